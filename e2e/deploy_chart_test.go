@@ -301,6 +301,32 @@ func TestChartTellsPodsTheirZone(t *testing.T) {
 	}
 }
 
+// TestChartSpreadsPodsWithoutZoneLabels checks that the spread over nodes never depends on a zone label. The scheduler ignores all of a
+// pod's spread constraints for a node that lacks the label of one of them.
+func TestChartSpreadsPodsWithoutZoneLabels(t *testing.T) {
+	ownAffinity := map[string]any{"affinity": map[string]any{"nodeAffinity": map[string]any{}}}
+	for name, changed := range map[string]values{
+		"by default":               {},
+		"with zones":               {"zones.enabled": true},
+		"with the user's affinity": {"indexer.extraPodSpec": ownAffinity, "frontend.extraPodSpec": ownAffinity},
+	} {
+		for _, w := range parseManifests(t, renderChart(t, chartValues(t).with(changed))).workloads() {
+			var keys []string
+			if constraints := w.pod.Spec.TopologySpreadConstraints; len(constraints) == 1 {
+				keys = append(keys, constraints[0].TopologyKey)
+			}
+			if affinity := w.pod.Spec.Affinity; affinity != nil && affinity.PodAntiAffinity != nil {
+				for _, term := range affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution {
+					keys = append(keys, term.PodAffinityTerm.TopologyKey)
+				}
+			}
+			if !slices.Contains(keys, "kubernetes.io/hostname") {
+				t.Errorf("%s, %s is spread by %q, want by host name", name, w.name, keys)
+			}
+		}
+	}
+}
+
 // TestChartAutoscalesFrontend checks that with autoscaling enabled, the autoscaler alone controls the number of frontend pods.
 func TestChartAutoscalesFrontend(t *testing.T) {
 	m := parseManifests(t, renderChart(t, chartValues(t).with(values{"frontend.autoscaling.enabled": true})))

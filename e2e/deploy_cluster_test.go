@@ -219,8 +219,24 @@ func TestKubernetes(t *testing.T) {
 		}
 		return run(t, "helm", args...)
 	}
+	// This pod reserves much of the second node, so that the scheduler prefers the first unless the chart prevents it.
+	kubectl("run", "ballast", "--image=pause:1", "--override-type=strategic", "--overrides", fmt.Sprintf(
+		`{"spec": {"nodeName": "node2", "containers": [{"name": "ballast", "resources": {"requests": {"cpu": "%dm"}}}]}}`, 500*runtime.NumCPU()))
+	checkSpread := func(when string) {
+		t.Helper()
+		for _, role := range []string{"indexer", "assigner", "frontend"} {
+			nodes := kubectl("get", "pods", "-l", "app.kubernetes.io/component="+role, "-o", "jsonpath={.items[*].spec.nodeName}")
+			t.Logf("%s, the %ss run on %s", when, role, nodes)
+			if !strings.Contains(nodes, "node1") || !strings.Contains(nodes, "node2") {
+				t.Errorf("%s, the %ss share one node, want both nodes", when, role)
+			}
+		}
+	}
 	began := time.Now()
 	helm("install")
+	if from == "" {
+		checkSpread("without zone labels")
+	}
 	t.Logf("all pods are ready after %.0f s", time.Since(began).Seconds())
 
 	service := func(name string) string { return kubectl("get", "service", name, "-o", "jsonpath={.spec.clusterIP}") }
@@ -369,8 +385,11 @@ func TestKubernetes(t *testing.T) {
 		copies()
 	})
 	load.stop()
-	run(t, "helm", "uninstall", "signpost", "-n", "signpost", "--wait")
+	run(t, "helm", "uninstall", "signpost", "-n", "signpost", "--wait", "--cascade=foreground")
+	kubectl("label", "node", "node1", "topology.kubernetes.io/zone=a")
+	kubectl("label", "node", "node2", "topology.kubernetes.io/zone=b")
 	helm("install")
+	checkSpread("with zone labels")
 	eventually(t, "all is there again after helm uninstall", func() error {
 		_, err := get("http://"+service("signpost-frontend")+"/health", "")
 		frontends = "http://" + service("signpost-frontend")
