@@ -85,8 +85,8 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			configurableCommand("frontend"), configurableCommand("publish"),
 			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(),
 			policyCommand(), poolCommand(),
-			snapshotCommand(), restoreCommand(), importCommand(), checkCommand(), healthCommand(),
-			freezeCommand(), unfreezeCommand(), configCommand(), completionCommand(), versionCommand(),
+			snapshotCommand(), preservingOwner(restoreCommand()), preservingOwner(importCommand()), preservingOwner(checkCommand()),
+			healthCommand(), freezeCommand(), unfreezeCommand(), configCommand(), completionCommand(), versionCommand(),
 		),
 		Action: func(c *cli.Context) error {
 			if err := noArgs(c); err != nil {

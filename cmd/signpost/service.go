@@ -72,6 +72,9 @@ func asService(serve func(*service) error) cli.ActionFunc {
 		if s.log, s.level, err = newLogger(c); err != nil {
 			return err
 		}
+		if err := checkOwners(c); err != nil {
+			return err
+		}
 		if s.tls, err = openTLS(c, s.log); err != nil {
 			return err
 		}

@@ -51,6 +51,9 @@ func Text(err error) string {
 		said += "; if you trust that certificate authority, give its certificate with --" + cliflag.TLSRoots
 	}
 	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
+		if !strings.Contains(said, "bind: ") {
+			said += "; if sudo has left files of root in a data directory, give them back with chown -R"
+		}
 		if u, err := user.Current(); err == nil {
 			said += "; signpost runs as user " + u.Username
 		}
