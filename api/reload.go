@@ -2,6 +2,8 @@ package api
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -26,6 +28,7 @@ type Reloaded[T any] struct {
 	mu        sync.Mutex // held while the files are checked or read
 	stamp     filestamp.Stamp
 	checkedAt time.Time
+	denied    bool // the last load lacked a permission, and granting it will not change the stamp
 }
 
 // Reload calls the load function and returns a Reloaded that holds its result. That function must read the given files,
@@ -53,7 +56,7 @@ func (r *Reloaded[T]) Get() T {
 		defer r.mu.Unlock()
 		if time.Since(r.checkedAt) >= reloadEvery {
 			r.checkedAt = time.Now()
-			if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp {
+			if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp || r.denied {
 				_ = r.read(stamp) // r.read logs the error
 			}
 		}
@@ -69,10 +72,14 @@ func (r *Reloaded[T]) Now() error {
 }
 
 func (r *Reloaded[T]) read(stamp filestamp.Stamp) error {
-	r.stamp = stamp
 	now, err := r.load()
+	denied := errors.Is(err, fs.ErrPermission)
+	isRepeated := denied && r.denied && stamp == r.stamp
+	r.stamp, r.denied = stamp, denied
 	if err != nil {
-		r.log.Error("reload failed; the previous version remains in effect", "what", r.description, "err", err)
+		if !isRepeated {
+			r.log.Error("reload failed; the previous version remains in effect", "what", r.description, "err", err)
+		}
 		return err
 	}
 	r.current.Store(&now)

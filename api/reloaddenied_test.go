@@ -1,0 +1,34 @@
+package api
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestReloadRetriesUnreadableFile replaces a file as a certificate renewal does, which makes it readable only afterwards.
+func TestReloadRetriesUnreadableFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "key")
+		content := "old"
+		var readErr error
+		r, err := Reload("key", nil, func() (string, error) { return content, readErr }, file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		content, readErr = "new", fs.ErrPermission
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{"old", "new"} {
+			time.Sleep(reloadEvery)
+			if got := r.Get(); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			readErr = nil
+		}
+	})
+}
