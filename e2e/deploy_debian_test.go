@@ -53,14 +53,25 @@ func TestDebian(t *testing.T) {
 	for name, text := range settings {
 		write("etc/signpost/"+name, text)
 	}
+	replacer := strings.NewReplacer("./signpost_*_amd64.deb", "/signpost_1.0.0_"+runtime.GOARCH+".deb",
+		"apt install", "apt-get install -y", "editor ", "test -s ")
 	typed := func(page string) { // runs the commands that a page of the manual shows
 		for _, text := range blocksFor(t, page, "make debian") {
-			in("sh", "-euc", strings.NewReplacer("./signpost_*_amd64.deb", "/signpost_1.0.0_"+runtime.GOARCH+".deb", "apt install", "apt-get install -y", "editor ", "test -s ").Replace(text))
+			in("sh", "-euc", replacer.Replace(text))
 		}
 	}
-	typed("../doc/manual/install.md")
-	eventually(t, "signpost serve answers", func() error { return miss("http://127.0.0.1:3000", multihashes("absent", 1)[0], 404, "") })
-	in("signpost", "pool", "list", "--data", "/var/lib/signpost")
+	machine := debianMachine{t: t, root: root, run: in, write: write}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(in("journalctl", "--lines=60"))
+		}
+	})
+	machine.addSlowBoot()
+	in("sh", "-euc", replacer.Replace(blocksFor(t, "../doc/manual/install.md", "systemd; make debian")[0]))
+	machine.checkStartOrder()
+	machine.checkRestartAfterCrash()
+	machine.checkSudo()
+	machine.checkCertbot(blocksFor(t, "../doc/manual/install.md", "certificate authority; make debian")[0])
 	in("systemctl", "disable", "--now", "signpost-serve") // the separate daemons use the same ports as signpost-serve
 	typed("../doc/reference/poolfile.md")
 	units := []string{"signpost-indexer", "signpost-assigner", "signpost-frontend", "signpost-publisher"}

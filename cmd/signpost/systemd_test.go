@@ -11,7 +11,7 @@ import (
 
 const unitDir = "deploy/systemd"
 
-// readService returns the options in the Service section of a unit file. It does not support continuation lines, which
+// readService returns the options in the Unit and Service sections of a unit file. It does not support continuation lines, which
 // our units do not use. `make units` checks the files with systemd itself.
 func readService(t *testing.T, file string) map[string]string {
 	t.Helper()
@@ -30,7 +30,7 @@ func readService(t *testing.T, file string) map[string]string {
 			section = line
 		case !isOption || section == "" || strings.HasSuffix(line, `\`):
 			t.Errorf("%s: cannot parse %q", file, line)
-		case section == "[Service]":
+		case section == "[Unit]", section == "[Service]":
 			options[name] = value
 		}
 	}
@@ -47,6 +47,9 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 			"User": "signpost", "EnvironmentFile": "-/etc/signpost/" + role + ".env", "Restart": "always", "KillSignal": "SIGTERM",
 			"NoNewPrivileges": "yes", "ProtectSystem": "strict", "ProtectHome": "yes", "PrivateTmp": "yes", "CapabilityBoundingSet": "",
 			"MemoryDenyWriteExecute": "yes", "ExecReload": "/bin/kill -HUP $MAINPID", "LimitNOFILE": "1048576",
+		}
+		if role == "serve" {
+			wanted["CapabilityBoundingSet"] = "CAP_NET_BIND_SERVICE"
 		}
 		if role == "publisher" { // the publisher reads users' files, and cannot reload its settings
 			wanted["ProtectHome"] = "read-only"
@@ -71,6 +74,28 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 			}
 		}
 		checkSettings(t, role)
+	}
+}
+
+func TestUnitsStartReliably(t *testing.T) {
+	for _, role := range []string{"serve", "indexer", "assigner", "frontend", "publisher"} {
+		unit := readService(t, filepath.Join(unitDir, "signpost-"+role+".service"))
+		dir := "/var/lib/" + unit["StateDirectory"]
+		if role == "frontend" {
+			dir = "/var/cache/" + unit["CacheDirectory"]
+		}
+		for name, want := range map[string]string{
+			"Wants":                    "network-online.target",
+			"After":                    "network-online.target nss-lookup.target",
+			"RequiresMountsFor":        dir,
+			"ExecStartPre":             "-+/bin/chown -R --from=root signpost:signpost " + dir + "/",
+			"StartLimitIntervalSec":    "0",
+			"RestartPreventExitStatus": "", // a Go program that crashes has the exit code of a usage error
+		} {
+			if unit[name] != want {
+				t.Errorf("%s: %s=%s, want %q", role, name, unit[name], want)
+			}
+		}
 	}
 }
 

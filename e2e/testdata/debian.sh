@@ -8,9 +8,9 @@ if [ "$1" != inside ]; then
 	command -v mmdebstrap >/dev/null && command -v systemd-nspawn >/dev/null || {
 		apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends mmdebstrap systemd-container >/dev/null
 	}
-	[ -f bin/debian.tar ] || {
+	[ bin/debian.tar -nt "$0" ] || {
 		mkdir -p bin
-		mmdebstrap --quiet --variant=minbase --include=systemd,systemd-sysv,dbus,adduser,procps,ca-certificates bookworm bin/debian.new.tar
+		mmdebstrap --quiet --variant=minbase --include=systemd,systemd-sysv,dbus,adduser,procps,ca-certificates,certbot,pebble bookworm bin/debian.new.tar
 		mv bin/debian.new.tar bin/debian.tar
 	}
 	work=$(mktemp -d /var/tmp/signpost-debian-XXXXXX)
