@@ -1,7 +1,10 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"strings"
 
 	"github.com/signpost-index/signpost/internal/secretfile"
@@ -9,7 +12,7 @@ import (
 )
 
 const (
-	minToken      = 16
+	minToken      = secretfile.MinTokenLength
 	maxTokenBytes = 4 << 10
 )
 
@@ -17,6 +20,10 @@ const (
 // least 16 characters. If other users can read the file, ReadTokenFile removes that permission and logs a warning.
 func ReadTokenFile(path string) (string, error) {
 	b, err := userinput.ReadFile(path, maxCallersBytes)
+	// The path in a pool file has been joined to that file's directory.
+	if errors.Is(err, fs.ErrNotExist) && secretfile.IsMisplaced(filepath.Base(path), minToken) {
+		err = hiddenPathError{err}
+	}
 	if err != nil {
 		return "", fmt.Errorf("token file: %w", err)
 	}
@@ -27,6 +34,12 @@ func ReadTokenFile(path string) (string, error) {
 	secretfile.Protect(path)
 	return token, nil
 }
+
+// hiddenPathError wraps an error whose text may contain a secret.
+type hiddenPathError struct{ cause error }
+
+func (e hiddenPathError) Error() string { return secretfile.ErrMisplaced.Error() }
+func (e hiddenPathError) Unwrap() error { return e.cause }
 
 func checkToken(token string) error {
 	switch {

@@ -5,13 +5,28 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // pathPlaceholder matches the usage of a flag whose value is a path.
 var pathPlaceholder = regexp.MustCompile("`(FILE|DIR|PATH)`")
 
-// ExpandPaths expands a leading ~ in the value of every flag whose usage has the placeholder FILE, DIR or PATH.
+// secretLengths has the flags whose file can contain a secret, and the length of the shortest value that is taken for one.
+var secretLengths = map[string]int{
+	"admin-token-file": secretfile.MinTokenLength,
+	"relay-token-file": secretfile.MinTokenLength,
+	"index-secret":     secretfile.IndexSecretBytes,
+	"token-file":       minKeyLength,
+	"identity":         minKeyLength,
+	"tls-key":          minKeyLength,
+	"tls-cert":         minKeyLength, // one PEM file can have both the certificate and its key
+}
+
+const minKeyLength = 32
+
+// ExpandPaths expands a leading ~ in the value of every flag whose usage has the placeholder FILE, DIR or PATH. It refuses a secret
+// that is given in place of its file.
 func ExpandPaths(c *cli.Context) error {
 	for _, f := range c.Command.Flags {
 		if pathPlaceholder.MatchString(f.(cli.DocGenerationFlag).GetUsage()) {
@@ -35,6 +50,10 @@ func expandFlag(c *cli.Context, f cli.Flag) error {
 			paths[n] = expanded
 		}
 		return nil
+	}
+	// Role.Resolve has a more specific error for a join token.
+	if length, ok := secretLengths[name]; ok && !joinToken.MatchString(c.String(name)) && secretfile.IsMisplaced(c.String(name), length) {
+		return secretfile.ErrMisplaced
 	}
 	path, err := userinput.ExpandHome(c.String(name))
 	if err != nil || path == c.String(name) {
