@@ -9,11 +9,15 @@ import (
 	"net/http"
 	"net/url"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/httpheader"
 	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -31,6 +35,9 @@ const (
 	shutdownTimeout = 5 * time.Second
 	// stragglerTimeout is how long shutdown waits for handlers to return after it has closed their connections.
 	stragglerTimeout = time.Second
+	// errorsPerSecond and errorBurst limit the messages of net/http, which logs every failed TLS handshake.
+	errorsPerSecond = 5
+	errorBurst      = 50
 )
 
 // Serve serves requests on ln with h until ctx is done, and then closes ln. It gives running requests up to five
@@ -70,7 +77,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		WriteTimeout:      WriteTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
-		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+		ErrorLog:          slog.NewLogLogger(limitedLog{log.Handler(), rate.NewLimiter(errorsPerSecond, errorBurst)}, slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return requests },
 		ConnState:         gate.connState,
 	}
@@ -102,6 +109,19 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		log.Error("request handler still running after shutdown")
 	}
 	return err
+}
+
+// limitedLog drops the messages that exceed a rate, so that unauthenticated clients cannot fill the disk.
+type limitedLog struct {
+	slog.Handler
+	limiter *rate.Limiter
+}
+
+func (l limitedLog) Handle(ctx context.Context, record slog.Record) error {
+	if !l.limiter.Allow() {
+		return nil
+	}
+	return l.Handler.Handle(ctx, record)
 }
 
 // trackRunning wraps h so that the WaitGroup counts the calls of h that are in progress. The wrapper also extends the
@@ -253,7 +273,8 @@ func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 // responds with 403 unless both of these conditions hold:
 //
 //   - The Host header is "localhost" or a loopback address, with any port. This defeats DNS rebinding.
-//   - The Origin header, if present, also names the local machine. This rejects cross-origin requests.
+//   - The request does not come from a page of another origin, according to its Origin and Sec-Fetch-Site headers. Another local
+//     port is another origin: an IPFS gateway serves anyone's pages there. A link from such a page is allowed.
 //
 // GuardLocal is not authentication: it admits any local process.
 func GuardLocal(h http.Handler) http.Handler {
@@ -264,11 +285,10 @@ func GuardLocal(h http.Handler) http.Handler {
 					"or start the daemon with a token file")
 			return
 		}
-		for _, origin := range r.Header.Values("Origin") {
-			if !localOrigin(origin) {
-				Error(w, http.StatusForbidden, "requests from web pages are refused here")
-				return
-			}
+		isRemote := func(origin string) bool { return !localOrigin(origin) }
+		if httpheader.IsCrossOrigin(r) || slices.ContainsFunc(r.Header.Values("Origin"), isRemote) {
+			Error(w, http.StatusForbidden, "requests from web pages are refused here")
+			return
 		}
 		h.ServeHTTP(w, r)
 	})

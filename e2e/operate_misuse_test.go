@@ -146,7 +146,7 @@ func TestAdminRefusesOtherSites(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
 	for _, tc := range []struct{ host, origin string }{
-		{"evil.example", ""}, {"evil.example:3002", ""}, {"", "https://evil.example"},
+		{"evil.example", ""}, {"evil.example:3002", ""}, {"", "https://evil.example"}, {"", "http://127.0.0.1:8080"},
 	} {
 		req, err := http.NewRequest(http.MethodPut, ix.Admin+"/freeze", nil)
 		if err != nil {

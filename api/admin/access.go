@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -10,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/httpheader"
+	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -56,12 +59,29 @@ func Protect(h http.Handler, a Access) http.Handler {
 func (a Access) guard(h http.Handler) http.Handler {
 	switch {
 	case a.Token != "" || a.Callers != nil:
-		return a.authenticated(h)
+		return refuseOtherPages(a.authenticated(h))
 	case a.Insecure:
-		return a.Audit.logChanges(h, Caller{Name: "anybody", Right: MayAct})
+		return refuseOtherPages(a.Audit.logChanges(h, Caller{Name: "anybody", Right: MayAct}))
 	default:
 		return api.GuardLocal(a.Audit.logChanges(h, Caller{Name: "local", Right: MayAct}))
 	}
+}
+
+// refuseOtherPages wraps h so that a web page cannot act with the client certificate or the network access of an operator's browser.
+// A request with a token is exempt, because a browser never adds one automatically.
+func refuseOtherPages(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, hasToken := bearerToken(r); !hasToken && requiredRight(r) == MayAct && httpheader.IsCrossOrigin(r) {
+			api.Error(w, http.StatusForbidden, "requests from other web pages are refused here; a proxy must preserve the Host header")
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+func bearerToken(r *http.Request) (token string, found bool) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
 // authenticated wraps h so that only callers with a known token or certificate reach it.
@@ -119,14 +139,15 @@ func (a Access) caller(r *http.Request) (Caller, bool) {
 			return c, true
 		}
 	}
-	scheme, given, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
+	given, found := bearerToken(r)
+	if !found {
 		return Caller{}, false
 	}
 	if a.Token != "" { // appended last, to override a caller in the file with the same token
-		known = append(slices.Clip(known), Caller{Name: "token", Right: MayAct, token: sha256.Sum256([]byte(a.Token))})
+		name := cmp.Or(mount.Caller(r.Context()), "token")
+		known = append(slices.Clip(known), Caller{Name: name, Right: MayAct, token: sha256.Sum256([]byte(a.Token))})
 	}
-	return known.byToken(sha256.Sum256([]byte(strings.TrimSpace(given))))
+	return known.byToken(sha256.Sum256([]byte(given)))
 }
 
 // CheckListen returns an error if the admin address addr (host:port) is reachable from other hosts without

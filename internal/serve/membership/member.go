@@ -19,6 +19,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
@@ -59,6 +60,7 @@ type Member struct {
 	exchanges   *http.Client // connects to whichever member has an address
 	points      map[Service]*mount.Point
 	adminToken  string
+	audit       atomic.Pointer[admin.Audit]
 	contacts    contacts
 	registered  chan struct{}    // see Registered
 	expected    chan expectation // has an expectation that was received, and not examined yet

@@ -34,9 +34,6 @@ func (m *Member) IndexerIsServing() bool {
 	return m.points[Find].IsMounted() && m.points[Ingest].IsMounted() && m.points[Admin].IsMounted()
 }
 
-// AdminToken returns the token that the pool port adds to the requests for Admin and Operator. It never leaves the process.
-func (m *Member) AdminToken() string { return m.adminToken }
-
 // serve serves the pool port until Close.
 func (m *Member) serve(ctx context.Context) {
 	const noIndexer, noAssigner = "no indexer is running on this machine", "no assigner is running on this machine"
@@ -47,7 +44,7 @@ func (m *Member) serve(ctx context.Context) {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+membersPath, m.serveMembers)
-	mux.HandleFunc("POST "+rotatePath, m.serveRotation)
+	mux.Handle("POST "+rotatePath, m.audited(m.serveRotation))
 	h := api.Below(membersPath, mux, api.Below(rotatePath, mux, m.withAdminToken(m.points[Admin])))
 	for service, handler := range map[Service]http.Handler{
 		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.points[Assigner],
@@ -86,13 +83,5 @@ func (m *Member) membersOnly(h http.Handler) http.Handler {
 		w.Header().Set(mount.VacantHeader, "true") // a machine that forwards the request must not pass the refusal on
 		w.Header().Set("Connection", "close")      // the client's next connection may have a new certificate
 		api.Error(w, status, "the pool refuses the caller: "+err.Error())
-	})
-}
-
-func (m *Member) withAdminToken(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r = r.Clone(r.Context())
-		r.Header.Set("Authorization", "Bearer "+m.adminToken)
-		h.ServeHTTP(w, r)
 	})
 }

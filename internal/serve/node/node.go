@@ -75,7 +75,7 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	access := admin.Access{Token: cfg.Member.AdminToken(), Audit: cfg.Audit}
+	access := cfg.Member.AdminAccess(cfg.Audit)
 	if ix := cfg.Indexer; ix != nil {
 		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
