@@ -119,7 +119,9 @@ func rotateTokenCommand() *cli.Command {
 		Name: "rotate-token", Usage: "replace the join token of a pool of signpost serve",
 		Description: forPool + "rotate-token --data /var/lib/signpost\n\n" +
 			"The old token stops working. Members with an indexer receive the new one automatically, and write\n" +
-			"it to their file join-token. Separate frontends and assigners need a copy of that file.",
+			"it to their file join-token. Separate frontends and assigners need a copy of that file.\n\n" +
+			"A copy of a member's identity.key keeps working, and can get the new token. If one may have\n" +
+			"leaked, remove that member first: doc/manual/security.md has the procedure.",
 		Flags: []cli.Flag{memberFlag()},
 		Action: func(c *cli.Context) error {
 			client, err := memberClient(c)
@@ -146,6 +148,8 @@ func rotationText(dir string, r membership.Rotation) string {
 		t.Line("copy the file to the --%s of these assigners: %s", flagTokenFile, strings.Join(r.Separate, ", "))
 	}
 	t.Line("copy the file to the --%s of any separate frontends", flagTokenFile)
+	t.Line("a copy of a member's identity.key still works, and can get the new token; if one may have leaked, " +
+		"drain and remove that member, and run this command again (doc/manual/security.md)")
 	return t.String()
 }
 

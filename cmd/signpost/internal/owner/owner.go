@@ -86,7 +86,7 @@ func Preserve(dir string, write func() error) error {
 		return tree.Lchown(name, uid, gid)
 	})
 	if err != nil {
-		return errors.Join(writeErr, fmt.Errorf("give the new files to the owner of %s: %w; run chown -R %d:%d %s", dir, err, uid, gid, dir))
+		return errors.Join(writeErr, fmt.Errorf("give new files to the owner of %s: %w; run chown -R %d:%d %s", dir, err, uid, gid, dir))
 	}
 	return writeErr
 }
