@@ -28,7 +28,8 @@ func serveCommand() *cli.Command {
 			"  signpost serve --data ~/.signpost/index --follow https://cid.contact\n" +
 			"  signpost serve --data ~/.signpost/index --join FIRST:3002 --token-file join-token\n\n" +
 			"The first command starts an index, and the second adds a further machine to it. Each machine\n" +
-			"serves lookups and accepts announces at --listen. With two or more, all content has two replicas.\n\n" +
+			"serves lookups and accepts announces at --listen. With two or more, all content has two replicas.\n" +
+			"For a pool, it is best to give all machines the same --join list; see signpost pool new-token.\n\n" +
 			"These flags apply to the whole pool, whichever machine has them: --follow, --follow-only,\n" +
 			"--follow-interval, --replication, --grace, --rebalance-moves, --allow-private and --any-publisher.\n" +
 			"doc/manual/install.md has the details.",
