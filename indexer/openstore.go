@@ -71,7 +71,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 		return ix.damage.Replace(ctx, cfg)
 	}
 	st, err := store.Open(cfg)
-	if !damage.IsCorruption(err) {
+	if !errors.Is(err, store.ErrCorrupt) {
 		return st, err
 	}
 	client := httpclients.Member(ix.cfg.host)

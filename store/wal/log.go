@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"os"
 	"sync"
 	"sync/atomic"
 
@@ -130,7 +131,7 @@ func (l *Log) Drop(before Pos) error {
 		if err != nil || len(segments) < 2 || segments[1].first > before {
 			return err
 		}
-		if err := l.fs.Remove(l.path(segments[0].number)); err != nil {
+		if err := l.fs.Remove(l.path(segments[0].number)); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return fmt.Errorf("drop log segment: %w", err)
 		}
 		synced := database.SyncDir(l.fs, l.cfg.Dir)

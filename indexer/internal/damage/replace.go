@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -38,11 +38,6 @@ const (
 	// keepBelowPercent is the disk usage up to which there is room for both the damaged store and its replacement.
 	keepBelowPercent = 40
 )
-
-// IsCorruption reports whether an error from opening a store is caused by damaged files.
-func IsCorruption(err error) bool {
-	return errors.Is(err, store.ErrCorrupt) || pebble.IsCorruptionError(err)
-}
 
 // MustReplace reports whether the previous run has returned ErrReplace.
 func (r *Record) MustReplace() bool { return r.state.Load().Replace }
@@ -134,7 +129,7 @@ func (r *Record) Replace(ctx context.Context, cfg store.Config) (*store.Store, e
 	registerer := cfg.Registerer
 	cfg.Registerer = nil
 	q, err := store.Quarantine(ctx, cfg, aside)
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) { // a missing store is simply created again
 		return nil, err
 	}
 	cfg.Registerer = registerer
@@ -147,10 +142,13 @@ func (r *Record) Replace(ctx context.Context, cfg store.Config) (*store.Store, e
 	}
 	contained := r.state.Load().Contained
 	err = errors.Join(err, r.change(func(s *state) {
+		// A restart counts even if the damage has vanished, or intermittent read errors would restart the indexer forever.
+		if q.Anew || s.Replace && len(q.Damages) == 0 {
+			s.noteRepair(time.Now())
+		}
 		s.Replace, s.Contained, s.Rows, s.Cursor = false, false, "", bulk.ScrubCursor{}
 		if q.Anew {
 			s.Accepted = nil
-			s.noteRepair(time.Now())
 		}
 	}))
 	if err != nil {

@@ -3,10 +3,6 @@ package database
 import (
 	"context"
 	"errors"
-	"io"
-	"io/fs"
-	"slices"
-	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -27,16 +23,4 @@ func OpenTable(opts *pebble.Options, path string) (*sstable.Reader, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return r, nil
-}
-
-// IsUnreadable reports whether err is an I/O error (EIO) from reading a file's data or metadata.
-func IsUnreadable(err error) bool {
-	var file *fs.PathError
-	return errors.As(err, &file) && slices.Contains([]string{"read", "open", "stat"}, file.Op) && errors.Is(file.Err, syscall.EIO)
-}
-
-// IsDamage reports whether a read error is permanent, because a file is unreadable, missing, truncated or
-// corrupt.
-func IsDamage(err error) bool {
-	return IsUnreadable(err) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.ErrUnexpectedEOF) || pebble.IsCorruptionError(err)
 }

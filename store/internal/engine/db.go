@@ -179,6 +179,7 @@ func (s *DB) NewDisk() *Disk {
 // openComponents succeeds even if the disk rejects writes, for example because it is full. In that case s.Disk is in
 // the failed state, and the store can still serve lookups.
 func (s *DB) openComponents() (err error) {
+	defer func() { s.diagnose(err) }()
 	fs, dir := s.Disk, s.Config.Dir
 	indexDir := fs.PathJoin(dir, "postings")
 	secret := postings.Secret(keyset.SecretOf(s.Config.Secret))

@@ -38,6 +38,7 @@ import (
 // own log and without a shared cache.
 type Disk struct {
 	vfs.FS
+	reads  *readWatch // the same as FS
 	memFS  *vfs.MemFS // in-memory file system for the files created after the failure
 	cause  atomic.Pointer[error]
 	failed chan struct{} // closed on the first failure
@@ -52,7 +53,8 @@ type Disk struct {
 }
 
 func newFailStop(fs vfs.FS, onFail func(error)) *Disk {
-	return &Disk{FS: fs, memFS: vfs.NewMem(), failed: make(chan struct{}), onFail: onFail,
+	reads := &readWatch{FS: fs}
+	return &Disk{FS: reads, reads: reads, memFS: vfs.NewMem(), failed: make(chan struct{}), onFail: onFail,
 		paused: make(chan struct{}), pauseEnded: make(chan struct{})}
 }
 

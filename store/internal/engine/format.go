@@ -44,6 +44,8 @@ func FindFormat(fsys vfs.FS, dir string) (exists bool, err error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return false, nil
+	case database.IsUnreadable(err) && !errors.Is(err, syscall.ENOTDIR): // ENOTDIR suggests a wrong path
+		return false, fmt.Errorf("open store %s: %w: %w", dir, rows.ErrCorrupt, err)
 	case err != nil:
 		return false, fmt.Errorf("open store %s: %w", dir, err)
 	}

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -9,7 +8,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/store/internal/database"
-	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
@@ -58,11 +56,7 @@ func (s *DB) eventListener() *pebble.EventListener {
 			warnings.Do(func() { log.Warn("background work of the database failed and will be retried", "err", err) })
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			s.Metrics.backgroundErrors.Inc()
-			err := fmt.Errorf("%s: %w", info.Path, rows.ErrCorrupt)
-			if before := s.corrupt.Swap(&err); before == nil || (*before).Error() != err.Error() { // every read reports it again
-				log.Error("database file is corrupt", "err", info)
-			}
+			s.noteDamagedRows(info.Path, info.Details)
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			s.Metrics.stalls.Inc()

@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // After a disk failure, the store recovers automatically, without restarting the process:
@@ -115,11 +116,14 @@ func (s *DB) UntilFailure(ctx context.Context, operation string, work func(conte
 // tryRecovery makes one recovery attempt and reports whether it succeeded.
 func (s *DB) tryRecovery(cause error, reopens *wait.Streak) bool {
 	if err := s.probe(cause); err != nil {
+		if errors.Is(err, os.ErrNotExist) { // the store's directory is gone
+			s.corrupt.CompareAndSwap(nil, &err)
+		}
 		s.Config.Logger.Debug("the disk is still failing", "dir", s.Config.Dir, "err", err)
 		return false
 	}
 	if err := s.reopen(cause); err != nil {
-		if pebble.IsCorruptionError(err) {
+		if errors.Is(err, rows.ErrCorrupt) || s.Disk.Err() == nil && database.IsDamage(err) {
 			s.corrupt.CompareAndSwap(nil, &err) // retries will not help, but a replica can
 		}
 		level := reopens.Fail(slog.LevelWarn)

@@ -3,8 +3,10 @@ package repair
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
+	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/postings"
 	"github.com/signpost-index/signpost/store/wal"
@@ -29,7 +31,11 @@ func Check(ctx context.Context, s *state.State, fn func(Damage) error) error {
 }
 
 func check(ctx context.Context, s *state.State, fn func(Damage) error) error {
-	for _, d := range checkLog(s) {
+	inLog, err := checkLog(s)
+	if err != nil {
+		return err
+	}
+	for _, d := range inLog {
 		if err := fn(d); err != nil {
 			return err
 		}
@@ -37,8 +43,13 @@ func check(ctx context.Context, s *state.State, fn func(Damage) error) error {
 	s.ForgetBlocks()
 	snap := s.Rows.NewSnapshot()
 	defer snap.Close()
-	err := VerifyRows(ctx, s, snap, func(key []byte, err error) error {
-		return fn(Damage{Part: "rows", What: fmt.Sprintf("row %q", key), Err: err})
+	s.RecheckRows(func() bool {
+		intact := true
+		err = VerifyRows(ctx, s, snap, func(key []byte, err error) error {
+			intact = false
+			return fn(Damage{Part: "rows", What: fmt.Sprintf("row %q", key), Err: err})
+		})
+		return intact && err == nil
 	})
 	if err != nil {
 		return err
@@ -58,11 +69,8 @@ func postingsDamage(d postings.Damage) Damage {
 // damaged, Repair flushes both databases and drops all log segments except the newest.
 func Repair(ctx context.Context, s *state.State) (taken []Damage, err error) {
 	err = s.UntilFailure(ctx, "repair store", func(ctx context.Context) error {
-		taken = checkLog(s)
-		if len(taken) > 0 {
-			if err := s.TruncateLog(ctx, true); err != nil {
-				return err
-			}
+		if taken, err = repairLog(ctx, s); err != nil {
+			return err
 		}
 		found, err := s.Index.Salvage(ctx)
 		for _, d := range found {
@@ -78,12 +86,25 @@ func MarkWhole(s *state.State) error {
 	return s.Write("mark store as complete", nil, func() error { return cmp.Or(s.Index.MarkWhole(), s.Disk.Err()) })
 }
 
-func checkLog(s *state.State) []Damage {
+func checkLog(s *state.State) ([]Damage, error) {
 	err := s.WithoutTruncation(func() error {
 		return s.Log.Replay(0, func(wal.Pos, byte, []byte) error { return nil })
 	})
-	if err != nil {
-		return []Damage{{Part: "log", What: "frames", Err: err}}
+	if errors.Is(err, wal.ErrCorrupt) || database.IsDamage(err) {
+		return []Damage{{Part: "log", What: "frames", Err: err}}, nil
 	}
-	return nil
+	return nil, err
+}
+
+// repairLog empties the log if it is damaged, and returns the damage. An open store has the log's content in memory.
+func repairLog(ctx context.Context, s *state.State) ([]Damage, error) {
+	found, err := checkLog(s)
+	if len(found) == 0 {
+		return nil, err
+	}
+	s.Config.Logger.Error("truncating a damaged log; nothing is lost", "err", found[0].Err)
+	if err := s.Log.Rotate(); err != nil { // the active segment cannot be dropped
+		return found, err
+	}
+	return found, s.TruncateLog(ctx, true)
 }

@@ -5,10 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"slices"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
@@ -51,12 +47,17 @@ func checkScratch(ctx context.Context, cfg engine.Config, fn func(Damage) error)
 		return err
 	}
 	defer func() { err = errors.Join(err, cfg.FS.RemoveAll(scratch)) }()
-	// The store never modifies an existing file in place, so hard links are a safe way to copy it.
-	skip := vfs.CloneSkip(func(path string) bool {
-		return slices.Contains([]string{scratchDir, engine.ProbeFile, "LOCK"}, cfg.FS.PathBase(path))
-	})
-	if _, err := vfs.Clone(cfg.FS, cfg.FS, cfg.Dir, scratch, vfs.CloneTryLink, skip); err != nil {
+	if err := cfg.FS.MkdirAll(scratch, 0o755); err != nil {
 		return err
+	}
+	for _, part := range []string{engine.FormatFile, "rows", "postings", "log"} {
+		err := linkTree(cfg, cfg.FS.PathJoin(cfg.Dir, part), cfg.FS.PathJoin(scratch, part))
+		if errors.Is(err, errUnlistable) {
+			return fn(Damage{Part: part, What: "cannot be opened", Err: err, fatal: true})
+		}
+		if err != nil {
+			return err
+		}
 	}
 	cfg.Dir, cfg.LeaveDamage, cfg.ReserveBytes, cfg.Registerer = scratch, true, -1, nil
 	s, err := open.Store(cfg)
@@ -91,8 +92,7 @@ func isStore(cfg engine.Config) (exists bool, err error) {
 // indicate corruption.
 func openDamage(err error) (Damage, bool) {
 	var part *engine.PartError
-	if !errors.As(err, &part) || errors.Is(err, engine.ErrOtherSecret) || errors.Is(err, engine.ErrNewerFormat) ||
-		errors.Is(err, os.ErrPermission) || vfs.IsNoSpaceError(err) {
+	if !errors.As(err, &part) || !part.Damaged {
 		return Damage{}, false
 	}
 	return Damage{Part: part.Part, What: "cannot be opened", Err: part.Err, fatal: true}, true

@@ -154,7 +154,7 @@ func move(fsys vfs.FS, from, to string) error {
 func optionFiles(c engine.Config) (files []string, err error) {
 	for _, dir := range []string{"rows", c.FS.PathJoin("postings", "buckets")} {
 		names, err := c.FS.List(c.FS.PathJoin(c.Dir, dir))
-		if err != nil && !isMissing(err) {
+		if err != nil && !database.IsDamage(err) {
 			return nil, err
 		}
 		for _, name := range names {
@@ -171,10 +171,14 @@ func optionFiles(c engine.Config) (files []string, err error) {
 func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) error {
 	for _, d := range found {
 		from, to := c.FS.PathJoin(c.Dir, "postings", "buckets", d.table), c.FS.PathJoin(aside, "postings", d.table)
-		if _, err := c.FS.Stat(from); d.Part != "postings" || isMissing(err) {
+		if _, err := c.FS.Stat(from); d.Part != "postings" || database.IsDamage(err) {
 			continue // there is no sstable to copy
 		}
-		if err := errors.Join(database.MakeDir(c.FS, c.FS.PathDir(to)), vfs.LinkOrCopy(c.FS, from, to)); err != nil {
+		err := errors.Join(database.MakeDir(c.FS, c.FS.PathDir(to)), vfs.LinkOrCopy(c.FS, from, to))
+		if database.IsUnreadable(err) {
+			continue
+		}
+		if err != nil {
 			return err
 		}
 		q.Aside = append(q.Aside, to)

@@ -63,7 +63,7 @@ func salvageRows(c engine.Config) (salvagedRows, error) {
 	left := make(salvagedRows)
 	dir := c.FS.PathJoin(c.Dir, "rows")
 	names, err := c.FS.List(dir)
-	if err != nil && !isMissing(err) {
+	if err != nil && !database.IsDamage(err) {
 		return nil, err
 	}
 	for _, name := range names {

@@ -6,9 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -39,11 +38,8 @@ func (c Store) Scrub(ctx context.Context, at bulk.ScrubCursor) (next bulk.ScrubC
 			next.Region = regions
 			return err
 		}
-		if damage := checkLog(c.s); len(damage) > 0 {
-			c.s.Config.Logger.Error("truncating a damaged log; nothing is lost", "err", damage[0].Err)
-			return c.s.TruncateLog(ctx, true)
-		}
-		return nil
+		_, err = repairLog(ctx, c.s)
+		return err
 	})
 	return next, damagedRows, err
 }
@@ -65,7 +61,7 @@ func (c Store) scrubRows(from []byte) (next []byte, damage string, err error) {
 		}
 		return nil
 	})
-	if pebble.IsCorruptionError(err) || errors.Is(err, rows.ErrCorrupt) {
+	if database.IsDamage(err) || errors.Is(err, rows.ErrCorrupt) {
 		return nil, fmt.Sprintf("the rows after %q are unreadable: %v", last, err), nil
 	}
 	return next, "", err

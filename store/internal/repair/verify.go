@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -23,7 +24,7 @@ type verifier struct {
 	r         pebble.Reader
 	onProblem func(key []byte, err error) error
 
-	abortErr error // error returned by onProblem; it aborts the verification
+	abortErr error // error from onProblem, or one that is not damage; it aborts the verification
 	counted  rows.Totals
 	lastPeer uint32
 	// The number of generation rows and the number of forward rows. Each generation row has one forward row, so the two
@@ -60,7 +61,7 @@ func (v *verifier) checkPrefix(ctx context.Context, prefix byte) error {
 		}
 		return v.report(k, err)
 	})
-	if err == nil || v.abortErr != nil || ctx.Err() != nil {
+	if err == nil || v.abortErr != nil || ctx.Err() != nil || database.IsEnvironmental(err) {
 		return err
 	}
 	// An sstable is unreadable. Report it, and skip the remaining rows with this prefix.
@@ -68,6 +69,10 @@ func (v *verifier) checkPrefix(ctx context.Context, prefix byte) error {
 }
 
 func (v *verifier) report(key []byte, err error) error {
+	if database.IsEnvironmental(err) {
+		v.abortErr = err
+		return err
+	}
 	v.abortErr = v.onProblem(bytes.Clone(key), err)
 	return v.abortErr
 }
