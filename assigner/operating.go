@@ -30,7 +30,8 @@ type Operating struct {
 	Access admin.Access
 	// PoolFile lists members in addition to Config.Members. Open reads it, and Run applies later changes.
 	PoolFile string
-	// Directory is the source of Config.Members and of the calls to SetPool. It is nil if the pool has none.
+	// Directory is the source of Config.Members and of the calls to SetPool. It is nil if the pool has none. With a
+	// Directory, the assigner runs even if its files are damaged or cannot be written.
 	Directory Directory
 	// Resolver is the DNS server (host:port) for the names in the pool. If it is empty, the system's resolver is used.
 	Resolver string
@@ -57,6 +58,7 @@ func (a *Assigner) openFiles() (err error) {
 	cfg := a.cfg.Operating
 	a.intents, err = intents.OpenConfig(intents.Config{
 		File: cfg.IntentsFile, Standby: a.cfg.Announces.StandbyFor != "", ReadToken: a.cfg.ReadToken, CheckMember: checkMember,
+		Replicated: cfg.Directory != nil, Logger: a.cfg.Logger,
 	})
 	if err != nil {
 		return err
@@ -67,6 +69,10 @@ func (a *Assigner) openFiles() (err error) {
 		Help: "Events that the assigner could not write to the --events file. If it grows, check the disk of that file.",
 	})
 	a.events, err = events.Open(cfg.EventsFile, cfg.stateFile(".states"), dropped, a.cfg.Logger)
+	if err != nil && cfg.Directory != nil {
+		a.cfg.Logger.Warn("starting without earlier events", "err", err)
+		return nil
+	}
 	return err
 }
 
@@ -163,6 +169,7 @@ func (a *Assigner) operate(start func(what string, run func(context.Context) err
 	start("pool", a.operators.Roster.Run)
 	start("operators", a.operators.Run)
 	start("charts", func(ctx context.Context) error { return a.charts.Run(ctx, a.pages.Samples) })
+	start("intents", a.intents.Run)
 	start("events", a.events.Run)
 	if ln := a.cfg.Operating.Admin; ln != nil {
 		start("serve admin", func(ctx context.Context) error { return api.Serve(ctx, ln, a.operatorHandler(), a.cfg.Logger) })
@@ -227,6 +234,7 @@ func (a *Assigner) openAnnounces() (err error) {
 	}
 	journal := a.links.journal
 	journal.Dir = cfg.Journal
+	journal.Optional = a.cfg.Operating.Directory != nil
 	a.announces, err = announces.Open(announces.Config{
 		Pool: a.pool,
 		Having: func(publisher peer.ID) (all []announces.Indexer) {

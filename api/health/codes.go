@@ -30,6 +30,7 @@ const (
 	NoSpace               Code = "no-space"
 	StoreFailed           Code = "store-failed"
 	StoreDamaged          Code = "store-damaged"
+	StoreUnreadable       Code = "store-unreadable"
 	StoreRestored         Code = "store-restored"
 	StoreSlow             Code = "store-slow"
 	PublisherGap          Code = "publisher-gap"
@@ -47,6 +48,7 @@ const (
 	DenylistShrunk   Code = "denylist-shrunk"
 	FollowFailing    Code = "follow-failing"
 	FollowBehind     Code = "follow-behind"
+	ComponentFailed  Code = "component-failed"
 
 	CertificateExpiring Code = "certificate-expiring"
 	CertificateInvalid  Code = "certificate-invalid"
@@ -106,6 +108,8 @@ var definitions = []Definition{
 		"check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds"},
 	{StoreDamaged, Critical, "indexer", "index entries may be missing, so lookups that find nothing fail",
 		"do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"},
+	{StoreUnreadable, Critical, "indexer", "reads of the store fail for a reason other than damage",
+		"fix the cause in the detail, such as file permissions or the limit on open files; nothing is lost"},
 	{StoreRestored, Warning, "indexer", "the indexer is catching up after a restore, so lookups that find nothing return 503",
 		"wait; if a publisher that the detail names is permanently gone, run signpost store mark-whole"},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
@@ -140,6 +144,8 @@ var definitions = []Definition{
 	{FollowBehind, Warning, "indexer, assigner",
 		"this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers",
 		"wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"},
+	{ComponentFailed, Warning, "indexer, assigner", "a machine's assigner cannot run, or runs without gossip or its intents file",
+		"fix the cause in the detail, such as a full disk or a busy port; the machine retries automatically"},
 	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",
 		"restart or reconnect the indexers that the detail names"},
 	{BackendFailing, Warning, "frontend", "lookups at an indexer are slow or fail",

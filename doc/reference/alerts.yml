@@ -71,6 +71,15 @@ groups:
           doc: doc/reference/health.md#store-damaged
           summary: "index entries may be missing, so lookups that find nothing fail"
           remedy: "do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"
+      - alert: SignpostStoreUnreadable
+        expr: signpost_health_condition{code="store-unreadable"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          code: store-unreadable
+          doc: doc/reference/health.md#store-unreadable
+          summary: "reads of the store fail for a reason other than damage"
+          remedy: "fix the cause in the detail, such as file permissions or the limit on open files; nothing is lost"
       - alert: SignpostStoreRestored
         expr: signpost_health_condition{code="store-restored"} == 1
         for: 2m
@@ -192,6 +201,15 @@ groups:
           doc: doc/reference/health.md#follow-behind
           summary: "this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers"
           remedy: "wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"
+      - alert: SignpostComponentFailed
+        expr: signpost_health_condition{code="component-failed"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: component-failed
+          doc: doc/reference/health.md#component-failed
+          summary: "a machine's assigner cannot run, or runs without gossip or its intents file"
+          remedy: "fix the cause in the detail, such as a full disk or a busy port; the machine retries automatically"
       - alert: SignpostLookupsFailing
         expr: signpost_health_condition{code="lookups-failing"} == 1
         for: 2m

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/durable"
@@ -34,6 +35,8 @@ type JournalConfig struct {
 	Dir   string               // created if it does not exist; empty disables the journal
 	Bytes int                  // limit on the total size of the files; 0 means 64 MiB
 	Sync  func(*os.File) error // nil means (*os.File).Sync
+	// Optional lets the table open even if the journal cannot be read or written. That is then treated like a failed write.
+	Optional bool
 }
 
 // journal is an append-only file of the announces that no owner has accepted. When it is full, it is rewritten from the
@@ -51,6 +54,9 @@ type journal struct {
 	file   *os.File
 	size   int
 	failed bool // the last write failed
+	unread bool // the file could not be loaded, and must be set aside before it is rewritten
+
+	lastError atomic.Value // the text of the last write error, for the health condition
 
 	wake    chan struct{} // signalled when an HTTP request is waiting for a record to be synced
 	closing chan struct{}
@@ -69,27 +75,48 @@ func (t *Table) openJournal() error {
 	if j.Sync == nil {
 		j.Sync = (*os.File).Sync
 	}
-	if err := os.MkdirAll(j.Dir, 0o700); err != nil {
-		return fmt.Errorf("journal: %w", err)
-	}
-	var err error
-	if j.lock, err = durable.Lock(filepath.Join(j.Dir, "lock")); err != nil {
-		if errors.Is(err, durable.ErrLocked) {
-			err = errors.New("another assigner is using it: give each assigner its own directory")
-		}
-		return fmt.Errorf("journal %s: %w", j.Dir, err)
-	}
 	t.journal, t.synced = j, make(chan struct{})
-	if err = t.load(); err == nil {
+	err := j.lockDir()
+	if errors.Is(err, durable.ErrLocked) {
+		return fmt.Errorf("journal %s: another assigner is using it: give each assigner its own directory", j.Dir)
+	}
+	if err == nil || j.Optional {
+		err = t.load()
+		j.unread = err != nil
+	}
+	if err == nil {
 		err = j.rewrite(t.undelivered())
 	}
-	if err != nil {
+	if err != nil && !j.Optional {
 		_ = j.lock.Close()
 		return fmt.Errorf("journal %s: %w", j.Dir, err)
+	}
+	if err != nil {
+		j.failed = true
+		t.log.Error("cannot open the journal, so announces fail with 503 unless an indexer accepts them in time; will retry",
+			"dir", j.Dir, "err", err)
 	}
 	t.onDisk = t.seq
 	go t.runJournal()
 	return nil
+}
+
+// lockDir creates and locks the directory, as far as necessary.
+func (j *journal) lockDir() error {
+	err := os.MkdirAll(j.Dir, 0o700)
+	if err == nil && j.lock == nil {
+		j.lock, err = durable.Lock(filepath.Join(j.Dir, "lock"))
+	}
+	return err
+}
+
+// asidePath returns an unused name for a file that cannot be read.
+func (j *journal) asidePath() string {
+	aside := j.path() + ".damaged"
+	if _, err := os.Lstat(aside); err == nil {
+		aside += time.Now().UTC().Format(".20060102T150405.000")
+	}
+	return aside
 }
 
 // load reads the file, if there is one, into the table.
@@ -114,10 +141,7 @@ func (t *Table) load() error {
 		return err
 	}
 	if err != nil { // keep the file for inspection
-		aside := path + ".damaged"
-		if _, err := os.Lstat(aside); err == nil {
-			aside += time.Now().UTC().Format(".20060102T150405.000")
-		}
+		aside := t.journal.asidePath()
 		t.cfg.Metrics.damaged.Inc()
 		t.log.Error("journal cannot be read and was set aside; the announces in it are lost until their publishers repeat them",
 			"file", aside, "err", err)
@@ -269,6 +293,7 @@ func (t *Table) sync() {
 		err = j.append(records, waited)
 	}
 	if err != nil {
+		j.lastError.Store(err.Error())
 		m.failures.Inc()
 		if !j.failed {
 			t.log.Error("cannot write the journal, so announces fail with 503 unless an indexer accepts them in time; check the disk",
@@ -298,6 +323,15 @@ func (j *journal) append(records []byte, durably bool) error {
 
 // rewrite atomically replaces the journal file with a new file that contains only the given encoded announces.
 func (j *journal) rewrite(records [][]byte) error {
+	if err := j.lockDir(); err != nil {
+		return err
+	}
+	if j.unread {
+		if err := os.Rename(j.path(), j.asidePath()); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		j.unread = false
+	}
 	all := j.salt.appendHeader(nil)
 	for _, r := range records {
 		all = j.salt.appendRecord(all, recordPut, r)

@@ -1,6 +1,7 @@
 package announces
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -125,7 +126,12 @@ func (t *Table) Checks() []health.Check {
 	})
 	if t.journal != nil {
 		failed := &health.Growth{Within: time.Minute, Counters: []prometheus.Collector{m.failures}}
-		checks = append(checks, health.Check{Code: health.JournalFailed, Look: failed.Said("failed writes: %.0f")})
+		checks = append(checks, health.Check{Code: health.JournalFailed, Look: func(now time.Time) string {
+			if detail := failed.Said("failed writes: %.0f")(now); detail != "" {
+				return fmt.Sprintf("%s; the last one: %v", detail, t.journal.lastError.Load())
+			}
+			return ""
+		}})
 	}
 	if s := t.cfg.Standby; s != nil {
 		checks = append(checks, health.Check{Code: health.StandingBy, Look: func(time.Time) string {

@@ -4,6 +4,7 @@ package events
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -61,16 +62,17 @@ type Log struct {
 
 // Open returns a log that appends all events to the file at path, and the members' state changes to the file at
 // statesPath. It loads earlier state changes from statesPath. Either path may be empty. The counter is incremented for
-// each event that could not be written.
+// each event that could not be written. If a file cannot be opened, Open returns a usable log together with the error.
 func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger) (*Log, error) {
 	l := &Log{log: log, queue: make(chan Event, 2*maxQueue), dropped: dropped}
+	var errs []error
 	for _, f := range []*file{{path: path, limit: maxBytes}, {path: statesPath, limit: maxBytes, states: true}} {
 		if f.path == "" {
 			continue
 		}
 		kept, err := f.read()
 		if err != nil {
-			return nil, fmt.Errorf("events file: %w", err)
+			errs = append(errs, fmt.Errorf("events file: %w", err))
 		}
 		l.files = append(l.files, f)
 		if n := len(kept); n > 0 {
@@ -80,7 +82,7 @@ func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger)
 			l.states = lastEvents(slices.DeleteFunc(kept, func(e Event) bool { return e.State == "" }), maxStates)
 		}
 	}
-	return l, nil
+	return l, errors.Join(errs...)
 }
 
 // lastEvents returns up to limit events from the end of list.

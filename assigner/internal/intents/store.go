@@ -1,10 +1,14 @@
 package intents
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
+	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
@@ -25,6 +29,11 @@ type Config struct {
 	// Standby is true if this assigner is a standby. The field matters if both assigners' intents files were edited by
 	// hand, and the edits conflict. A standby gives edited lines a lower version number, so the primary's edits win.
 	Standby bool
+	// Replicated is true if all indexers can store the intents, and the list of members does not depend on them. The files are then
+	// just one replica: a damaged file is set aside, and a change takes effect even if it cannot be written.
+	Replicated bool
+	// Logger is required if Replicated is true.
+	Logger *slog.Logger
 	// ReadToken returns the token in a member's token file. It may be nil.
 	ReadToken func(file string) (string, error)
 	// CheckMember validates a member that another assigner has added. It returns an error if the member cannot join the
@@ -45,6 +54,7 @@ type Store struct {
 	mu      sync.Mutex // serializes changes; held while the files are written
 	changed atomic.Pointer[chan struct{}]
 	changes atomic.Uint64
+	unsaved atomic.Pointer[error] // see Unsaved
 }
 
 // state is an immutable version of a Store's content.
@@ -60,7 +70,8 @@ const versionsSuffix = ".versions"
 func Open(file string) (*Store, error) { return OpenConfig(Config{File: file}) }
 
 // OpenConfig returns a Store with the contents of the intents file. If the file does not exist, the first change
-// creates it. An invalid line in the file is an error, because guessing its meaning might drain the wrong indexer.
+// creates it. An invalid line in the file is an error, because guessing its meaning might drain the wrong indexer; but see
+// Config.Replicated.
 func OpenConfig(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, lost: true}
 	s.now.Store(&state{digest: poolstate.Set{}.Digest()})
@@ -68,25 +79,40 @@ func OpenConfig(cfg Config) (*Store, error) {
 	if cfg.File == "" {
 		return s, nil
 	}
-	f, err := os.Open(cfg.File)
-	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(filepath.Dir(cfg.File)); err != nil {
-			return nil, fmt.Errorf("intents file: %w; create the directory first", err)
-		}
+	err := s.read()
+	if err != nil && cfg.Replicated {
+		s.setAside(err)
 		return s, nil
 	}
+	return s, err
+}
+
+// read loads the files, if they exist.
+func (s *Store) read() error {
+	f, err := os.Open(s.cfg.File)
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(filepath.Dir(s.cfg.File)); err != nil && !s.cfg.Replicated {
+			return fmt.Errorf("intents file: %w; create the directory first", err)
+		}
+		return nil
+	}
 	if err != nil {
-		return nil, fmt.Errorf("intents file: %w", err)
+		return fmt.Errorf("intents file: %w", err)
 	}
 	defer f.Close()
-	in, err := parse(f)
-	if err != nil {
-		return nil, fmt.Errorf("intents file %s: %w; correct the line, or move the file away to restore the operators' requests from "+
-			"the indexers",
-			cfg.File, err)
+	var content bytes.Buffer
+	in, err := parse(io.TeeReader(f, &content))
+	if s.cfg.Replicated && (err != nil || isTruncated(content.Bytes())) {
+		return cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	s.lost = false
-	return s, s.load(in)
+	if err != nil {
+		return fmt.Errorf("intents file %s: %w; correct the line, or move the file away to restore the operators' requests from "+
+			"the indexers",
+			s.cfg.File, err)
+	}
+	err = s.load(in)
+	s.lost = err != nil
+	return err
 }
 
 // load combines the settings from the intents file with their version numbers from the versions file. If a line was
@@ -133,7 +159,7 @@ func (s *Store) Changed() <-chan struct{} { return *s.changed.Load() }
 // Changes returns how often the operator settings have changed since startup.
 func (s *Store) Changes() uint64 { return s.changes.Load() }
 
-// Change applies f to the operator settings and writes the result to disk. If f or the write fails, nothing changes.
+// Change applies f to the operator settings and writes the result to disk. If it returns an error, nothing changes.
 func (s *Store) Change(f func(*Requests) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +195,8 @@ func (s *Store) Values(prefix string) map[string]string { return s.now.Load().en
 func (s *Store) Value(key string) string { return s.now.Load().entries[key].Value }
 
 // ChangeValues applies f to the replicated values whose keys have the given prefix. It is meant for state, such as
-// tasks, that is replicated with the operator settings but does not appear in the intents file. If f or the write
-// fails, nothing changes.
+// tasks, that is replicated with the operator settings but does not appear in the intents file. If it returns an
+// error, nothing changes.
 func (s *Store) ChangeValues(prefix string, f func(values map[string]string) error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -256,7 +282,9 @@ func (s *Store) commit(entries poolstate.Set, settings *Requests) error {
 	if settings != nil {
 		next.requests = *settings
 	}
-	if err := s.write(next); err != nil {
+	if s.cfg.Replicated {
+		s.tryWrite(next)
+	} else if err := s.write(next); err != nil {
 		return fmt.Errorf("%w: the request was not applied, because it cannot be saved: intents file: %w", admin.ErrUnavailable, err)
 	}
 	s.now.Store(next)

@@ -23,7 +23,15 @@ func (o *Operators) Checks() []health.Check {
 		{Code: health.AssignerNoRoom, Look: o.noRoom},
 		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
 		{Code: health.DrainStuck, Look: o.stuckDrains},
+		{Code: health.ComponentFailed, Look: o.unsavedIntents},
 	}
+}
+
+func (o *Operators) unsavedIntents(time.Time) string {
+	if err := o.Requests.Unsaved(); err != nil {
+		return "the assigner cannot write its intents file, and relies on the replicas at the indexers: " + err.Error()
+	}
+	return ""
 }
 
 // unusableMembers describes the members that are unreachable, misconfigured, unwritable or in a crash loop. It omits members that

@@ -278,6 +278,9 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	switch {
 	case stored > 0:
 		return "", nil
+	case o.Requests.Unsaved() != nil:
+		return "", fmt.Errorf("%w: the command is in effect, but a restart would undo it, because no disk has stored it yet: %v",
+			admin.ErrUnavailable, o.Requests.Unsaved())
 	case o.Shared() && o.Pool.CanReplicate():
 		return "", fmt.Errorf("%w: no indexer has stored the command: it is in effect at this assigner, "+
 			"but the other assigner will not get it until an indexer responds", admin.ErrUnavailable)
