@@ -137,6 +137,9 @@ type Config struct {
 	// context. Left may be nil if AwayFor is zero.
 	AwayFor time.Duration
 	Left    func()
+	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the
+	// health condition component-failed. It may be nil.
+	ComponentFailure func() string
 	// ScrubInterval is how often the indexer reads its whole store in the background, to find damage. It defaults to
 	// DefaultScrubInterval. A negative value disables the scrub.
 	ScrubInterval time.Duration

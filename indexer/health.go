@@ -26,6 +26,7 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
+		{Code: health.StoreUnreadable, Look: func(time.Time) string { return errorString(ix.store.Condition().Unreadable) }},
 		{Code: health.StoreRestored, Look: func(time.Time) string { return ix.restored.Detail() }},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
 	}...)
@@ -38,6 +39,9 @@ func (ix *Indexer) newBoard() *health.Board {
 	}
 	if ix.mirror != nil || ix.mirrorFrom != nil {
 		checks = append(checks, ix.mirrorCheck())
+	}
+	if failure := ix.cfg.ComponentFailure; failure != nil {
+		checks = append(checks, health.Check{Code: health.ComponentFailed, Look: func(time.Time) string { return failure() }})
 	}
 	if ix.gossip != nil {
 		grown := &health.Growth{Within: recentWindow, Counters: []prometheus.Collector{ix.gossip.Dropped()}}

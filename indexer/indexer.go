@@ -220,6 +220,7 @@ func (ix *Indexer) open() error {
 		ReserveBytes:  uint64(st.MinFree()),
 		QuotaBytes:    ix.cfg.DiskQuotaBytes,
 		FreezePercent: ix.cfg.FreezePercent,
+		RestartHold:   ix.cfg.AwayFor,
 		Log:           ix.log,
 		Registerer:    ix.registry,
 	})

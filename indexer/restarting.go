@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -41,7 +42,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 		ix.cfg.Left()
 		return
 	}
-	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(holdings.HoldNoticeDelay)
+	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, diskwatch.RestartReason), time.Now().Add(holdings.HoldNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
 	if only := ix.unreplicatedPublishers(ctx, ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",

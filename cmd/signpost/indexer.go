@@ -289,7 +289,7 @@ func runJoinedIndexer(s *service, cfg indexer.Config) error {
 		return err
 	}
 	return s.runNode(node.Config{Member: member, Indexer: &cfg}, readyLine{}, func(n *node.Node) settings.Live {
-		return indexerLive(n.Indexer, cfg)
+		return indexerLive(n.Indexer(), cfg)
 	})
 }
 

@@ -179,8 +179,8 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 	}
 	s.closers = append(s.closers, n.Close)
 	ready.ID, ready.Pool, ready.Metrics = cfg.Member.Self().ID.String(), cfg.Member.Address(), baseURL(cfg.Metrics)
-	if n.Indexer != nil {
-		ready.describeIndexer(n.Indexer, *cfg.Indexer)
+	if ix := n.Indexer(); ix != nil {
+		ready.describeIndexer(ix, *cfg.Indexer)
 	}
 	return explainRemoval(n.Run(s.c.Context, func(front node.Task) error {
 		s.tasks = append(s.tasks, front)

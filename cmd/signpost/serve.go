@@ -83,7 +83,7 @@ func runServe(s *service) error {
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
 		printNextSteps(c, member, public)
 		live := frontendLive(n.Frontend, *daemons.Frontend)
-		live[flagFreezeAt] = func(c *cli.Context) { n.Indexer.SetFreezePercent(c.Float64(flagFreezeAt)) }
+		live[flagFreezeAt] = func(c *cli.Context) { n.SetFreezePercent(c.Float64(flagFreezeAt)) }
 		return live
 	})
 }

@@ -180,14 +180,16 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	if err != nil {
 		return err
 	}
-	m.w.locked(func() { p.indexer, p.member = n.Indexer, member })
+	m.w.locked(func() { p.indexer, p.member = n.Indexer(), member })
+	stopFollowing := m.followIndexer(p, n)
 	err = n.Run(signaled, func(front node.Task) error { return front(ctx) })
+	stopFollowing()
 	m.w.locked(func() {
-if m.proc == p {
-m.noteContent()
-}
-p.indexer, p.member = nil, nil
-})
+		if m.proc == p {
+			m.noteContent()
+		}
+		p.indexer, p.member = nil, nil
+	})
 	return errors.Join(err, n.Close())
 }
 
@@ -245,4 +247,20 @@ func (w *world) workingMember(except *machine) *machine {
 		}
 	}
 	return nil
+}
+
+// followIndexer keeps p.indexer up to date while a node closes its indexer and opens it again, which takes at least a second.
+func (m *machine) followIndexer(p *process, n *node.Node) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		for range wait.Ticks(ctx, 500*time.Millisecond) {
+			m.w.locked(func() {
+				if ix := n.Indexer(); ix != p.indexer && ctx.Err() == nil {
+					p.indexer = ix
+					m.w.forgetVolatile()
+				}
+			})
+		}
+	}()
+	return cancel
 }

@@ -11,8 +11,8 @@ import (
 )
 
 // holdFile, in the data directory, stores the maintenance hold: the indexer's promise to stay frozen until a given
-// time. Frontends rely on that promise even while the indexer is down, so the indexer refuses to start if the file is
-// unreadable.
+// time. Frontends rely on that promise even while the indexer is down, so an unreadable file is not ignored; see
+// assumedHold.
 const holdFile = "hold.json"
 
 // hold is a maintenance hold: the indexer's promise to stay frozen until a given time. The zero value means no hold.
@@ -30,9 +30,7 @@ type hold struct {
 func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
-		return h, fmt.Errorf(
-			"read the end time of the indexer's maintenance freeze: %w; if the indexer was not frozen for maintenance within the last "+
-				"hour, delete the file", err)
+		return h, err
 	}
 	if h.Length <= 0 || h.Length > admin.MaxHold {
 		h.Length = admin.MaxHold
@@ -49,6 +47,23 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 		log.Warn("cannot save the new end of the maintenance freeze; the next start will repeat the freeze", "err", err)
 	}
 	return h, nil
+}
+
+// RestartReason is the reason for the hold that an indexer starts when it shuts down.
+const RestartReason = "it is being restarted"
+
+// assumedHold replaces a hold whose file is unreadable. It lasts as long as the promise can have, given why the store is frozen.
+func (w *Watch) assumedHold(path string, restartHold time.Duration) hold {
+	h := hold{path: path, Length: admin.MaxHold}
+	state := w.Frozen()
+	if !state.Frozen {
+		return h
+	}
+	if state.Why == RestartReason && restartHold > 0 {
+		h.Length = restartHold
+	}
+	h.Until = time.Now().Add(h.Length)
+	return h
 }
 
 // HeldUntil returns the end time of the last maintenance hold, which may be in the past. It returns the zero time if

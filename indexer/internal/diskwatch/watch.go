@@ -42,10 +42,11 @@ type Store interface {
 type Config struct {
 	Store         Store
 	DataDir       string
-	MirrorDir     string  // empty unless the indexer writes a mirror to a local directory
-	ReserveBytes  uint64  // the space that must stay free on the store's file system
-	QuotaBytes    int64   // the limit of the store's size; 0 for none
-	FreezePercent float64 // negative if the indexer never freezes automatically
+	MirrorDir     string        // empty unless the indexer writes a mirror to a local directory
+	ReserveBytes  uint64        // the space that must stay free on the store's file system
+	QuotaBytes    int64         // the limit of the store's size; 0 for none
+	FreezePercent float64       // negative if the indexer never freezes automatically
+	RestartHold   time.Duration // the length of a hold with RestartReason
 	Log           *slog.Logger
 	Registerer    prometheus.Registerer
 }
@@ -91,12 +92,14 @@ func Open(cfg Config) (*Watch, error) {
 		limit:   cfg.FreezePercent,
 		volumes: volumes,
 	}
-	w.hold, err = readHold(filepath.Join(cfg.DataDir, holdFile), cfg.Log)
-	if err != nil {
-		return nil, err
-	}
 	w.metrics.limit.Set(w.limit)
 	w.last.Store(&report{percent: -1, limit: w.limit})
+	path := filepath.Join(cfg.DataDir, holdFile)
+	if w.hold, err = readHold(path, cfg.Log); err != nil {
+		w.hold = w.assumedHold(path, cfg.RestartHold)
+		cfg.Log.Warn("cannot read the end time of the last maintenance freeze; assuming the latest possible one",
+			"left", w.hold.remaining(time.Now()).Round(time.Second), "err", err)
+	}
 	return w, nil
 }
 

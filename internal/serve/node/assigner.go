@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"reflect"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +23,17 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// After a failure, a machine declines the role for a time between these bounds, which lets another machine claim it.
+	minDecline = 15 * time.Second
+	maxDecline = time.Minute
+	// gossipRetry is the interval between attempts to open the gossip port.
+	gossipRetry = 10 * time.Second
+	// failureWindow is how long a failure is reported if there is no further attempt, because other machines have the roles.
+	failureWindow = 5 * time.Minute
 )
 
 // assignerRole runs an assigner while the directory gives this machine that role.
@@ -30,6 +43,32 @@ type assignerRole struct {
 	gossip   *gossip.Config // may be nil
 	metrics  net.Listener   // may be nil
 	log      *slog.Logger
+	// shared is true if the process runs other daemons, which a failure of the assigner must not stop.
+	shared bool
+
+	lastFailure atomic.Pointer[failure]
+}
+
+type failure struct {
+	detail string
+	at     time.Time
+}
+
+// noteFailure records a problem for recentFailure, and logs it if it is new.
+func (r *assignerRole) noteFailure(consequence string, err error) {
+	detail := consequence + ": " + err.Error()
+	if detail != r.recentFailure() {
+		r.log.Error(consequence+"; will retry", "err", err)
+	}
+	r.lastFailure.Store(&failure{detail, time.Now()})
+}
+
+// recentFailure returns the detail of the health condition, or "".
+func (r *assignerRole) recentFailure() string {
+	if last := r.lastFailure.Load(); last != nil && time.Since(last.at) < failureWindow {
+		return last.detail
+	}
+	return ""
 }
 
 // duty is the part of an assigner's configuration that cannot change while it runs. It is zero for a machine without the role.
@@ -53,8 +92,22 @@ func (r *assignerRole) dutyIn(d *membership.Directory) (duty, error) {
 	return result, err
 }
 
-// run performs one duty after another until ctx ends.
+// run performs the machine's duties until ctx ends. After a failure, it leaves them to other machines for a while.
 func (r *assignerRole) run(ctx context.Context) error {
+	for failures := 1; ; failures++ {
+		err := r.performAll(ctx)
+		if !r.shared || ctx.Err() != nil {
+			return err
+		}
+		r.noteFailure("this machine cannot run an assigner", err)
+		r.member.DeclineAssigner(true)
+		wait.For(ctx, wait.Backoff(failures, minDecline, maxDecline))
+		r.member.DeclineAssigner(false)
+	}
+}
+
+// performAll performs one duty after another, until ctx ends or the assigner fails.
+func (r *assignerRole) performAll(ctx context.Context) error {
 	for ctx.Err() == nil {
 		d := r.member.Directory()
 		current, err := r.dutyIn(d)
@@ -78,19 +131,23 @@ func (r *assignerRole) run(ctx context.Context) error {
 
 // perform runs an assigner until ctx ends or the duty changes.
 func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
-	if err := os.MkdirAll(filepath.Dir(r.template.Operating.IntentsFile), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Dir(r.template.Operating.IntentsFile), 0o700); err != nil && !r.shared {
 		return err
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	cfg := r.config(current)
 	cfg.Registerer = registry
+	var gossipErr error
 	if r.gossip != nil {
 		gossipConfig := *r.gossip
 		gossipConfig.Registerer = registry
-		if cfg.Gossip, err = gossip.Open(gossipConfig); err != nil {
-			return err
-		}
+		cfg.Gossip, gossipErr = gossip.Open(gossipConfig)
+	}
+	if gossipErr != nil && !r.shared {
+		return gossipErr
+	}
+	if cfg.Gossip != nil {
 		defer func() { err = errors.Join(err, cfg.Gossip.Close()) }()
 	}
 	list := &memberList{member: r.member, applied: cfg.Members}
@@ -103,6 +160,14 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	defer stop()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return list.assigner.Run(ctx) })
+	if gossipErr == nil {
+		r.lastFailure.Store(nil)
+	} else {
+		g.Go(func() error {
+			defer stop() // the next assigner starts with gossip
+			return r.awaitGossip(ctx, gossipErr)
+		})
+	}
 	if r.metrics != nil {
 		metrics := list.assigner.Health().Beside(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 		g.Go(func() error { return api.Serve(ctx, r.metrics, metrics, r.log) })
@@ -126,6 +191,20 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 		return nil
 	})
 	return g.Wait()
+}
+
+// awaitGossip waits until the gossip port can be opened, or until ctx ends. err is the result of the first attempt.
+func (r *assignerRole) awaitGossip(ctx context.Context, err error) error {
+	for {
+		r.noteFailure("this machine's assigner receives announces only over HTTP, because it cannot use --listen-p2p", err)
+		if !wait.For(ctx, gossipRetry) {
+			return nil
+		}
+		var probe *gossip.Node
+		if probe, err = gossip.Open(*r.gossip); err == nil {
+			return probe.Close()
+		}
+	}
 }
 
 func (r *assignerRole) config(d duty) assigner.Config {

@@ -56,8 +56,9 @@ type Node struct {
 	tasks   []Task        // everything except the frontend
 	wait    time.Duration // for an assigner
 
-	// Indexer and Frontend are nil if the machine has none. Frontend is set just before Run calls its argument.
-	Indexer  *indexer.Indexer
+	indexer indexerRole
+
+	// Frontend is nil if the machine has none. It is set just before Run calls its argument.
 	Frontend *frontend.Frontend
 }
 
@@ -76,25 +77,27 @@ func Open(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	access := cfg.Member.AdminAccess(cfg.Audit)
+	role := &assignerRole{member: cfg.Member, gossip: cfg.Gossip, log: cfg.Log, shared: cfg.Indexer != nil}
 	if ix := cfg.Indexer; ix != nil {
 		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
 		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
-		if n.Indexer, err = indexer.OpenOn(cfg.Member.Host(), cfg.StoreFS, *ix); err != nil {
+		ix.ComponentFailure = role.recentFailure
+		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
+		if err := n.indexer.start(); err != nil {
 			return nil, err
 		}
-		n.tasks = append(n.tasks, n.Indexer.Run, func(ctx context.Context) error { return cfg.Member.GuardNewPool(ctx, n.hasContent) })
+		n.tasks = append(n.tasks, n.indexer.run, func(ctx context.Context) error { return cfg.Member.GuardNewPool(ctx, n.hasContent) })
 	}
 	if f := cfg.Frontend; f != nil {
 		n.configureFrontend(f)
-		f.AllowPrivate = f.AllowPrivate || n.Indexer != nil && settings.AllowPrivate
+		f.AllowPrivate = f.AllowPrivate || cfg.Indexer != nil && settings.AllowPrivate
 	}
 	if cfg.Assigner != nil {
 		cfg.Assigner.Operating.Access = access
-		role := &assignerRole{
-			member: cfg.Member, template: *cfg.Assigner, gossip: cfg.Gossip, metrics: n.metricsListener("/assigner"), log: cfg.Log,
-		}
+		role.template = *cfg.Assigner
+		role.metrics = n.metricsListener("/assigner")
 		n.tasks = append(n.tasks, func(ctx context.Context) error {
 			n.awaitIndexer(ctx)
 			return role.run(ctx)
@@ -113,8 +116,12 @@ func Open(cfg Config) (*Node, error) {
 
 // hasContent reports whether the machine's indexer has any publisher. In case of doubt, it reports true.
 func (n *Node) hasContent(ctx context.Context) bool {
-	assigned, assignedErr := n.Indexer.Admin().Assigned(ctx)
-	unassigned, err := n.Indexer.Admin().Preferred(ctx)
+	ix := n.Indexer()
+	if ix == nil {
+		return true
+	}
+	assigned, assignedErr := ix.Admin().Assigned(ctx)
+	unassigned, err := ix.Admin().Preferred(ctx)
 	return len(assigned)+len(unassigned) > 0 || assignedErr != nil || err != nil
 }
 
@@ -142,8 +149,13 @@ func (n *Node) configureFrontend(f *frontend.Config) {
 		}
 		return urls
 	}
-	if n.Indexer != nil {
-		f.Local = &frontend.LocalIndexer{Finder: n.Indexer.Finder(), URL: member.FindURL}
+	if first := n.Indexer(); first != nil {
+		f.Local = &frontend.LocalIndexer{Finder: first.Finder(), URL: func() string {
+			if n.Indexer() != first {
+				return "" // the frontend queries a reopened indexer like any other member
+			}
+			return member.FindURL()
+		}}
 	}
 }
 
@@ -185,7 +197,7 @@ func (n *Node) awaitIndexer(ctx context.Context) {
 	case <-ctx.Done():
 	case <-n.cfg.Member.Registered():
 	}
-	for n.Indexer != nil && !n.cfg.Member.IndexerIsServing() && wait.For(ctx, time.Millisecond) {
+	for n.Indexer() != nil && !n.cfg.Member.IndexerIsServing() && wait.For(ctx, time.Millisecond) {
 	}
 }
 
@@ -208,8 +220,8 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 
 // Close closes the indexer.
 func (n *Node) Close() error {
-	if n.Indexer == nil {
-		return nil
+	if ix := n.Indexer(); ix != nil {
+		return ix.Close()
 	}
-	return n.Indexer.Close()
+	return nil
 }
