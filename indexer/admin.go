@@ -8,6 +8,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/roles"
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
@@ -40,7 +41,7 @@ func (ix *Indexer) IngestOperator() admin.IngestOperator { return ix.admin }
 func (ix *Indexer) Snapshots() admin.Snapshotter { return ix.checkpoints }
 
 // poolStateFile is the file in the data directory that stores this indexer's copy of the pool's operator settings.
-const poolStateFile = "poolstate.json"
+const poolStateFile = backupfile.Intents
 
 // openPoolState returns the HTTP handler that stores and serves this indexer's copy of the pool's operator settings.
 func (ix *Indexer) openPoolState() http.Handler {

@@ -75,6 +75,7 @@ func poolCommand() *cli.Command {
 			pageCommand(),
 			newTokenCommand(),
 			rotateTokenCommand(),
+			poolSnapshotCommand(),
 			upgradeCommand(),
 			reindexCommand(),
 			tasksCommand(),

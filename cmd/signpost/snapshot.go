@@ -2,21 +2,26 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/serve/backup"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
@@ -34,16 +39,22 @@ func snapshotCommand() *cli.Command {
 			"Run it on the indexer's machine, as the indexer's user. Each indexer needs its own DEST, to\n"+
 			"which the command copies only new files. A snapshot does not include identity.key or the index\n"+
 			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
-			"buckets.",
-		askIndexer(runSnapshot),
+			"buckets. To back up all machines of a pool, use signpost pool snapshot.",
+		askIndexer(runSnapshot), snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
+}
+
+// snapshotFlags returns the flags that snapshot and pool snapshot share.
+func snapshotFlags(withKeysUsage string) []cli.Flag {
+	return []cli.Flag{
 		&cli.IntFlag{Name: flagKeep, EnvVars: settings.Env(flagKeep),
 			Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
 		stringFlag(flagRate, "0", "copy at most `BYTES` per second; 0 for no limit"),
-		boolFlag(flagWithKeys, "add the indexer's private key and the index secret to the snapshot, unencrypted"),
+		boolFlag(flagWithKeys, withKeysUsage),
 		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory",
 			EnvVars: settings.Env(flagIndexSecret),
 			Usage:   "`FILE` with the pool's index secret, for --with-keys"},
-		logLevelFlag())
+		logLevelFlag(),
+	}
 }
 
 // snapshotResult is what snapshot prints.
@@ -56,6 +67,9 @@ type snapshotResult struct {
 	CopiedBytes int64
 	Removed     int     // older snapshots that were deleted
 	Seconds     float64 // duration of the copy
+	// Machine and Source are set in the backup of a pool. They are the machine's address, and the argument for restore.
+	Machine string `json:",omitempty"`
+	Source  string `json:",omitempty"`
 }
 
 func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) snapshotResult {
@@ -63,79 +77,46 @@ func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) s
 		CopiedBytes: bytes, Seconds: took.Seconds()}
 }
 
-func runSnapshot(c *cli.Context, client *admin.Client) error {
-	cfg := snapshot.TakeConfig{URL: c.Args().First(), Keep: c.Int(flagKeep)}
+// backupConfig parses the flags of snapshotFlags. keys is used only with --with-keys.
+func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string, error)) (cfg backup.Config, err error) {
+	cfg.URL, cfg.Keep = c.Args().First(), c.Int(flagKeep)
 	if cfg.Keep < 0 {
-		return misused("--%s %d: give a number of snapshots, or 0 for all", flagKeep, cfg.Keep)
+		return cfg, misused("--%s %d: give a number of snapshots, or 0 for all", flagKeep, cfg.Keep)
+	}
+	if c.Bool(flagWithKeys) {
+		cfg.Keys = keys
 	}
 	var rateErr, logErr error
 	cfg.RateBytes, rateErr = byteSize(c, flagRate)
 	cfg.Logger, _, logErr = newLogger(c)
-	if err := errors.Join(rateErr, logErr); err != nil {
-		return err
-	}
-	point, err := client.BeginSnapshot(c.Context)
+	return cfg, errors.Join(rateErr, logErr)
+}
+
+func runSnapshot(c *cli.Context, client *admin.Client) error {
+	cfg, err := backupConfig(c, func(point admin.Checkpoint) (map[string]string, error) {
+		files, err := secretFiles(c, point.DataDir, point)
+		if err == nil {
+			files[snapshot.IdentityFile] = filepath.Join(point.DataDir, snapshot.IdentityFile)
+		}
+		return files, err
+	})
 	if err != nil {
 		return err
 	}
-	taken, err := takeSnapshot(c, client, point, cfg)
+	taken, err := backup.Local(c.Context, client, cfg)
 	if err != nil {
 		return err
 	}
 	return printSnapshot(c, taken)
 }
 
-// takeSnapshot copies a checkpoint that the indexer has made of its store, and then releases the checkpoint. The
-// indexer deletes a checkpoint whose lease expires, so takeSnapshot renews the lease while it copies.
-func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, cfg snapshot.TakeConfig) (taken snapshot.Taken, err error) {
-	ctx, stop := context.WithCancel(c.Context)
-	cfg.Held = func(ctx context.Context) error { return client.RenewSnapshot(ctx, point.ID) }
-	go func() {
-		pause := max(time.Duration(point.LeaseSeconds*float64(time.Second))/5, 10*time.Millisecond)
-		// A failed renewal is ignored here, because snapshot.Take checks the lease itself.
-		_ = pollUntil(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil })
-	}()
-	defer func() {
-		stop()
-		// Release the checkpoint even if the command was interrupted.
-		end, cancel := context.WithTimeout(context.WithoutCancel(c.Context), releaseTimeout)
-		defer cancel()
-		if endErr := client.EndSnapshot(end, point.ID); endErr != nil && !errors.Is(endErr, admin.ErrNotFound) {
-			cfg.Logger.Warn("cannot release the indexer's checkpoint; the indexer will remove it automatically", "err", endErr)
-		}
-	}()
-	if _, err := os.Stat(filepath.Join(point.Dir, "FORMAT")); err != nil {
-		return taken, fmt.Errorf("read the indexer's checkpoint: %w; run signpost snapshot on the indexer's machine, as its user", err)
-	}
-	cfg.Checkpoint = point.Dir
-	cfg.Head = snapshot.Manifest{Time: point.Time, Node: point.Node, Format: point.Format, Secret: point.Secret,
-		Postings: point.Postings, Records: point.Records}
-	for _, m := range point.Marks {
-		cfg.Head.Marks = append(cfg.Head.Marks, snapshot.Mark(m))
-	}
-	if cfg.Private, err = privateFiles(c, point); err != nil {
-		return taken, err
-	}
-	taken, err = snapshot.Take(ctx, cfg)
-	if err != nil && errors.Is(cfg.Held(ctx), admin.ErrNotFound) {
-		err = fmt.Errorf("the indexer removed the checkpoint, because it restarted or was unreachable for too long: %w", err)
-	}
-	return taken, err
-}
-
-// releaseTimeout is the timeout for releasing a checkpoint.
-const releaseTimeout = 30 * time.Second
-
-// privateFiles returns the key files to include with --with-keys, as a map from name to path.
-func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, error) {
-	if !c.Bool(flagWithKeys) {
-		return nil, nil
-	}
-	files := map[string]string{snapshot.IdentityFile: filepath.Join(point.DataDir, snapshot.IdentityFile)}
+// secretFiles returns the file on this machine that has the index secret of a checkpoint, as a map from name to path.
+func secretFiles(c *cli.Context, dataDir string, point admin.Checkpoint) (map[string]string, error) {
+	files := make(map[string]string)
 	if point.Secret == store.SecretID(nil) { // the store was created without a secret
 		return files, nil
 	}
-	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(point.DataDir, snapshot.SecretFile))
+	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(dataDir, snapshot.SecretFile))
 	b, err := readSecret(secret)
 	if err != nil {
 		return nil, err
@@ -183,7 +164,8 @@ func restoreCommand() *cli.Command {
 			"  signpost restore ./backup/indexer-1 --data ./restored --index-secret /etc/signpost/index-secret\n\n" +
 			"Then start an indexer with that --data: it fetches what is newer than the snapshot. With\n" +
 			"--identity it keeps its previous identity; without it, the pool sees a new indexer. If the\n" +
-			"command was killed, run it again. doc/manual/recovery.md has the complete procedure.",
+			"command was killed, run it again. The backup of a pool has a SOURCE for each machine, which\n" +
+			"--list shows. doc/manual/recovery.md has the complete procedure.",
 		Flags: []cli.Flag{
 			stringFlag(flagData, "", "`DIR` to restore to, missing or empty (required without --list)"),
 			stringFlag(flagSnapshot, "", "`ID` of the snapshot (default: the newest)"),
@@ -225,6 +207,12 @@ func runRestore(c *cli.Context) error {
 		}
 	}
 	done, err := snapshot.Restore(c.Context, cfg)
+	if errors.Is(err, snapshot.ErrNotFound) {
+		if folders, _ := backup.Folders(c.Context, cfg.URL); len(folders) > 0 {
+			return misused("%s is the backup of a pool; give the folder of one machine, such as %s. --%s shows all of them",
+				cfg.URL, folders[0], flagList)
+		}
+	}
 	switch {
 	case errors.Is(err, snapshot.ErrNoSecret):
 		return misused("%v; give the pool's --%s file: every indexer of the pool has it", err, flagIndexSecret)
@@ -254,11 +242,31 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 		fmt.Fprintf(c.App.ErrWriter, "the restored indexer has the identity %s, "+
 			"but the snapshot was taken of indexer %s\n", identity, m.Node)
 	}
+	roster, ok := backup.RosterOf(m)
+	delete(roster.Indexers, m.Node.String())
+	switch {
+	case !ok:
+		fmt.Fprintln(c.App.ErrWriter, "the snapshot does not say whether the index had other machines. If signpost serve starts a new\n"+
+			"pool with it, lookups that find nothing return 503 until you confirm that the pool is complete:\n"+
+			"  signpost pool remove", membership.UnknownMachinesAddress(), "--data", cfg.Dir)
+	case len(roster.Indexers) > 0:
+		fmt.Fprintf(c.App.ErrWriter, "the pool also had %s. Join this machine to the running pool, or restore those too\n",
+			api.PlainText(strings.Join(slices.Sorted(maps.Values(roster.Indexers)), ", "), 0))
+	}
 	return nil
 }
 
 func listSnapshots(c *cli.Context) error {
 	list, err := snapshot.List(c.Context, c.Args().First())
+	if len(list) == 0 && err == nil {
+		folders, err := backup.Folders(c.Context, c.Args().First())
+		if err != nil {
+			return fmt.Errorf("list snapshots: %w", err)
+		}
+		if len(folders) > 0 {
+			return listPoolSnapshots(c, folders)
+		}
+	}
 	out := make([]snapshotResult, len(list))
 	var rows [][]any
 	for n, m := range list {

@@ -9,7 +9,7 @@
 //
 // A place holds content-addressed files and one manifest per snapshot:
 //
-//	snapshots/20260102T150405.000Z.json   lists the files of the data directory
+//	snapshots/20260102T150405.000Z.json   lists the files of the data directory, and has the pool's state
 //	files/<sha256, hex>                   stored once, shared between snapshots
 //	.signpost-uploaded/<sha256, hex>      marks the file of that name as written by Signpost
 //

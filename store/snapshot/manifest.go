@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -47,9 +49,7 @@ const (
 	formatFile   = "store/FORMAT"
 	IdentityFile = "identity.key"
 	SecretFile   = "index-secret"
-	// restoredFile is the name of an empty marker file that a restore creates. The file tells the indexer that
-	// publishers' chains may have advanced since the snapshot. Package indexer defines the same name.
-	restoredFile = "restored"
+	restoredFile = backupfile.Restored
 )
 
 // Manifest describes a snapshot and lists its files.
@@ -66,7 +66,19 @@ type Manifest struct {
 	// Marks holds each publisher's progress. The snapshot contains at least this much of each chain.
 	Marks []Mark `json:",omitempty"`
 	Files []File
+	// State has the pool's intents, machines and settings. These files are not in Files, because older releases reject a manifest that
+	// lists an unknown file, and must be able to restore the store.
+	State []StateFile `json:",omitempty"`
 }
+
+// StateFile is a small file of the data directory whose content is in the manifest. Restore ignores those that it does not know.
+type StateFile struct {
+	Path    string
+	Content []byte
+	SHA256  string // hex-encoded
+}
+
+func (f StateFile) sum() string { return fmt.Sprintf("%x", sha256.Sum256(f.Content)) }
 
 // Mark is a publisher's checkpoint: the newest advertisement that is fully processed, along with all older ones.
 type Mark struct {
@@ -134,6 +146,11 @@ func (m Manifest) check() error {
 			return fmt.Errorf("manifest names file %q: %w", f.Path, ErrDamaged)
 		}
 		seen[f.Path] = true
+	}
+	for _, f := range m.State {
+		if f.SHA256 != f.sum() {
+			return fmt.Errorf("manifest has the wrong checksum for %.100q: %w", f.Path, ErrDamaged)
+		}
 	}
 	if !seen[formatFile] {
 		return fmt.Errorf("manifest without %s: %w", formatFile, ErrDamaged)

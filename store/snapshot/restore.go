@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
@@ -120,6 +121,11 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 		return err
 	}
 	given := map[string][]byte{SecretFile: cfg.Secret, IdentityFile: cfg.Identity, restoredFile: {}}
+	for _, f := range m.State {
+		if f.Path == backupfile.Intents || f.Path == backupfile.Roster {
+			given[f.Path] = f.Content
+		}
+	}
 	if err := checkNoOverwrite(cfg.Dir, m, given); err != nil {
 		return err
 	}
@@ -182,10 +188,13 @@ func fetchAll(ctx context.Context, p *place, m Manifest, tmp string) error {
 }
 
 // topLevelFiles lists the files that a restore moves into the data directory before it moves the store.
-var topLevelFiles = []string{IdentityFile, SecretFile, restoredFile}
+var topLevelFiles = []string{IdentityFile, SecretFile, restoredFile, backupfile.Intents, backupfile.Roster}
 
 // moveIn moves the restored files into the data directory. It moves the store last.
 func moveIn(dir, tmp string) error {
+	if err := os.Remove(filepath.Join(dir, backupfile.MustJoin)); err != nil && !isMissing(err) {
+		return err
+	}
 	for _, name := range append(slices.Clone(topLevelFiles), storeDir) {
 		err := os.Rename(filepath.Join(tmp, name), filepath.Join(dir, name))
 		if err != nil && (name == storeDir || !isMissing(err)) {

@@ -8,9 +8,11 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+
+	"github.com/signpost-index/signpost/internal/backupfile"
 )
 
-// checkEmpty returns ErrNotEmpty if dir contains anything but lost+found and the remains of an interrupted restore.
+// checkEmpty returns ErrNotEmpty if dir contains anything but lost+found and the remains of an interrupted restore or a refused start.
 func checkEmpty(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !isMissing(err) {
@@ -19,7 +21,7 @@ func checkEmpty(dir string) error {
 	killed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoreTempDir && e.IsDir() })
 	for _, e := range entries {
 		begun := killed && (e.Name() == restoreTempDir || slices.Contains(topLevelFiles, e.Name()))
-		if !begun && e.Name() != "lost+found" {
+		if !begun && e.Name() != "lost+found" && e.Name() != backupfile.MustJoin {
 			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, dir, e.Name())
 		}
 	}

@@ -7,12 +7,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"maps"
-	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -26,11 +22,13 @@ import (
 const workers = 4
 
 // TakeConfig specifies the source and target of a snapshot. The fields URL, Checkpoint and Head are required. Head is
-// the template for the new manifest: Take fills in its Version, ID and Files.
+// the template for the new manifest: Take fills in its Version, ID and Files, and the checksums in State.
 type TakeConfig struct {
 	URL        string // the backup location, in the syntax of objects.Parse
 	Checkpoint string // the directory of a store's checkpoint
 	Head       Manifest
+	// Sources, if not empty, lists the files of the checkpoint, and replaces Checkpoint.
+	Sources []Source
 	// Private lists secret files to include. It maps IdentityFile or SecretFile to the local path of that file.
 	Private map[string]string
 	// Keep is the number of snapshots to retain, including the new one. Zero retains all.
@@ -101,6 +99,10 @@ func (t *taker) take(ctx context.Context) (err error) {
 	}
 	m := t.cfg.Head
 	m.Version, m.ID = manifestVersion, nextID(m.Time, t.ids)
+	m.State = slices.Clone(m.State)
+	for n, f := range m.State {
+		m.State[n].SHA256 = f.sum()
+	}
 	if m.Files, err = t.copyAll(ctx); err != nil {
 		return err
 	}
@@ -152,30 +154,20 @@ func (t *taker) loadLastManifest(ctx context.Context) error {
 
 // copyAll copies the checkpoint and the secret files to the backup location, and returns their manifest entries.
 func (t *taker) copyAll(ctx context.Context) ([]File, error) {
-	sources := make(map[string]string) // maps a path in the data directory to the local file
-	err := filepath.WalkDir(t.cfg.Checkpoint, func(file string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
-		}
-		rel, err := filepath.Rel(t.cfg.Checkpoint, file)
-		sources[path.Join(storeDir, filepath.ToSlash(rel))] = file
-		return err
-	})
+	sources, err := t.cfg.allSources()
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(sources, t.cfg.Private)
-	paths := slices.Sorted(maps.Keys(sources))
-	files := make([]File, len(paths))
+	files := make([]File, len(sources))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
-	for n, name := range paths {
+	for n, source := range sources {
 		g.Go(func() (err error) {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if files[n], err = t.copyOne(ctx, name, sources[name]); err != nil {
-				return fmt.Errorf("copy %s: %w", name, err)
+			if files[n], err = t.copyOne(ctx, source); err != nil {
+				return fmt.Errorf("copy %s: %w", source.Path, err)
 			}
 			return nil
 		})
@@ -183,20 +175,16 @@ func (t *taker) copyAll(ctx context.Context) ([]File, error) {
 	return files, g.Wait()
 }
 
-func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
-	info, err := os.Stat(file)
-	if err != nil {
-		return File{}, err
-	}
-	f := File{Path: name, Bytes: info.Size(), Changed: info.ModTime().UTC()}
+func (t *taker) copyOne(ctx context.Context, source Source) (File, error) {
+	f := File{Path: source.Path, Bytes: source.Bytes, Changed: source.Changed.UTC()}
 	if f.Bytes == 0 {
 		f.SHA256 = emptySum
 		return f, nil
 	}
-	if old, ok := t.known[name]; ok && old.Bytes == f.Bytes && old.Changed.Equal(f.Changed) && t.isStored(old.SHA256, f.Bytes) {
+	if old, ok := t.known[f.Path]; ok && old.Bytes == f.Bytes && old.Changed.Equal(f.Changed) && t.isStored(old.SHA256, f.Bytes) {
 		return old, nil
 	}
-	from, err := os.Open(file)
+	from, err := source.Open(ctx)
 	if err != nil {
 		return f, err
 	}

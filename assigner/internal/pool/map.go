@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -157,9 +158,9 @@ func (p *Pool) Restarted() {
 // does not apply.
 //
 // The assumption is safe only if n cannot have any content of its own. That is certain if n is not in the newest pool
-// map, or if n joined after this assigner started. The caller holds mu.
+// map, or if n joined after this assigner started, unless n stands for a machine that is being restored. The caller holds mu.
 func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time) {
-	if n.facts != nil || n.poolMap.oldUnread && p.newestMap == nil {
+	if n.facts != nil || n.poolMap.oldUnread && p.newestMap == nil || lost.IsUnrestored(n.Admin) {
 		return until
 	}
 	held := func(t time.Time) {

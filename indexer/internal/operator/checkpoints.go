@@ -16,13 +16,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/store"
 )
 
 const (
-	// CheckpointDir is the directory for checkpoints of the store. It is inside the data directory, so that a
-	// checkpoint can use hard links to the store's files.
-	CheckpointDir = "checkpoint"
+	// CheckpointDir is the directory for checkpoints of the store.
+	CheckpointDir = backupfile.Checkpoints
 	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
 	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute

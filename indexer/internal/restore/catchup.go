@@ -56,11 +56,15 @@ func (r *Tracker) CurrentFor(id peer.ID, unavailable bool, failing []cid.Cid) ti
 	return max(time.Since(role.Time), 0)
 }
 
-// CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain.
+// CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain, or if the
+// whole pool was restored. It must not be called concurrently.
 func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return
+	}
+	if r.wholePool {
+		r.noteFailures(copier.PublisherUnavailable)
 	}
 	var wanted []copies.Part
 	for _, id := range *waiting {

@@ -20,14 +20,15 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
 // MarkerFile is an empty marker file in the data directory. signpost restore creates it, and the indexer removes it
-// when it has caught up. The name must match that in package store/snapshot.
-const MarkerFile = "restored"
+// when it has caught up.
+const MarkerFile = backupfile.Restored
 
 // Config holds the settings and components that a Tracker uses.
 type Config struct {
@@ -47,8 +48,8 @@ type Tracker struct {
 	cfg  Config
 	path string
 	all  []peer.ID // the publishers in the store when it was opened
-	// heads holds the first head that was fetched from each publisher. Only UpdateWaiting uses it.
-	heads map[peer.ID]cid.Cid
+	// heads holds the first head that was fetched from each publisher.
+	heads sync.Map
 	// waiting lists the publishers with which the indexer has not caught up yet, or is nil if there are none. The slice
 	// is sorted and immutable.
 	waiting atomic.Pointer[[]peer.ID]
@@ -56,11 +57,16 @@ type Tracker struct {
 	since time.Time // when the directory was restored
 	// replicated is the set of publishers for which another pool member has an up-to-date replica.
 	replicated sync.Map
+
+	// The following fields are used if the whole pool was restored; see unobtainable.go.
+	wholePool    bool
+	walked       map[peer.ID]bool // publishers whose chains have been read as far as possible; only CatchUp uses it
+	failingSince sync.Map         // for each publisher, since when only failing work has been left
 }
 
 // Open starts tracking the catch-up if the data directory was restored.
 func Open(cfg Config) *Tracker {
-	r := &Tracker{cfg: cfg, path: filepath.Join(cfg.DataDir, MarkerFile), heads: make(map[peer.ID]cid.Cid)}
+	r := &Tracker{cfg: cfg, path: filepath.Join(cfg.DataDir, MarkerFile), walked: make(map[peer.ID]bool)}
 	file, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r
@@ -71,6 +77,9 @@ func Open(cfg Config) *Tracker {
 	}
 	if err == nil {
 		r.since = wait.Past(file.ModTime(), time.Now())
+	}
+	if _, err := os.Stat(filepath.Join(cfg.DataDir, backupfile.PoolRestored)); err == nil {
+		r.wholePool = true
 	}
 	for _, a := range r.cfg.Store.Assignments() { // includes publishers that were never fetched
 		r.all = append(r.all, a.Publisher)
@@ -105,7 +114,7 @@ func (r *Tracker) UpdateWaiting() {
 
 // caughtUp reports whether the indexer has caught up with a publisher, or no longer needs to.
 func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
-	if r.Replicated(id) {
+	if r.Replicated(id) || r.restIsUnobtainable(id) {
 		return true
 	}
 	st := r.cfg.Store
@@ -119,16 +128,20 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	if !head.Defined() {
 		return none && !mark.Ad.Defined()
 	}
-	if !r.heads[id].Defined() {
-		r.heads[id] = head
-	}
+	firstHead := r.firstHead(id, head)
 	if _, again, err := st.Revisit(id); err != nil || again || phase == store.PhaseReturning {
 		return false // ads before the checkpoint are still missing
 	}
 	// It is enough to reach the first head that was fetched. If a chain grows continuously, the indexer may never reach
 	// its latest head.
-	first, known, err := st.AdState(r.heads[id])
+	first, known, err := st.AdState(firstHead)
 	return mark.Ad == head || err == nil && known && first.Publisher == id && first.Pos <= mark.Pos
+}
+
+// firstHead returns the first head that was fetched from a publisher, given the most recent one.
+func (r *Tracker) firstHead(id peer.ID, head cid.Cid) cid.Cid {
+	first, _ := r.heads.LoadOrStore(id, head)
+	return first.(cid.Cid)
 }
 
 // headOf returns the most recent head that was fetched since the indexer started. emptyChain is true if the publisher
@@ -152,7 +165,11 @@ func (r *Tracker) End(why string) {
 		return
 	}
 	r.cfg.Log.Info("recovery from a snapshot has ended: lookups without results report a normal miss again", "why", why)
-	if err := os.Remove(r.path); err != nil {
+	err := os.Remove(r.path)
+	if err == nil && r.wholePool {
+		err = os.Remove(filepath.Join(r.cfg.DataDir, backupfile.PoolRestored))
+	}
+	if err != nil {
 		r.cfg.Log.Warn("cannot record the end of the recovery; the next start waits for all publishers again", "err", err)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
@@ -43,6 +45,10 @@ func NewClientOn(h host.Host, dir string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	id, err := peer.IDFromPrivateKey(key)
+	if err != nil {
+		return nil, err
+	}
 	// A command can run for long, so each connection uses the members and the token that the daemon has saved by then.
 	h.DialPool = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		_, current, err := readState(dir)
@@ -51,7 +57,7 @@ func NewClientOn(h host.Host, dir string) (*Client, error) {
 		}
 		return (&credentials{key: c.key, directory: func() *Directory { return current }}).dial(ctx, h, network, addr)
 	}
-	return &Client{HTTP: httpclients.Member(h), Local: Machine{Address: saved.Pool}, PublicURL: saved.Public}, nil
+	return &Client{HTTP: httpclients.Member(h), Local: Machine{ID: id, Address: saved.Pool}, PublicURL: saved.Public}, nil
 }
 
 // RotateToken replaces the pool's join token.

@@ -63,6 +63,7 @@ type Directory struct {
 	token    token
 	retired  []token
 	removed  map[peer.ID]bool
+	backedUp map[string]backedUp // see backup.go
 	replaced chan struct{}
 }
 
@@ -117,6 +118,8 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		var id peer.ID
 		id, err = peer.Decode(subject)
 		d.removed[id] = true
+	case kind+" " == awaitedPrefix:
+		err = d.parseBackedUp(subject, value)
 	case kind+" " == settingPrefix:
 		name, _, _ := strings.Cut(subject, " ")
 		d.Settings[name] = json.RawMessage(value)
@@ -190,9 +193,9 @@ func (d *Directory) Machine(id peer.ID) (Machine, bool) {
 	return d.Machines[i], true
 }
 
-// Indexers returns what a pool file would list.
+// Indexers returns what a pool file would list, including the machines that have not been restored yet.
 func (d *Directory) Indexers() (members []admin.PoolMember) {
-	for _, m := range d.Machines {
+	for _, m := range slices.Concat(d.Machines, d.placeholders()) {
 		if m.Indexer {
 			members = append(members, m.PoolMember())
 		}
@@ -226,7 +229,7 @@ func (d *Directory) entry(value string) poolstate.Entry {
 
 // jsonEntry is like entry, for a value that can be encoded as JSON.
 func (d *Directory) jsonEntry(value any) poolstate.Entry {
-	encoded, _ := json.Marshal(value) // callers pass only Machine and Assigners
+	encoded, _ := json.Marshal(value) // callers pass only structs of this package
 	return d.entry(string(encoded))
 }
 

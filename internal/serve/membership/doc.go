@@ -43,6 +43,7 @@
 // # The pool port
 //
 //	/signpost/members        the directory
+//	/signpost/checkpoints/   the files of the indexer's checkpoint, for a backup
 //	/signpost/find/          the indexer's find API
 //	/signpost/ingest/        the indexer's ingest API
 //	/signpost/assigner/      the public API of this machine's assigner

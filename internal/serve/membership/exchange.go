@@ -49,6 +49,7 @@ type response struct {
 	IndexSecret []byte        `json:",omitempty"`
 	Index       string        `json:",omitempty"` // the fingerprint of the index secret, if the server has one
 	MayFound    bool          `json:",omitzero"`  // the server has found itself in its Config.Join
+	Restored    bool          `json:",omitzero"`  // its data is from a snapshot; set only with MayFound
 	Reached     bool          `json:",omitzero"`  // the answer to request.Probe
 }
 
@@ -136,6 +137,7 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		there, _ := m.exchangeWithin(r.Context(), exchangeTimeout, probed.Address, request{})
 		resp.Reached = there.ID == probed.ID
 	}
+	resp.Restored = resp.MayFound && len(d.Machines) == 0 && m.cfg.isRestored()
 	if req.Digest != d.digest {
 		resp.Entries = d.entries
 	}

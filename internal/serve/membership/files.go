@@ -10,6 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/secretfile"
@@ -22,7 +23,7 @@ const (
 	stateFile    = "members.json"
 	identityFile = "identity.key"
 	// mustJoinFile says that an existing pool expects a member at this machine's address.
-	mustJoinFile = "must-join"
+	mustJoinFile = backupfile.MustJoin
 )
 
 // errDamagedState means that stateFile cannot be read. The other members have everything that it contained.

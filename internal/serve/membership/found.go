@@ -123,6 +123,10 @@ func (m *Member) isElected(replies []reply) bool {
 	if len(candidates) == 0 {
 		return false
 	}
+	if slices.ContainsFunc(candidates, func(r reply) bool { return r.Restored }) {
+		// Only a restored machine knows which others the pool must await.
+		candidates = slices.DeleteFunc(candidates, func(r reply) bool { return !r.Restored })
+	}
 	first := slices.MaxFunc(candidates, func(a, b reply) int { return cmp.Or(cmp.Compare(a.Index, b.Index), cmp.Compare(a.ID, b.ID)) })
 	return first.ID == m.id
 }
@@ -147,6 +151,9 @@ func (m *Member) found() error {
 		m.secret.Store(new(secretfile.NewIndexSecret()))
 	}
 	m.cfg.Log.Info("creating a new pool", "data", m.cfg.Dir)
+	if err := m.adoptBackup(); err != nil {
+		return err
+	}
 	return m.registerAlone()
 }
 

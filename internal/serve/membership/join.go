@@ -131,7 +131,10 @@ func (m *Member) joinThrough(ctx context.Context, through string, welcome respon
 	_, errs := fetch.All(m.Directory().others(m.id), maxExchanges, func(other Machine) (struct{}, error) {
 		return struct{}{}, m.checkLink(ctx, other, through, welcome.ID)
 	})
-	return cmp.Or(errs...)
+	if err := cmp.Or(errs...); err != nil {
+		return err
+	}
+	return m.adoptBackup()
 }
 
 // checkLink returns an error if another machine is running, but it and this one do not reach each other at their addresses. The

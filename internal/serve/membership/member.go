@@ -20,6 +20,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
@@ -173,6 +174,9 @@ func (m *Member) Host() host.Host {
 // DialPool connects to a pool port as this member. If the directory lists a machine at the address, no other may respond there.
 // Connections to this machine do not depend on its address, which may not work from the inside.
 func (m *Member) DialPool(ctx context.Context, network, addr string) (net.Conn, error) {
+	if lost.IsUnrestored(addr) {
+		return nil, errNotRestored
+	}
 	if addr == *m.address.Load() {
 		return m.credentials.dial(ctx, m.cfg.Host, network, localAddress(m.cfg.Listener))
 	}
@@ -253,11 +257,15 @@ func (m *Member) publish(ctx context.Context, changes poolstate.Set) (unreached 
 // Remove removes the machine with the given admin URL from the directory. The others refuse it from then on.
 func (m *Member) Remove(ctx context.Context, adminURL string) error {
 	d := m.Directory()
+	if changes := d.abandonment(adminURL); len(changes) > 0 {
+		_, err := m.publish(ctx, changes)
+		return err
+	}
 	i := slices.IndexFunc(d.Machines, func(machine Machine) bool { return machine.URL(Admin) == adminURL })
 	switch {
 	case i < 0:
 		return nil
-	case len(d.Indexers()) == 1:
+	case len(d.Indexers())-len(d.placeholders()) == 1:
 		return errors.New("the last indexer of a pool cannot be removed")
 	}
 	_, err := m.publish(ctx, poolstate.Set{removedPrefix + d.Machines[i].ID.String(): d.entry(time.Now().UTC().Format(time.RFC3339))})

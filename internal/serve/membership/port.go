@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/serve/checkpoints"
 )
 
 // Service is the path of an API on the pool port; see the package comment.
@@ -46,6 +47,7 @@ func (m *Member) serve(ctx context.Context) {
 	mux.HandleFunc("POST "+membersPath, m.serveMembers)
 	mux.Handle("POST "+rotatePath, m.audited(m.serveRotation))
 	h := api.Below(membersPath, mux, api.Below(rotatePath, mux, m.withAdminToken(m.points[Admin])))
+	h = api.Below(checkpoints.Path, checkpoints.Handler(m.cfg.Dir), h)
 	for service, handler := range map[Service]http.Handler{
 		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.points[Assigner],
 		Operator: m.withAdminToken(m.points[Operator]), Pool: m.withAdminToken(forwarder{m, Operator}),

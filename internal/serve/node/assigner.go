@@ -168,6 +168,7 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 			return r.awaitGossip(ctx, gossipErr)
 		})
 	}
+	g.Go(func() error { return r.transferIntents(ctx, list.assigner) })
 	if r.metrics != nil {
 		metrics := list.assigner.Health().Beside(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 		g.Go(func() error { return api.Serve(ctx, r.metrics, metrics, r.log) })
