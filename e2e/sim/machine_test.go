@@ -94,7 +94,7 @@ type machine struct {
 	flags     serveFlags
 	balanced  bool          // the load balancer sends requests to it
 	emptied   bool          // it has lost its disk, and may refuse to start until an operator makes it join
-	content []*record // what its indexer had when it last stopped
+	content   []*record     // what its indexer had when it last stopped
 	unmounted simdisk.Image // its own disk, while it runs without it
 }
 
@@ -432,9 +432,9 @@ func (m *machine) crash() {
 	p.crashed.Store(true)
 	p.host.Kill()
 	m.w.locked(func() {
-if m.kind() == serveKind && p.indexer != nil {
-m.noteContent()
-}
+		if m.kind() == serveKind && p.indexer != nil {
+			m.noteContent()
+		}
 		m.proc = nil
 		m.hung = false
 		if m.runs(indexerKind) {

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -111,6 +112,21 @@ func (w *world) report(v violation) {
 	if !slices.ContainsFunc(w.violations, v.sameKind) {
 		w.violations = append(w.violations, v)
 		w.log.printf("!!!", "%v", v)
+		w.logCoverage()
+	}
+}
+
+// logCoverage logs what each working indexer reports about its chains, because most violations follow from a comparison of those reports.
+func (w *world) logCoverage() {
+	for _, m := range w.running(indexerKind) {
+		if m.proc.indexer == nil || m.exit != nil || m.proc.disk.State() != simdisk.Healthy {
+			continue
+		}
+		report, _ := m.proc.indexer.Roles().Coverage(context.Background()) // there is nothing to log after an error
+		for _, chain := range report.Publishers {
+			text, _ := json.Marshal(chain) // all fields can be encoded
+			w.log.printf(m.name, "coverage %s", text)
+		}
 	}
 }
 

@@ -43,8 +43,8 @@ func (m *machine) membershipDefect() string {
 		want = append(want, member.poolAddress())
 	}
 	if len(got) == 1 && len(want) == 1 {
-got = want // a single machine guesses its address, and the first join corrects that
-}
+		got = want // a single machine guesses its address, and the first join corrects that
+	}
 	slices.Sort(got)
 	slices.Sort(want)
 	switch replicas := string(d.Settings["replication"]); {
