@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // memberTimeout is the timeout for a call to an indexer on behalf of an operator.
@@ -100,6 +101,13 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		return o.removeName(r, name, dry)
 	}
 	m := r.anyMember(name)
+	if o.Unlist != nil && m.Up && !dry {
+		// An unlisted machine exits immediately, whereas a separate indexer runs until its operator stops it.
+		if !wait.For(r.Context(), time.Until(o.Pool.NeededUntil(m.Admin))) {
+			return Done{}, r.Context().Err()
+		}
+		m = r.anyMember(name)
+	}
 	if r.err != nil {
 		return Done{DryRun: dry}, r.err
 	}

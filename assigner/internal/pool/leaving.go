@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -91,6 +92,19 @@ func progressOfDrain(draining *Facts, members []Seen) drainProgress {
 		}
 	}
 	return progress
+}
+
+// NeededUntil returns the time until which frontends may rely on a report from before the end of a member's drain. Such a report lists
+// the content that the member has since deleted, so lookups can fail if the member stops earlier.
+func (p *Pool) NeededUntil(adminURL string) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.members {
+		if n.Admin == adminURL {
+			return n.history.drained.Add(holdings.ReliedOn)
+		}
+	}
+	return time.Time{}
 }
 
 // DescribeWait names the number of publishers that a drain or a restart waits for, an example, and the cause.

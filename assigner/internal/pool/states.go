@@ -53,6 +53,7 @@ const attributionWindow = time.Minute
 type history struct {
 	pending     []string     // event texts that Pool.recordEvents has not recorded yet
 	state       State        // the state in the most recent event
+	drained     time.Time    // when the member last entered StateDrained
 	outage      State        // the state last reported in an event during this outage; empty if none was reported
 	lastRequest intents.Wish // the latest operator request to change the member's state
 }
@@ -96,6 +97,9 @@ func (p *Pool) RecordStates(now time.Time) {
 // State field of the last event to the new state. The caller holds mu.
 func (p *Pool) recordEvents(n *Member, now time.Time) {
 	s := p.historyState(n, now)
+	if s == StateDrained && n.history.state != s {
+		n.history.drained = now
+	}
 	if s != n.history.state && len(n.history.pending) == 0 {
 		n.history.pending = append(n.history.pending, p.stateText(n, s, now))
 	}
