@@ -19,7 +19,8 @@ import (
 // A holder may have applied advertisements beyond its ranges, because they finish out of order. An owner normally replaces that holder
 // once its checkpoint has passed them. An owner that is stuck before them never gets there, although it may have applied all of them.
 // When a member reports that it is stuck, the holder therefore lists its extra advertisements, and the owners look them up in their
-// ledgers. Both report the digest of the list, which holdings.Compare then matches.
+// ledgers. Both report the digest of the list, which holdings.Compare then matches. An empty list is useful too: it shows that the
+// holder's checkpoint has passed the owner's only because it needs no entries.
 
 // extraList is the list of a holder's extra advertisements. It cannot change while the indexer keeps its role.
 type extraList struct {
@@ -84,7 +85,7 @@ func (r *Repairer) listExtraAds(ctx context.Context) error {
 				continue
 			}
 			role, _ := r.cfg.Store.Assignment(theirs.Publisher)
-			if len(role.Also()) > 0 && r.failed.extraOf(role).role.IsZero() {
+			if role.Role == store.RoleHolder && r.failed.extraOf(role).role.IsZero() {
 				roles[theirs.Publisher] = role.Time
 			}
 		}

@@ -199,10 +199,16 @@ func (c comparison) hasAllItCan(r *Replica) bool {
 }
 
 // hasExtraAds reports whether needed is a holder, and r has reached the end of its ranges and has all of its content beyond them. That
-// suffices for lookups. It does not for a deletion, because the holder may also have read removals that r has not.
+// suffices for lookups. For a deletion, r must also have read as many advertisements, because any of them may be a removal.
 func (c comparison) hasExtraAds(r *Replica) bool {
-	forLookups := c.scope == ConfirmedContent || c.scope == FinalContent
-	return forLookups && c.needed.ExtraAds != "" && slices.Contains(r.HasExtraAds, c.needed.ExtraAds)
+	n := c.needed
+	if n.ExtraAds == "" || !slices.Contains(r.HasExtraAds, n.ExtraAds) {
+		return false
+	}
+	if c.scope == AllContent {
+		return r.ingests() && !r.Unsure && r.Height+r.Above+r.RetriedAds >= n.Height+n.Above
+	}
+	return c.scope != CheckpointedContent
 }
 
 // successors counts the other indexers that ingest the chain, and have applied as many advertisements as needed has.
@@ -328,7 +334,7 @@ func (c comparison) objection(r *Replica) Cause {
 		return Uncompared
 	case r.ingests() && c.missesAdBeyondGap(r):
 		return Behind
-	case c.hasAllItCan(r) && c.height(r) >= n.Height+n.Above:
+	case c.hasExtraAds(r), c.hasAllItCan(r) && c.height(r) >= n.Height+n.Above:
 		return None
 	case r.ingests() && !r.Plain && c.endsBelowAppliedAd(r):
 		return Behind

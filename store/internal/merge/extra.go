@@ -26,10 +26,17 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 	if err != nil {
 		return nil, err
 	}
+	lists := make(map[peer.ID]bulk.ExtraAds)
 	searches := make(map[peer.ID]*extraSearch)
 	for _, publisher := range publishers {
 		a := c.s.Known(publisher).Assignment
-		if a.Role != rows.RoleHolder || len(a.Above) == 0 || sharing[publisher] {
+		if a.Role != rows.RoleHolder || sharing[publisher] {
+			continue
+		}
+		if len(a.Above) == 0 {
+			if n := len(a.Ranges); n == 0 || a.Ranges[n-1].To == a.Stop.Ad {
+				lists[publisher] = bulk.ExtraAds{After: a.Stop.Ad} // its content ends with its ranges, so no scan is needed
+			}
 			continue
 		}
 		last, err := c.lastExtraPosition(publisher, a)
@@ -39,7 +46,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		searches[publisher] = &extraSearch{ExtraAds: bulk.ExtraAds{After: a.Stop.Ad}, after: a.Stop.Pos, last: last}
 	}
 	if len(searches) == 0 {
-		return nil, nil
+		return lists, nil
 	}
 	err = c.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
 		s := searches[publisher]
@@ -54,7 +61,6 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 	if err != nil {
 		return nil, err
 	}
-	lists := make(map[peer.ID]bulk.ExtraAds, len(searches))
 	for publisher, s := range searches {
 		lists[publisher] = s.ExtraAds
 	}
