@@ -109,6 +109,7 @@
 //	join S                 add a new machine, and wait until it is ready
 //	failed-join S          start a new machine with other pool settings, which exits on a busy port
 //	retire S               drain it, and remove it
+//	backup                 take a snapshot of the pool
 //	rotate-token S         replace the join token at S or, if S is down, at another member
 //
 // These steps are for faults:
@@ -119,6 +120,7 @@
 //	offline S              kill it, and leave it only the address of a local bridge, until "mend"
 //	renumber S             kill it, and give it another address
 //	garble S FILE          kill it, and damage a file in its data directory
+//	restore-pool D         destroy all machines, restore the backup at new addresses, and start them D apart
 //	serving                wait 30 seconds, and check that lookups succeed despite the fault (property 4)
 //
 // After "wipe", a machine starts with its usual flags. If it refuses to, "settle" gives it --join and the current token.

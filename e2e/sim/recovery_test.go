@@ -162,7 +162,7 @@ func (w *world) endHopelessRestores(since time.Time) {
 	for _, m := range w.running(indexerKind) {
 		hopeless := false
 		w.locked(func() {
-			hopeless = !m.restored.IsZero() && slices.ContainsFunc(w.publishers, func(p *publisher) bool {
+			hopeless = m.kind() == indexerKind && !m.restored.IsZero() && slices.ContainsFunc(w.publishers, func(p *publisher) bool {
 				return (!m.witnessed[p.id] || w.wantedReplicas(p) == 1) && (p.host == nil || len(p.only) > 0)
 			})
 		})

@@ -44,6 +44,7 @@ var operations = []operation{
 	{1, 2, "renumber S ... start S"},
 	{2, 1, "... crash all; start S ... wait {0s,5s,40s}"},
 	{2, 2, "disk S {nearly-full,full,read-only} ... serving"},
+	{2, 1, "... backup ... restore-pool {0s,0s,10s}"},
 	{1, 1, "garble S assigner/intents; start S ... serving"},
 	{2, 2, "{flip,unreadable} S {postings,rows} ... check S"},
 }

@@ -71,23 +71,25 @@ func (w *world) startServePool() {
 	for n := range w.shape.serve {
 		w.machine(fmt.Sprint("s", n+1)).install()
 	}
-	w.startNewPool()
+	w.machine("s1").flags.settings = w.poolSettings()
+	w.startNewPool(0)
 	w.settle()
 }
 
-// startNewPool starts all members, none of which belongs to a pool yet.
-func (w *world) startNewPool() {
+// startNewPool starts all members, at roughly the given interval. None of them belongs to a pool yet.
+func (w *world) startNewPool(interval time.Duration) {
 	_ = os.Remove(w.sharedTokenFile()) // it may not exist
 	w.must(membership.CreateToken(w.sharedTokenFile()))
 	first := w.members()[0]
-	first.flags = serveFlags{settings: w.poolSettings()}
 	for _, m := range w.members() {
 		if m != first && !w.shape.sameSettings {
-			first.awaitReady()
+			w.within(readyWithin, "the first machine creates a pool", func() error {
+				return expect(first.commandClient() != nil, "it has no token")
+			})
 			m.joinThrough(first)
 		}
 		m.start()
-		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Second))))
+		time.Sleep(interval + time.Duration(w.rng.Int64N(int64(time.Second))))
 	}
 }
 

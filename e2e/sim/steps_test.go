@@ -61,6 +61,10 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		w.heal()
 	case verb == "settle":
 		w.settle()
+	case verb == "backup":
+		w.backUp()
+	case verb == "restore-pool":
+		w.restorePool(w.duration(subject))
 	case verb == "serving":
 		w.checkServing()
 	case subject == "":

@@ -37,6 +37,7 @@ type world struct {
 	client   *http.Client // sends the requests of the simulated clients and operators
 	ctx      context.Context
 	tasks    sync.WaitGroup // everything that runs in the background
+	backup   poolBackup     // the last one
 
 	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
 	// held while virtual time passes.

@@ -64,7 +64,7 @@ func Mount(dir string, image Image) (*Disk, error) {
 		if strings.HasPrefix(name, "store/") {
 			err = errors.Join(err, d.CreateStoreDir(), d.write(path, content))
 		} else {
-			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
+			err = errors.Join(err, writeReal(path, content))
 		}
 	}
 	return d, err
@@ -102,6 +102,26 @@ func (d *Disk) syncDirs(dir string) error {
 func (d *Disk) Image() (Image, error) {
 	image := make(Image)
 	return image, errors.Join(d.read(image, vfs.Default, "."), d.read(image, d.mem.CrashClone(vfs.CrashCloneCfg{}), "store"))
+}
+
+// ReadImage returns the content of a real data directory.
+func ReadImage(dir string) (Image, error) {
+	image := make(Image)
+	return image, (&Disk{Dir: dir}).read(image, vfs.Default, ".")
+}
+
+// Export copies a subdirectory that the store has written, if it exists, from memory to the real data directory.
+func (d *Disk) Export(subdir string) error {
+	files := make(Image)
+	err := d.read(files, d.mem, subdir)
+	for name, content := range files {
+		err = errors.Join(err, writeReal(filepath.Join(d.Dir, name), content))
+	}
+	return err
+}
+
+func writeReal(path string, content []byte) error {
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
 }
 
 // read adds a file or directory to the image.
