@@ -122,7 +122,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		done.Text = fmt.Sprintf("lost indexer %s is removed from the pool", m.Name())
 		done.Note = fmt.Sprintf("the pool abandons content that only this indexer had, which affects %s", text.Count(missed, "publisher"))
 	case missed > 0:
-		done.Note = missedNote(missed)
+		done.Note = missedNote(missed, m.ID().String())
 	case m.Publishers() > 0:
 		done.Note = fmt.Sprintf("other indexers take over its %s", text.Count(m.Publishers(), "publisher"))
 	}
@@ -160,12 +160,13 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	return done, o.Unlist(m.Admin)
 }
 
-// missedNote explains what happens to publishers that have content only on removed indexers.
-func missedNote(publishers int) string {
+// missedNote explains what happens to publishers that have content only on removed indexers. Such an indexer no longer has
+// an address, so the note names it by its peer ID.
+func missedNote(publishers int, id string) string {
 	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
 		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503. To abandon that content, "+
-		"remove the indexer again",
-		text.Count(publishers, "publisher"))
+		"remove the indexer again by its peer ID: signpost pool remove %s",
+		text.Count(publishers, "publisher"), id)
 }
 
 func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) {
@@ -180,7 +181,7 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 		}
 	}
 	if missed > 0 {
-		done.Note = missedNote(missed)
+		done.Note = missedNote(missed, "PEER-ID")
 	}
 	if dry {
 		return done, nil

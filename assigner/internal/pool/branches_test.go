@@ -45,7 +45,7 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 		p.readBranches(t.Context(), has, nil, owner.facts)
 		var d plan.Decision
 		p.addSurplus(p.Peek(now), &d)
-		released, replaced := len(d.Steps) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
+		released, replaced := len(d.Steps) > 0, len(p.missingRoles(p.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

@@ -60,7 +60,7 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
 	}
-	roles := missingRoles(p.snapshots(now), f, true)
+	roles := p.missingRoles(p.snapshots(now), f, true)
 	if len(roles) == 0 {
 		return
 	}
@@ -193,7 +193,7 @@ func (p *Pool) DropReplaced(now time.Time) {
 	for _, m := range members {
 		if m.LostDisk && p.givenUp(m.ID()) {
 			p.DropLost(m.ID(), "an operator removed it")
-		} else if m.LostDisk && len(missingRoles(members, m.Facts, true)) == 0 {
+		} else if m.LostDisk && len(p.missingRoles(members, m.Facts, true)) == 0 {
 			p.DropLost(m.Facts.ID, "other indexers have its content")
 		}
 	}
@@ -207,7 +207,7 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	if n == nil {
 		return 0
 	}
-	return len(missingRoles(p.snapshots(now), n.facts, !n.up()))
+	return len(p.missingRoles(p.snapshots(now), n.facts, !n.up()))
 }
 
 // missingRoles finds the publishers for which some content is only on the departed indexer, and returns that indexer's
@@ -216,10 +216,14 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 // If requireSameBranch is true, another member's content counts only if that member is known to be on the same branch
 // of the chain as the departed indexer. The pool normally compares branches only after an indexer has become
 // unavailable.
-func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
+func (p *Pool) missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
+	sufficient := p.isLastReportSufficient(others, departed)
 	for _, r := range departed.Roles {
-		if !departed.wasEmpty(r) && !replaces(others, departed, r, requireSameBranch) {
+		if departed.wasEmpty(r) {
+			continue
+		}
+		if !replaces(others, departed, r, requireSameBranch) || !sufficient && !hasCaughtUp(others, departed, r) {
 			missing := *r
 			// Frontends would otherwise do without a role that lists no content.
 			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasStarting(r)

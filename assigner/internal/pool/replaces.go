@@ -28,7 +28,17 @@ func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, require
 	if role.Role == admin.RoleOwner && slices.ContainsFunc(role.Ranges, func(r admin.Range) bool { return r.To == "" }) {
 		scope = holdings.ConfirmedContent
 	}
-	return holdings.Compare(replicas, needed, scope, 1).Enough() && hasCaughtUp(others, departed, role)
+	return holdings.Compare(replicas, needed, scope, 1).Enough()
+}
+
+// isLastReportSufficient reports whether the other members have all confirmed content that a departed indexer's last report omits. A
+// replicated pool confirms such content only once a second indexer has it (see holdings.Confirmed), so that is the case unless a second
+// indexer is absent too. An entry of a pool map is older, and suffices under the conditions in unreplicated.go.
+func (p *Pool) isLastReportSufficient(others []Seen, departed *Facts) bool {
+	if slices.ContainsFunc(others, func(m Seen) bool { return !m.Up }) {
+		return false
+	}
+	return canWatch(departed) || departed.mappedReplicas > 1 && p.cfg.Requests.Value(unreplicatedKey(departed.ID)) == ""
 }
 
 // withoutInheritedCheckpoint clears the checkpoint of an owner that has applied nothing since it took the publisher over. The content
@@ -46,7 +56,7 @@ func withoutInheritedCheckpoint(role *admin.PublisherRole) *admin.PublisherRole 
 // hasCaughtUp reports whether the other members have applied all advertisements that they know. The departed indexer may have
 // ingested any of those after its last poll.
 func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool {
-	had := *role // ignore the advertisements that only the departed indexer knew, and had not fetched
+	had := *withoutInheritedCheckpoint(role) // ignore the advertisements that only the departed indexer knew, and had not fetched
 	had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 	readings := Readings(others, role.Publisher)
 	for i := range readings {
