@@ -107,7 +107,7 @@ type (
 const (
 	StateActive  = pool.StateActive  // accepts publishers
 	StateFrozen  = pool.StateFrozen  // keeps its content, but ingests no new content
-	StateResting = pool.StateResting // frozen for a restart; keeps its publishers
+	StateResting = pool.StateResting // restarting; keeps its publishers
 	StateStandby = pool.StateStandby // accepts publishers only when no other indexer can
 	// StateDown means that the last poll failed. The assigner still knows the indexer's roles, from an earlier poll or
 	// from the snapshot of the pool that other indexers store.

@@ -243,6 +243,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Board:          ix.board,
 		Follower:       ix.follower,
 		Lookups:        &ix.lookups,
+		AwayFor:        ix.awayFor,
 		IngestRate:     &ix.taken,
 		Log:            ix.log,
 	})

@@ -129,9 +129,9 @@ type Config struct {
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
 	// context, lookup clients are asked to close their connections.
 	Draining <-chan struct{}
-	// AwayFor is the time allowed for a restart, counted from when Draining is closed. During that time, the indexer
-	// stays frozen. Frontends may then answer lookups without it, provided that other indexers have all of its content.
-	// Zero disables the feature.
+	// AwayFor is the time allowed for a restart. When Draining is closed, the indexer stops ingesting, so that frontends can answer
+	// lookups without it if other indexers have all of its content. If the pool is not replicated, or another indexer is absent too, it
+	// stays frozen for that time. Zero disables the feature.
 	//
 	// Left is called once the frontends have had time to learn of the restart. The caller may then cancel Run's
 	// context. Left may be nil if AwayFor is zero.
@@ -140,6 +140,11 @@ type Config struct {
 	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the
 	// health condition component-failed. It may be nil.
 	ComponentFailure func() string
+	// CaughtUp may be nil. Run calls it once the indexer has caught up with the other replicas, or has given up waiting for that.
+	CaughtUp func()
+	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. If it
+	// is nil, the indexer uses the list that an assigner has last sent.
+	Members func() map[peer.ID]string
 	// ScrubInterval is how often the indexer reads its whole store in the background, to find damage. It defaults to
 	// DefaultScrubInterval. A negative value disables the scrub.
 	ScrubInterval time.Duration

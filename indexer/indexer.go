@@ -130,6 +130,8 @@ type Indexer struct {
 	close   func() error   // calls closeComponents once
 
 	unfreezeFailures wait.Streak // failures to unfreeze after a maintenance hold
+	catchingUp       atomic.Bool // the indexer has just started, and may be behind the other replicas
+	stopping         atomic.Bool // it is preparing for a restart
 }
 
 // Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
@@ -177,6 +179,7 @@ func OpenOn(h host.Host, storeFS vfs.FS, cfg Config) (*Indexer, error) {
 func (ix *Indexer) open() error {
 	start := time.Now()
 	ix.poolMap = ix.openPoolMap()
+	ix.catchingUp.Store(ix.cfg.AssignedOnly && (ix.cfg.Members != nil || len(ix.poolMap.Members()) > 0))
 	ix.damage = damage.Open(ix.cfg.DataDir, ix.log)
 	st, err := ix.openStore()
 	if err != nil {
@@ -354,6 +357,10 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.mirror != nil {
 		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitMirror) })
 	}
+	g.Go(func() error {
+		ix.catchUp(ctx)
+		return nil
+	})
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.prepareRestart(ctx); return nil })
 	}

@@ -13,35 +13,93 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
+	"github.com/signpost-index/signpost/indexer/internal/restart"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// An indexer in a pool can restart without failed lookups, provided that other indexers have all its content. It uses a
-// maintenance hold, which is a promise to ingest no new content until a given time. The steps are:
-//   - On SIGTERM, the indexer freezes and starts the hold.
-//   - The process exits after the frontends have had time to learn of the hold.
-//   - The new process answers lookups, but stays frozen.
-//   - When the hold expires, the indexer unfreezes and catches up.
+// An indexer in a pool can restart without failed lookups, provided that other indexers have all its content.
 //
-// Frontends know when the hold expires, and until then they can answer lookups without this indexer. Their results are
-// correct even if they cannot reach the indexer, because it ingests nothing new during the hold.
+// In a replicated pool, frontends treat a restart like a crash, and package restart chooses the moments at which that is harmless. In
+// other pools, or while another indexer is absent too, they must also be sure that the indexer ingests nothing that they do not know of.
+// It promises that with a maintenance hold, and stays frozen until the hold expires, even if it has restarted by then. A frozen replica
+// cannot replace another, so the indexer avoids a hold if it can.
 
-// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
-const catchUpWithin = 30 * time.Second
+const (
+	// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
+	catchUpWithin = 30 * time.Second
+	// finalReportAfter is how long the coverage report needs to show the last commits, after ingest has stopped.
+	finalReportAfter = holdings.CoverageAge
+)
 
-// prepareRestart waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays
-// frozen. It calls Config.Left once frontends have had time to learn of the hold.
+func (ix *Indexer) restartPool() restart.Pool {
+	members := ix.cfg.Members
+	if members == nil {
+		members = ix.poolMap.Members
+	}
+	return restart.Pool{
+		Members:  members,
+		Coverage: ix.admin.Coverage,
+		Held:     func() bool { return ix.disk.Frozen().By == admin.FrozenByMaintenance },
+		Allowed:  ix.policy.Allowed,
+		HTTP:     httpclients.Member(ix.cfg.host),
+		Log:      ix.log,
+	}
+}
+
+// catchUp makes the indexer ready once it has caught up with the other replicas.
+func (ix *Indexer) catchUp(ctx context.Context) {
+	if ix.cfg.AssignedOnly {
+		ix.restartPool().CatchUp(ctx)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	ix.catchingUp.Store(false)
+	if ix.cfg.CaughtUp != nil {
+		ix.cfg.CaughtUp()
+	}
+}
+
+// prepareRestart waits for shutdown to start, and calls Config.Left once lookups can do without the indexer.
 func (ix *Indexer) prepareRestart(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
 	case <-ix.cfg.Draining:
 	}
+	defer ix.cfg.Left()
 	if ix.poolMap.Alone() {
-		ix.cfg.Left()
 		return
 	}
+	ix.stopping.Store(true)
+	if ix.replica.ReliableReplicas() < 2 {
+		ix.startHold(ctx)
+		return
+	}
+	_ = ix.ingester.Close() // it never fails
+	ix.store.SyncSoon()
+	if !wait.For(ctx, finalReportAfter) {
+		return
+	}
+	if ix.restartPool().AwaitReplacement(ctx) {
+		ix.startHold(ctx)
+		return
+	}
+	wait.For(ctx, holdings.HoldNoticeDelay) // frontends must see that the others have caught up
+}
+
+// awayFor returns the value of admin.NodeStatus.AwaySeconds.
+func (ix *Indexer) awayFor() time.Duration {
+	if !ix.stopping.Load() {
+		return 0
+	}
+	return ix.cfg.AwayFor
+}
+
+// startHold starts a maintenance hold, and waits until frontends have had time to learn of it.
+func (ix *Indexer) startHold(ctx context.Context) {
 	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, diskwatch.RestartReason), time.Now().Add(holdings.HoldNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
 	if only := ix.unreplicatedPublishers(ctx, ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
@@ -53,7 +111,6 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 	} else {
 		wait.For(ctx, time.Until(told))
 	}
-	ix.cfg.Left()
 }
 
 // unreplicatedPublishers lists the publishers with content that, according to the pool map, no other indexer has.
@@ -102,6 +159,9 @@ func (ix *Indexer) ready() (ready bool, text string) {
 	s := ix.disk.Frozen()
 	if s.By == admin.FrozenByMaintenance {
 		return false, fmt.Sprintf("it resumes ingesting in %v: %s", s.Held.Round(time.Second), s.Why)
+	}
+	if ix.catchingUp.Load() {
+		return false, "it is catching up with the other replicas"
 	}
 	if time.Since(ix.disk.HeldUntil()) > catchUpWithin {
 		return true, ""

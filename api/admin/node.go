@@ -67,6 +67,8 @@ type NodeStatus struct {
 	Frozen  bool
 	// HeldSeconds is the remaining time of a maintenance hold, during which the indexer cannot be unfrozen.
 	HeldSeconds float64 `json:",omitzero"`
+	// AwaySeconds is set while the indexer is shutting down, and is the time that its restart may take.
+	AwaySeconds float64 `json:",omitzero"`
 	// Unwritable is true if the indexer cannot apply changes, because a write has failed or its disk has stalled.
 	Unwritable bool `json:",omitzero"`
 	// Damaged is true if the store is known to have damage that is not repaired yet.

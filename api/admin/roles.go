@@ -223,6 +223,8 @@ type MappedMember struct {
 	// HeldUntil is the time, by the assigner's clock, until which the indexer is guaranteed to stay frozen. See
 	// Node.Hold.
 	HeldUntil time.Time `json:",omitzero"`
+	// AwayUntil is the time, by the assigner's clock, at which a restarting indexer expects to be back. See NodeStatus.AwaySeconds.
+	AwayUntil time.Time `json:",omitzero"`
 	// Replicas is the same as in Coverage. Older releases omit it.
 	Replicas int `json:",omitzero"`
 	// Zone is the same as in NodeStatus.

@@ -152,7 +152,11 @@ func (f *Frontend) useAssigners() {
 
 // members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
 func (f *Frontend) members() memberList {
-	return union(listOf(f.names.Members(f.lines)), listOf(f.cfg.Members), f.assigned, f.relayed)
+	var current memberList
+	if f.cfg.CurrentMembers != nil {
+		current = listOf(f.cfg.CurrentMembers())
+	}
+	return union(listOf(f.names.Members(f.lines)), listOf(f.cfg.Members), current, f.assigned, f.relayed)
 }
 
 // setIndexers replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and

@@ -63,10 +63,15 @@ type Config struct {
 	Assigners []string
 	// CurrentAssigners, if not nil, is called every second. It returns the base URLs that replace Assigner and Assigners.
 	CurrentAssigners func() []string
+	// CurrentMembers, if not nil, is called about every second. Lookups also query the indexers that it returns, even if no assigner
+	// lists them.
+	CurrentMembers func() []admin.PoolMember
 	// Announces, if not nil, serves /announce and /ingest/announce on Listener.
 	Announces http.Handler
 	// Local may be nil. While it is the only member of the pool, lookups read it directly.
 	Local *LocalIndexer
+	// Ready may be nil. While it returns false, /health fails with the given reason. Lookups are still answered.
+	Ready func() (ready bool, reason string)
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
 	Resolver string

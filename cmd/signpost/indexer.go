@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -47,9 +48,9 @@ const (
 	flagAwayFor       = "away-for"
 	flagScrubInterval = "scrub-interval"
 
-	// leaveTimeout is how long an indexer in a pool may take to tell frontends that it is stopping. It is less than the
-	// 10 s after which docker stop kills the process.
-	leaveTimeout = 7 * time.Second
+	// leaveTimeout is how long an indexer in a pool may take to prepare for its exit. Unless other replicas are behind, it needs less
+	// than the 10 s after which docker stop kills the process.
+	leaveTimeout = 30 * time.Second
 
 	defaultStoreMemory  = "1GiB"
 	defaultIngestMemory = "512MiB"
@@ -108,8 +109,8 @@ func indexerCommand() *cli.Command {
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in --data", EnvVars: settings.Env(flagIndexSecret),
 				Usage: "`FILE` with the pool's index secret; created if missing"},
 			traceFlag(),
-			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take; for this long after SIGTERM, "+
-				"lookups skip this indexer, provided that its content is replicated on other indexers"),
+			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take; the indexer keeps its publishers for "+
+				"at least this long; with 0, it exits on SIGTERM without waiting for other replicas"),
 			durationFlag(flagScrubInterval, indexer.DefaultScrubInterval,
 				"`TIME` between two background reads of the whole store, which find damage; 0 disables them"),
 			boolFlag(flagNoFilter, "do not send frontends a filter of this indexer's multihashes; "+
@@ -269,6 +270,7 @@ func runIndexer(s *service) error {
 	}
 	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
 	cfg.Metrics, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenRelay)
+	cfg.CaughtUp = s.notifySystemd
 	ix, ready, err := s.openIndexer(cfg)
 	if err != nil {
 		return err
@@ -323,11 +325,9 @@ func (s *service) prepareIndexer(cfg *indexer.Config, inPool bool) (err error) {
 		cfg.AwayFor = 0
 	case cfg.AwayFor > 0:
 		cfg.Draining, s.shutdownDelay = c.Context.Done(), leaveTimeout
-		cfg.Left = func() {
-			if c.Duration(flagDrainFor) == 0 {
-				s.end()
-			}
-		}
+		drained, stop := withDelayedCancel(c.Context, c.Duration(flagDrainFor))
+		context.AfterFunc(s.ended, stop)
+		cfg.Left = func() { context.AfterFunc(drained, s.end) }
 	}
 	cfg.Processors = doubleMaxProcs()
 	setMemory()

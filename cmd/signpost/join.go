@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -147,6 +148,7 @@ func (s *service) join(cfg membership.Config, shared node.Settings) (_ *membersh
 		}
 		s.closeAfter(cfg.Listener)
 	}
+	defer time.AfterFunc(joinPatience, s.notifySystemd).Stop()
 	member, err := membership.Open(c.Context, cfg)
 	if err != nil {
 		return nil, explainRemoval(err)
@@ -184,6 +186,7 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 	}
 	return explainRemoval(n.Run(s.c.Context, func(front node.Task) error {
 		s.tasks = append(s.tasks, front)
+		s.caughtUp = n.CaughtUp()
 		return s.serve(ready, started(n))
 	}))
 }

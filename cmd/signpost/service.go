@@ -51,6 +51,8 @@ type service struct {
 	end           func()          // stops the tasks; it may be called before they start
 	ended         context.Context // canceled by end
 	hangups       chan os.Signal
+	// caughtUp delays the ready line of a pool's machine until it is closed. It is nil for the other daemons.
+	caughtUp <-chan struct{}
 }
 
 // asService returns the action of a daemon's command. The given function runs the daemon, and must block until the
@@ -170,7 +172,19 @@ func (s *service) onHangup(what string, read func() error) {
 func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := withDelayedCancel(s.c.Context, max(s.c.Duration(flagDrainFor), s.shutdownDelay))
 	defer stop()
-	ready.print(s.c)
+	if s.caughtUp == nil {
+		ready.print(s.c)
+		return s.run(ctx, live)
+	}
+	s.tasks = append(s.tasks, func(ctx context.Context) error {
+		select {
+		case <-ctx.Done():
+		case <-s.caughtUp:
+			ready.print(s.c)
+			s.notifySystemd()
+		}
+		return nil
+	})
 	return s.run(ctx, live)
 }
 

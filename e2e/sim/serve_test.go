@@ -29,8 +29,8 @@ import (
 // This file runs signpost serve on a machine. Its public port is findPort, and its pool port is adminPort.
 
 const (
-	// drainFor is the value of --drain-for. As the manual says, it is the time that the load balancer needs to notice.
-	drainFor = checkInterval*checksToFall + time.Second
+	// leaveTimeout is the same as in the command.
+	leaveTimeout = 30 * time.Second
 	// serveGrace is the value of --grace. It is shorter than the default, because virtual time costs CPU.
 	serveGrace = time.Minute
 	// readyWithin is how long the manual allows a machine to pass /health.
@@ -117,7 +117,7 @@ func (m *machine) serve(ctx context.Context, p *process, flags serveFlags, log *
 		case <-signaled.Done():
 		case <-p.draining:
 			signal()
-			wait.For(ctx, drainFor)
+			wait.For(ctx, leaveTimeout)
 			p.cancel()
 		}
 	})
@@ -165,7 +165,6 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	m.w.log.name(member.Self().ID, m.name)
 
 	ix := m.indexerConfig(p, log)
-	ix.Left = func() {} // the process runs until the end of --drain-for
 	front := frontend.Config{Listener: public, Draining: p.draining}
 	if m.name == "s3" { // on all machines, caches would hide most failures
 		front.CacheFor = fanout.DefaultCacheFor

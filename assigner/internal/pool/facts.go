@@ -35,7 +35,8 @@ type Facts struct {
 	// HeldUntil is the time until which a restarting indexer has promised to ingest no new content (its maintenance
 	// hold). It is zero if there is no such promise.
 	HeldUntil time.Time
-	Usage     float64 // percentage of its file system in use; -1 if unknown
+	awayUntil time.Time // when an indexer that is shutting down expects to be back; zero for other indexers
+	Usage     float64   // percentage of its file system in use; -1 if unknown
 	Node      admin.NodeStatus
 	roleSet
 	version        string            // the version of Roles
@@ -65,10 +66,13 @@ func (f *Facts) Replicas() int {
 // Domain returns the indexer's failure domain.
 func (f *Facts) Domain() holdings.Domain { return holdings.DomainOf(f.ID, f.Node.Zone) }
 
-// Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
+// Resting reports whether the indexer is shutting down, or is briefly frozen for maintenance. Like an indexer that is down, it keeps its
 // publishers until the grace period ends.
 func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
-	return f.Frozen && f.Node.FrozenBy == admin.FrozenByMaintenance && now.Before(f.HeldUntil.Add(grace))
+	if !f.Frozen {
+		return now.Before(f.awayUntil.Add(grace))
+	}
+	return f.Node.FrozenBy == admin.FrozenByMaintenance && now.Before(f.HeldUntil.Add(grace))
 }
 
 // end returns the point up to which the indexer stores the chain of r's publisher.
@@ -78,7 +82,7 @@ func (f *Facts) end(r *admin.PublisherRole) branch.End {
 
 // Same reports whether two states of an indexer are equivalent for planning. Differences in load are ignored.
 func (f *Facts) Same(g *Facts) bool {
-	if (f.Unassigned == nil) != (g.Unassigned == nil) {
+	if (f.Unassigned == nil) != (g.Unassigned == nil) || f.awayUntil.IsZero() != g.awayUntil.IsZero() {
 		return false
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
@@ -186,7 +190,7 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 
 // FactsOf returns the state of an indexer according to its entry in a pool map.
 func FactsOf(m admin.MappedMember) *Facts {
-	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1, mappedReplicas: m.Replicas}
+	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1, mappedReplicas: m.Replicas, awayUntil: m.AwayUntil}
 	f.Node.Zone = api.PlainText(m.Zone, maxZone)
 	if !m.HeldUntil.IsZero() {
 		f.HeldUntil, f.Node.FrozenBy = m.HeldUntil, admin.FrozenByMaintenance
@@ -220,6 +224,7 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 		Zone:       f.Node.Zone,
 		Plain:      f.Plain,
 		Frozen:     f.Frozen,
+		AwayUntil:  f.awayUntil,
 		Replicas:   max(f.Replicas(), f.mappedReplicas),
 		Publishers: make([]admin.MappedPublisher, 0, len(f.Roles)),
 	}

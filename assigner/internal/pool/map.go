@@ -105,11 +105,12 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	// past.
 	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
-		until := &m.Members[i].HeldUntil
-		if fromTheFuture || until.After(now.Add(admin.MaxHold)) {
-			*until = time.Time{}
+		for _, until := range []*time.Time{&m.Members[i].HeldUntil, &m.Members[i].AwayUntil} {
+			if fromTheFuture || until.After(now.Add(admin.MaxHold)) {
+				*until = time.Time{}
+			}
+			*until = wait.Rebase(*until, now)
 		}
-		*until = wait.Rebase(*until, now)
 	}
 	p.newestMap, p.version = m, max(p.version, m.Version)
 	p.unmergedMap, p.tokenFile = m, n.TokenFile
@@ -171,11 +172,13 @@ func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time
 	for _, other := range p.members {
 		if other.facts != nil && !other.up() {
 			held(other.facts.HeldUntil)
+			held(other.facts.awayUntil)
 		}
 	}
 	for i := 0; p.newestMap != nil && i < len(p.newestMap.Members); i++ {
 		if m := &p.newestMap.Members[i]; p.byID(m.ID) == nil {
 			held(m.HeldUntil)
+			held(m.AwayUntil)
 		}
 	}
 	return until

@@ -310,6 +310,7 @@ func (p *Pool) mapped(n *Member, f *Facts, now time.Time) admin.MappedMember {
 	m := f.Mapped(urls.Admin)
 	m.Find = urls.Find
 	m.HeldUntil = wait.Rebase(m.HeldUntil, now)
+	m.AwayUntil = wait.Rebase(m.AwayUntil, now)
 	m.Draining = p.requests().Drained(m.ID)
 	return m
 }

@@ -126,6 +126,9 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 		return since
 	}
 	at := since.Add(grace)
+	if f := n.facts; f != nil && !n.lostDisk && f.awayUntil.After(at) {
+		at = f.awayUntil
+	}
 	if f := n.facts; f != nil && f.Frozen && !n.lostDisk {
 		// Frontends rely on a frozen indexer's last report until its maintenance hold ends, or otherwise for
 		// holdings.ReliedOn. During that time, they do not require the indexer if other indexers seem to have its

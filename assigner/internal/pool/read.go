@@ -58,6 +58,9 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	f.ID, f.Frozen, f.Usage, f.Node = node.ID, node.Frozen, node.Usage, node
 	f.Node.Zone = api.PlainText(node.Zone, maxZone)
 	f.HeldUntil = holdEnds(node, old, began)
+	if node.AwaySeconds > 0 {
+		f.awayUntil = began.Add(time.Duration(min(node.AwaySeconds, admin.MaxHold.Seconds()) * float64(time.Second)))
+	}
 	if err := f.ID.Validate(); err != nil {
 		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}

@@ -25,7 +25,7 @@ type Seen struct {
 	// Awaited is true while the pool is waiting to learn the member's state. It is always false while Expected is set.
 	Awaited bool
 	New     bool // frontends may not know the member yet
-	Resting bool // it is frozen for a restart, and keeps its publishers
+	Resting bool // it is restarting, and keeps its publishers
 	// LostDisk is true if the member is a placeholder for an indexer that is gone. Other indexers have not fetched all
 	// of that indexer's content yet.
 	LostDisk bool

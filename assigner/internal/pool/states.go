@@ -15,7 +15,7 @@ type State = events.State
 const (
 	StateActive   State = "active"   // accepts publishers
 	StateFrozen   State = "frozen"   // keeps its content, but ingests no new content
-	StateResting  State = "resting"  // frozen for a restart; keeps its publishers
+	StateResting  State = "resting"  // restarting; keeps its publishers
 	StateStandby  State = "standby"  // accepts publishers only when no other indexer can
 	StateDown     State = "down"     // the last poll failed; its state is known from an earlier poll or a pool map
 	StateCrashing State = "crashing" // in a crash loop; the assigner sends it no steps
@@ -212,7 +212,8 @@ func (p *Pool) noteOutage(n *Member, now time.Time) {
 // noteRestart records that n has restarted since its previous poll.
 func (p *Pool) noteRestart(n *Member, now time.Time) {
 	n.history.pending = append(n.history.pending, "restarted")
-	if n.crashes.Restarted(now) {
+	planned := !n.facts.awayUntil.IsZero()
+	if !planned && n.crashes.Restarted(now) {
 		n.history.pending = append(n.history.pending,
 			n.crashes.Text()+": the assigner does not change its assignments until it has stayed up for that long, "+
 				"and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))

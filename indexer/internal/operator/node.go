@@ -26,6 +26,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Lookups = (*admin.Lookups)(o.cfg.Lookups.Look(time.Now()))
 	s.PoolMapVersion = o.cfg.PoolMap.Version()
 	s.Replicas = o.cfg.Replica.ReliableReplicas()
+	s.AwaySeconds = o.cfg.AwayFor().Seconds()
 	s.Copies = o.cfg.Copier.Progress()
 	s.Following = o.cfg.Follower.Status()
 	s.Publishers, s.PendingAds = bulk.InventoryOf(st).Counts()

@@ -56,7 +56,8 @@ type Config struct {
 	Board          *health.Board
 	Follower       *follow.Follower
 	Lookups        *metrics.Lookups
-	IngestRate     *atomic.Uint64 // multihashes per second, as math.Float64bits
+	AwayFor        func() time.Duration // see admin.NodeStatus.AwaySeconds
+	IngestRate     *atomic.Uint64       // multihashes per second, as math.Float64bits
 	Log            *slog.Logger
 }
 

@@ -21,7 +21,7 @@ const (
 	// ReliedOn is how long frontends rely on a report. They rely on that of a frozen indexer for longer if the indexer has
 	// promised to stay frozen for longer (a maintenance hold).
 	ReliedOn = 10 * time.Second
-	// HoldNoticeDelay is how long an indexer keeps running after it has started a maintenance hold.
+	// HoldNoticeDelay is how long an indexer keeps running after it has started a maintenance hold, or others have caught up with it.
 	HoldNoticeDelay = 6 * time.Second
 	// ReleaseNoticeDelay is how long an indexer reports that it will delete a replica before it does so.
 	ReleaseNoticeDelay = 6 * time.Second

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -56,7 +57,8 @@ type Node struct {
 	tasks   []Task        // everything except the frontend
 	wait    time.Duration // for an assigner
 
-	indexer indexerRole
+	indexer  indexerRole
+	caughtUp chan struct{} // see CaughtUp
 
 	// Frontend is nil if the machine has none. It is set just before Run calls its argument.
 	Frontend *frontend.Frontend
@@ -64,7 +66,10 @@ type Node struct {
 
 // Open opens the machine's indexer. The caller must close the Node.
 func Open(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}, wait: assignerWait}
+	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}, wait: assignerWait, caughtUp: make(chan struct{})}
+	if cfg.Indexer == nil {
+		close(n.caughtUp)
+	}
 	if _, listed := cfg.Member.Directory().Machine(cfg.Member.Self().ID); !listed {
 		n.wait = joinWait
 	}
@@ -82,6 +87,7 @@ func Open(cfg Config) (*Node, error) {
 		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
 		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
+		ix.Members, ix.CaughtUp = n.otherIndexers, sync.OnceFunc(func() { close(n.caughtUp) })
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
 		ix.ComponentFailure = role.recentFailure
 		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
@@ -143,11 +149,15 @@ func (n *Node) configureFrontend(f *frontend.Config) {
 	member := n.cfg.Member
 	f.Metrics = n.metricsListener("/frontend")
 	f.IndexSecret, f.Announces = member.IndexSecret(), member.Announces()
+	f.CurrentMembers = func() []admin.PoolMember { return member.Directory().Indexers() }
 	f.CurrentAssigners = func() (urls []string) {
 		for _, machine := range member.Directory().AssignerMachines() {
 			urls = append(urls, machine.URL(membership.Assigner))
 		}
 		return urls
+	}
+	if n.cfg.Indexer != nil {
+		f.Ready = n.ready
 	}
 	if first := n.Indexer(); first != nil {
 		f.Local = &frontend.LocalIndexer{Finder: first.Finder(), URL: func() string {
