@@ -62,6 +62,7 @@ type matrixRun struct {
 	load *checkedLoad
 
 	failed, repaired time.Time
+	injected         time.Time // when the row had finished causing the failure, which can include a restart
 	named            time.Time // when the health report first contained the alarm that the row expects
 	indexedMeanwhile int       // advertisements that were both published and reported as indexed during the failure
 	logged           map[health.Code]bool
@@ -76,15 +77,21 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	if row.grace > 0 {
 		flags = []string{"--grace", row.grace.String()}
 	}
-	r := &matrixRun{t: t, row: row, pool: startRedundantPool(t, flags...), logged: make(map[health.Code]bool)}
+	r := &matrixRun{t: t, row: row, logged: make(map[health.Code]bool)}
+	if row.serve {
+		r.pool = startRedundantServePool(t, row.smallDisks, flags...)
+	} else {
+		r.pool = startRedundantPool(t, flags...)
+	}
 	r.load = startCheckedLoad(r.pool, r.pool.outside, r.pool.publishers.netMachine)
 	r.warmUp()
 	if row.prepare != nil {
 		row.prepare(r.pool)
 	}
 
-	repair := row.inject(r.pool)
 	r.failed = time.Now()
+	repair := row.inject(r.pool)
+	r.injected = time.Now()
 	r.observe("during the failure", failureTime+row.grace, r.checkFailure)
 	r.indexedMeanwhile = r.load.countIndexedSince(r.failed)
 
@@ -149,11 +156,11 @@ func (r *matrixRun) checkFailure() error {
 			r.named = time.Now()
 		}
 	}
-	errs := []error{r.load.checkSteady(r.failed), r.load.checkRemoved(r.failed)}
+	errs := []error{r.load.checkSteady(r.injected), r.load.checkRemoved(r.injected)}
 	if r.row.code != "" && r.named.IsZero() {
 		errs = append(errs, fmt.Errorf("health reports %v, want %s for one of %q", alarms, r.row.code, r.row.named))
 	}
-	if r.load.countIndexedSince(r.failed) == 0 {
+	if r.load.countIndexedSince(r.injected) == 0 {
 		errs = append(errs, errors.New("no new advertisement is reported as indexed"))
 	}
 	return errors.Join(errs...)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,11 +19,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // redundantPool is a pool in which every Signpost component is redundant. It has three indexers with two replicas of each chain, two
 // assigners, and two frontends behind a load balancer. All timeouts are the defaults. Each frontend is given only the URL of the primary
 // assigner.
+//
+// In a pool of signpost serve, each of the indexers is also a frontend, two of them are the assigners, and filtering and plain are nil.
 type redundantPool struct {
 	*netPool
 	indexers         []*netDaemon
@@ -30,6 +35,9 @@ type redundantPool struct {
 	plain            *netDaemon // the frontend that does not have the index secret
 	balancer         *netDaemon
 	publishers       *netDaemon // the machine of the publishers; it has no process, because the test serves the chains
+
+	// member has the credentials for the pool ports of signpost serve. It is nil in a pool of separate daemons.
+	member *http.Client
 }
 
 // balancerConfig is the configuration of HAProxy. It does not retry a 503, which would hide the failure of one frontend.
@@ -54,8 +62,6 @@ listen lookups
 	balance roundrobin
 	option httpchk GET /health
 	default-server check inter 1s fall 2 rise 2 tcp-ut 1s
-	server filtering %s
-	server plain %s
 `
 
 func startRedundantPool(t *testing.T, assignerFlags ...string) *redundantPool {
@@ -77,15 +83,19 @@ func startRedundantPool(t *testing.T, assignerFlags ...string) *redundantPool {
 	p.filtering = p.startFrontend("filtering", "--assigner", primaryURL, "--index-secret", p.secret)
 	p.plain = p.startFrontend("plain", "--assigner", primaryURL)
 	p.startBalancer()
-	// Kill the daemons at the end, because a clean shutdown would only make the test slower.
-	t.Cleanup(func() {
+	p.killAtEnd()
+	return p
+}
+
+// killAtEnd kills the daemons when the test ends, because a clean shutdown would only make it slower.
+func (p *redundantPool) killAtEnd() {
+	p.t.Cleanup(func() {
 		for _, d := range p.daemons() {
 			if d.proc.running() {
 				d.proc.kill()
 			}
 		}
 	})
-	return p
 }
 
 func (p *redundantPool) startBalancer() {
@@ -99,7 +109,10 @@ func (p *redundantPool) startBalancer() {
 	}
 	m := p.addMachine("balancer")
 	file := filepath.Join(p.dir, "haproxy.cfg")
-	config := fmt.Appendf(nil, balancerConfig, m.hostPort(netFindPort), p.filtering.hostPort(netFindPort), p.plain.hostPort(netFindPort))
+	config := fmt.Appendf(nil, balancerConfig, m.hostPort(netFindPort))
+	for _, f := range p.frontends() {
+		config = fmt.Appendf(config, "\tserver %s %s\n", f.name, f.hostPort(netFindPort))
+	}
 	if err := os.WriteFile(file, config, 0o600); err != nil {
 		p.t.Fatal(err)
 	}
@@ -108,25 +121,46 @@ func (p *redundantPool) startBalancer() {
 
 func (p *redundantPool) assigners() []*netDaemon { return []*netDaemon{p.primary, p.standby} }
 
-func (p *redundantPool) frontends() []*netDaemon { return []*netDaemon{p.filtering, p.plain} }
+func (p *redundantPool) frontends() []*netDaemon {
+	if p.runsServe() {
+		return p.indexers
+	}
+	return []*netDaemon{p.filtering, p.plain}
+}
 
 func (p *redundantPool) entry() *netDaemon { return p.balancer }
 
-// announceURLs returns the URLs of both assigners, as the manual recommends.
+// announceURLs returns the URLs of both assigners, or that of the load balancer for signpost serve, as the manual recommends.
 func (p *redundantPool) announceURLs() []string {
+	if p.runsServe() {
+		return []string{p.balancer.url(netFindPort)}
+	}
 	return []string{p.primary.url(netIngestPort), p.standby.url(netIngestPort)}
 }
 
 // daemons returns all components that have a process.
 func (p *redundantPool) daemons() []*netDaemon {
+	if p.runsServe() {
+		return append(slices.Clone(p.indexers), p.balancer)
+	}
 	return slices.Concat(p.indexers, p.assigners(), p.frontends(), []*netDaemon{p.balancer})
+}
+
+// api returns the base URL of one API of a daemon, and a client for it. A separate daemon has it at the port, and signpost serve as the
+// service.
+func (p *redundantPool) api(ix *netDaemon, port int, service membership.Service) (string, *http.Client) {
+	if p.runsServe() {
+		return poolPortURL(ix, service), p.member
+	}
+	return ix.url(port), p.outside.client
 }
 
 // checkReplicas returns an error unless each of n publishers has two owners, and each indexer owns a publisher.
 func (p *redundantPool) checkReplicas(n int) error {
 	owners := make(map[string]int)
 	for _, ix := range p.indexers {
-		c, err := admin.NewClient(ix.url(netAdminPort), p.outside.client, netToken)
+		url, hc := p.api(ix, netAdminPort, membership.Admin)
+		c, err := admin.NewClient(url, hc, netToken)
 		if err != nil {
 			return err
 		}
@@ -153,24 +187,39 @@ func (p *redundantPool) checkReplicas(n int) error {
 	return nil
 }
 
-// alarms returns the warnings and critical conditions that the assigners report for the pool, as signpost health shows them. The
-// error names the assigners that did not answer.
+// alarms returns the warnings and critical conditions that the assigners report for the pool, as signpost health shows them. It
+// also returns an error unless two assigners answer.
 func (p *redundantPool) alarms() ([]health.Condition, error) {
 	ctx, cancel := context.WithTimeout(p.t.Context(), 2*time.Second)
 	defer cancel()
-	var reports [2]health.Report
-	var errs [2]error
+	candidates := p.assigners()
+	if p.runsServe() {
+		candidates = p.indexers // the roles can move
+	}
+	conditions := make([][]health.Condition, len(candidates))
+	errs := make([]error, len(candidates))
 	var asking sync.WaitGroup
-	for n, a := range p.assigners() {
-		asking.Go(func() { reports[n], errs[n] = health.Ask(ctx, p.outside.client, a.url(netAdminPort), netToken) })
+	for n, a := range candidates {
+		asking.Go(func() {
+			url, hc := p.api(a, netAdminPort, membership.Operator)
+			report, err := health.Ask(ctx, hc, url, netToken)
+			conditions[n], errs[n] = report.Conditions, err
+		})
 	}
 	asking.Wait()
-	all := append(reports[0].Conditions, reports[1].Conditions...)
-	return slices.DeleteFunc(all, func(c health.Condition) bool { return c.Severity == health.Info }), errors.Join(errs[:]...)
+	all := slices.DeleteFunc(slices.Concat(conditions...), func(c health.Condition) bool { return c.Severity == health.Info })
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if len(candidates)-len(errs) < 2 {
+		return all, errors.Join(errs...)
+	}
+	return all, nil
 }
 
 // checkFingerprints returns an error unless the frontend with the index secret has up-to-date fingerprints of all indexers.
 func (p *redundantPool) checkFingerprints() error {
+	if p.runsServe() {
+		return nil // its frontends have no filters
+	}
 	_, metrics, err := p.get(p.filtering.url(netMetricsPort) + "/metrics")
 	if err == nil && !strings.Contains(metrics, fmt.Sprintf("\nsignpost_filter_backends %d\n", len(p.indexers))) {
 		return errors.New("the frontend does not follow the fingerprints of all indexers")
@@ -225,8 +274,13 @@ func (p *redundantPool) awaitReplicas(b *ledger) {
 	eventually(p.t, "two indexers have the publisher", func() error {
 		replicas := 0
 		for _, ix := range p.indexers {
-			_, body, _ := p.get(ix.url(netFindPort) + "/providers/" + b.id.String())
-			if strings.Contains(body, b.head.String()) {
+			url, hc := p.api(ix, netFindPort, membership.Find)
+			resp, err := hc.Get(url + "/providers/" + b.id.String())
+			if err != nil {
+				return err
+			}
+			body, err := io.ReadAll(resp.Body)
+			if errors.Join(err, resp.Body.Close()) == nil && strings.Contains(string(body), b.head.String()) {
 				replicas++
 			}
 		}

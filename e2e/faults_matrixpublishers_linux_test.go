@@ -37,7 +37,7 @@ func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 		honest.ServeHTTP(w, r)
 	})))
 	announceHead := func() {
-		if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.primary.url(netIngestPort), b.announced()); err != nil {
+		if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.announceURLs()[0], b.announced()); err != nil {
 			p.t.Fatal(err)
 		}
 	}

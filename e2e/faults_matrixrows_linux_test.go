@@ -13,8 +13,10 @@ import (
 
 // matrixRow describes one failure that TestFailureMatrix injects into a redundantPool.
 type matrixRow struct {
-	name    string
-	network bool // whether the failure drops packets
+	name       string
+	network    bool // whether the failure drops packets
+	serve      bool // whether the pool consists of three machines of signpost serve
+	smallDisks bool // whether these have disks that the row can fill
 	// grace, if not zero, is the value of the assigners' --grace flag. The failure then outlasts this grace period, so that the pool
 	// reassigns the failed indexer's publishers.
 	grace time.Duration
@@ -40,12 +42,14 @@ const (
 	plainFrontend  component = "frontend without secret"
 	thePublishers  component = "publishers"
 	theBalancer    component = "load balancer"
+	theThird       component = "third machine" // of signpost serve, which runs no assigner at first
 )
 
 func (p *redundantPool) daemon(c component) *netDaemon {
 	return map[component]*netDaemon{
 		anIndexer: p.indexers[0], anotherIndexer: p.indexers[1], thePrimary: p.primary, theStandby: p.standby,
 		filterFrontend: p.filtering, plainFrontend: p.plain, thePublishers: p.publishers, theBalancer: p.balancer,
+		theThird: p.withoutAssigner(),
 	}[c]
 }
 
@@ -75,7 +79,9 @@ var partitionCodes = map[link]health.Code{
 }
 
 // shortRows are the names of the rows that TestFailureMatrix tests in a normal run. A soak run tests all rows.
-var shortRows = []string{"indexer killed", "primary hung", "indexer cut off from frontend with secret"}
+var shortRows = []string{
+	"indexer killed", "primary hung", "indexer cut off from frontend with secret", "serve: primary restarted on a full disk",
+}
 
 // matrixRows returns all rows. No row stops the load balancer, because it is not part of Signpost and the pool has only one.
 func matrixRows() []matrixRow {
@@ -106,7 +112,8 @@ func matrixRows() []matrixRow {
 		row.grace = 10 * time.Second
 		rows = append(rows, row)
 	}
-	return append(rows, afterFailover(killed(anIndexer)))
+	rows = append(rows, afterFailover(killed(anIndexer)))
+	return append(rows, serveRows()...)
 }
 
 func killed(c component) matrixRow {
