@@ -43,7 +43,8 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 	}
 	if errors.Is(err, store.ErrOtherSecret) {
 		return nil, fmt.Errorf(
-			"%w; give the --index-secret file that it was created with, or remove the store if it is new and empty", err)
+			"%w; give the --index-secret file that it was created with, or remove the store if it is new and empty; "+
+				"if that file is damaged, copy it from another member of the pool", err)
 	}
 	if err != nil {
 		return nil, err
@@ -82,7 +83,8 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 		st, obstacle = ix.damage.Replace(ctx, cfg)
 	}
 	if obstacle != nil {
-		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v", err, obstacle)
+		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v; without them, stop the daemon, "+
+			"and restore a snapshot or run signpost check DIR --quarantine", err, obstacle)
 	}
 	return st, nil
 }

@@ -77,8 +77,12 @@ func runServe(s *service) error {
 	}
 	cfg.frontend.Listener, cfg.frontend.Draining = public, c.Context.Done()
 	daemons := node.ServeConfig(member, cfg.indexer, cfg.frontend)
-	if daemons.Gossip, err = gossipConfig(c, member.Key(), s.log); err != nil {
+	// Without a key, gossipConfig does not require the port to be free. The assigner waits for it instead.
+	if daemons.Gossip, err = gossipConfig(c, nil, s.log); err != nil {
 		return err
+	}
+	if daemons.Gossip != nil {
+		daemons.Gossip.Key = member.Key()
 	}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
 		printNextSteps(c, member, public)

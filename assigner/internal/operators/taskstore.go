@@ -45,7 +45,8 @@ type decodedTasks struct {
 // store.
 func (s *taskStore) open(store *intents.Store, file string) error {
 	s.store = store
-	if file == "" || durable.CheckOwnJSON(file, "Tasks") != nil {
+	// Removing a missing file would fail on a read-only disk.
+	if _, err := os.Stat(file); err != nil || durable.CheckOwnJSON(file, "Tasks") != nil {
 		return nil
 	}
 	var old struct{ Tasks []Task }

@@ -82,7 +82,7 @@ func readIdentity(dir string) (key crypto.PrivKey, isNew bool, err error) {
 		key, err = crypto.UnmarshalPrivateKey(raw)
 	}
 	if err != nil {
-		return nil, false, fmt.Errorf("identity key %s: %w", path, err)
+		return nil, false, fmt.Errorf("identity key %s: %w; if it is damaged, restore it, or join with an empty data directory", path, err)
 	}
 	return key, false, nil
 }
@@ -102,13 +102,15 @@ func (cfg Config) readIndexSecret() ([]byte, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if cfg.hasStore() {
-			return nil, fmt.Errorf("%s has an index, but %s is missing; give its secret with --index-secret", cfg.Dir, cfg.SecretFile)
+			return nil, fmt.Errorf("%s has an index, but %s is missing; give its secret with --index-secret, or copy it from another member",
+				cfg.Dir, cfg.SecretFile)
 		}
 		return nil, nil
 	case err != nil:
 		return nil, fmt.Errorf("index secret: %w", err)
 	case len(secret) != secretfile.IndexSecretBytes:
-		return nil, fmt.Errorf("index secret %s: it has %d bytes, want %d", cfg.SecretFile, len(secret), secretfile.IndexSecretBytes)
+		return nil, fmt.Errorf("index secret %s: it has %d bytes, want %d; copy it from another member",
+			cfg.SecretFile, len(secret), secretfile.IndexSecretBytes)
 	}
 	return secret, nil
 }

@@ -10,9 +10,12 @@ import (
 	"reflect"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
+	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -142,7 +145,7 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	if r.gossip != nil {
 		gossipConfig := *r.gossip
 		gossipConfig.Registerer = registry
-		cfg.Gossip, gossipErr = gossip.Open(gossipConfig)
+		cfg.Gossip, gossipErr = openGossip(gossipConfig)
 	}
 	if gossipErr != nil && !r.shared {
 		return gossipErr
@@ -194,6 +197,22 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	return g.Wait()
 }
 
+// openGossip is like gossip.Open, but fails if another libp2p program has the port. The two would otherwise share its connections.
+func openGossip(cfg gossip.Config) (*gossip.Node, error) {
+	for _, text := range cfg.Listen {
+		addr, err := multiaddr.NewMultiaddr(text)
+		if err != nil {
+			return nil, err
+		}
+		if ln, err := manet.Listen(addr); err == nil {
+			_ = ln.Close()
+		} else if errors.Is(err, syscall.EADDRINUSE) {
+			return nil, err
+		}
+	}
+	return gossip.Open(cfg)
+}
+
 // awaitGossip waits until the gossip port can be opened, or until ctx ends. err is the result of the first attempt.
 func (r *assignerRole) awaitGossip(ctx context.Context, err error) error {
 	for {
@@ -202,7 +221,7 @@ func (r *assignerRole) awaitGossip(ctx context.Context, err error) error {
 			return nil
 		}
 		var probe *gossip.Node
-		if probe, err = gossip.Open(*r.gossip); err == nil {
+		if probe, err = openGossip(*r.gossip); err == nil {
 			return probe.Close()
 		}
 	}

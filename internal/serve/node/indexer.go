@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"net"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -108,9 +109,13 @@ func (r *indexerRole) reopen(ctx context.Context) {
 	defer standIns.Wait()
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	standIns.Go(func() {
-		_ = api.Serve(ctx, r.cfg.Admin, http.HandlerFunc(r.explain), r.cfg.Logger) // a mount point does not fail
-	})
+	// The member registers only once the APIs are mounted. Clients can see the errors of Find and Ingest, so those omit the cause.
+	vacant := mount.NewPoint(nil, "no indexer is running on this machine")
+	for ln, h := range map[net.Listener]http.Handler{r.cfg.Admin: http.HandlerFunc(r.explain), r.cfg.Find: vacant, r.cfg.Ingest: vacant} {
+		standIns.Go(func() {
+			_ = api.Serve(ctx, ln, h, r.cfg.Logger) // a mount point does not fail
+		})
+	}
 	standIns.Go(func() {
 		select {
 		case <-ctx.Done():
