@@ -43,6 +43,9 @@ type Holdings struct {
 	silent   bool      // the backend did not answer in this polling round
 	process  string    // the backend's process that has last answered a poll; see process.Server.ID
 
+	// replacedAt is when another indexer first answered at the backend's address; see keepReplaced.
+	replacedAt time.Time
+
 	// newCoverage sets these fields.
 	expired bool // see the method until
 	wasAway bool // the backend is silent or new, or has restarted

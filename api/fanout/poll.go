@@ -156,12 +156,29 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 			current[name] = Holdings{Backend: name, AsOf: h.AsOf, Coverage: admin.Coverage{ID: h.Coverage.ID}}
 		}
 	}
+	keepReplaced(current, previous, roundStart)
 	for name, h := range current {
 		h.silent, h.previous = !answered(name), nil
 		h.process = own[name].process
 		current[name] = h.sharded().withPrevious(previous[name])
 	}
 	return current
+}
+
+// keepReplacedFor is how long assigners may need to list a replaced indexer as lost, and to report its content.
+const keepReplacedFor = 30 * time.Second
+
+// keepReplaced adds to the current reports the last ones of replicated indexers whose address another indexer has recently taken, under
+// their lostName. Such a report is used only if the pool lists the indexer as lost, and until the assigner's report arrives.
+func keepReplaced(current, previous map[string]Holdings, now time.Time) {
+	for name, h := range previous {
+		if successor := current[name].Coverage.ID; successor != "" && successor != h.Coverage.ID {
+			h.Backend, h.replacedAt = h.lostName(), now
+		}
+		if _, reported := current[h.Backend]; !reported && h.Coverage.Replicas > 1 && now.Sub(h.replacedAt) < keepReplacedFor {
+			current[h.Backend] = h
+		}
+	}
 }
 
 // askAll calls ask for all backends concurrently, and returns the results by backend name.

@@ -115,6 +115,7 @@
 // These steps are for faults:
 //
 //	remove S               destroy and remove a machine that is down; "join S" then reuses its address
+//	reinstall S            destroy its disk, let it join at the same address, and wait until it is ready
 //	unmount S, mount S     restart it with an empty data directory, or with its own again
 //	isolate S              drop its connections to and from the other members, until "mend"
 //	offline S              kill it, and leave it only the address of a local bridge, until "mend"

@@ -29,6 +29,9 @@ func (w *world) serveStep(verb string, m *machine, args []string) bool {
 	switch verb {
 	case "join":
 		m.join()
+	case "reinstall":
+		m.replaceDisk(nil)
+		m.join()
 	case "failed-join":
 		m.failToJoin()
 	case "ready":
