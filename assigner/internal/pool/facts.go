@@ -51,7 +51,7 @@ type Facts struct {
 	// branches records whether this indexer is on the same branch of each chain as the members that are unavailable or
 	// leaving.
 	branches branch.Known
-	// mappedReplicas is admin.MappedMember.Replicas, if the state comes from a pool map.
+	// mappedReplicas is admin.MappedMember.Replicas, if the state comes from a pool map. trackRestoreLoss sets it too.
 	mappedReplicas int
 }
 

@@ -108,6 +108,9 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 		return
 	}
 	gone := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1, Node: admin.NodeStatus{Zone: old.Node.Zone}}
+	if p.isLastReportSufficient(nil, old) {
+		gone.mappedReplicas = max(old.Replicas(), old.mappedReplicas) // so the placeholder does not wait for broken publishers
+	}
 	gone.SetRoles(roles)
 	p.addLostMember(gone, now)
 }
