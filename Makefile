@@ -43,7 +43,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -176,6 +176,9 @@ simulator: ## test whole pools in virtual time, with fixed seeds
 
 histories: ## test HISTORIES random and as many combined histories of simulated pools, starting at SEED
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run 'Test(Random|Combined)Histories' ./sim -seed $(SEED) -histories $(HISTORIES)
+
+serve-histories: ## test HISTORIES random histories of simulated pools of signpost serve, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestRandomHistories ./sim -serve -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

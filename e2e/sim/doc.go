@@ -18,6 +18,7 @@
 //
 //	go test -C e2e ./sim -run TestRandomHistories -seed 1000 -histories 200 -timeout 0
 //	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
+//	go test -C e2e ./sim -run TestRandomHistories -serve -seed 1000 -histories 300 -timeout 0
 //	go test -C e2e ./sim -run TestCombinedHistories -seed 1000 -histories 500 -timeout 0
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //

@@ -16,7 +16,7 @@ var (
 	firstSeed     = flag.Uint64("seed", 1, "the first seed of the random and the combined histories")
 	seedCount     = flag.Uint64("histories", 20, "the number of histories of each kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
-	onlyServe     = flag.Bool("serve", false, "run signpost serve in every random history")
+	onlyServe     = flag.Bool("serve", false, "run signpost serve in every random history, not only for odd seeds")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a random history, which is then minimized")
@@ -33,7 +33,7 @@ func TestRandomHistories(t *testing.T) {
 		focus = regexp.MustCompile(*focusOn)
 	}
 	playSeeds(t, func(seed uint64) script {
-		if *onlyServe {
+		if *onlyServe || seed%2 == 1 {
 			return generateServe(seed, focus)
 		}
 		return generate(seed, *stepCount, focus)
