@@ -2,6 +2,7 @@ package doc
 
 import (
 	"os"
+	"path"
 	"regexp"
 	"strings"
 	"testing"
@@ -47,5 +48,40 @@ func TestThreatsHaveTests(t *testing.T) {
 	}
 	if rows < 15 {
 		t.Errorf("found %d threats only", rows)
+	}
+}
+
+// TestThreatsHaveTestsUnderServe checks that the last column of every row names a process test of signpost serve, or a subtest of one.
+func TestThreatsHaveTestsUnderServe(t *testing.T) {
+	exists := map[string]bool{"make vuln": true} // it checks the binary, whichever command that runs
+	test, subtest := regexp.MustCompile(`(?s)\nfunc (TestServe[A-Z]\w*)\(.*?\n}`), regexp.MustCompile(`t\.Run\("([\w-]+)"`)
+	for _, file := range sourceFiles(t) {
+		if path.Dir(file) != "e2e" {
+			continue
+		}
+		for _, function := range test.FindAllStringSubmatch(read(t, "../"+file), -1) {
+			exists[function[1]] = true
+			for _, call := range subtest.FindAllStringSubmatch(function[0], -1) {
+				exists[function[1]+"/"+call[1]] = true
+			}
+		}
+	}
+	_, rest, found := strings.Cut(read(t, "engineers/threats.md"), "| under `serve` |\n|---|---|---|---|\n")
+	if !found {
+		t.Fatal("the table of threats has no column for serve")
+	}
+	table, _, _ := strings.Cut(rest, "\n\n")
+	quoted := regexp.MustCompile("`([^`]+)`")
+	for row := range strings.Lines(table) {
+		cells := strings.Split(strings.Trim(row, "| \n"), " | ")
+		if len(cells) != 4 || !quoted.MatchString(cells[3]) {
+			t.Errorf("%q names no test under serve", cells[0])
+			continue
+		}
+		for _, name := range quoted.FindAllStringSubmatch(cells[3], -1) {
+			if !exists[name[1]] {
+				t.Errorf("%q names %s, want a test of package e2e that begins with TestServe, or one of its subtests", cells[0], name[1])
+			}
+		}
 	}
 }
