@@ -32,7 +32,7 @@ func (m debianMachine) property(unit, name string) string {
 // addSlowBoot gives the machine a network that is slow to come up, and a data disk that is not mounted yet.
 func (m debianMachine) addSlowBoot() {
 	m.write("etc/systemd/system/slow-network.service", "[Unit]\nBefore=network-online.target\n"+
-		"[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sleep 3\n[Install]\nWantedBy=network-online.target\n")
+		"[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sleep 10\n[Install]\nWantedBy=network-online.target\n")
 	m.write("etc/fstab", "/srv/disk /var/lib/signpost none bind,nofail\n")
 	m.run("mkdir", "-p", "/srv/disk/lost+found")
 	m.run("systemctl", "enable", "slow-network")
