@@ -194,6 +194,18 @@ func (p *Pool) hasAllSettings(include func(*Member) bool) bool {
 	})
 }
 
+// forgetMapped deletes the entry of a departed member from the pool map that was last read, if a poll has superseded it. That map can
+// be as old as this assigner. It would otherwise describe the next indexer at the same address, and so bring back the departed one as
+// lost. The caller holds mu.
+func (p *Pool) forgetMapped(n *Member) {
+	if p.newestMap == nil || n.facts == nil || n.fromMap {
+		return
+	}
+	m := *p.newestMap
+	m.Members = slices.DeleteFunc(slices.Clone(m.Members), func(mapped admin.MappedMember) bool { return mapped.Admin == n.Admin })
+	p.newestMap = &m
+}
+
 // applyMap fills in the state of member n from the pool map, if n has never been polled. The caller holds mu.
 func (p *Pool) applyMap(n *Member) {
 	if p.newestMap == nil || n.facts != nil && !n.fromMap {

@@ -217,6 +217,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	for _, n := range old {
 		p.noteLeft(n, now)
 		n.leave()
+		p.forgetMapped(n)
 		if n.facts != nil {
 			p.addLostMember(n.facts, now)
 		}
