@@ -23,6 +23,8 @@ SYSTEMS ?= indexer,pool,replicated,reference,floor
 OLDER   ?= 50c7eec
 # The commit that upgrade starts from: a release that does not repair replicas.
 FROM    ?= b0803ca
+# The commit that operations upgrades from: the first release with signpost serve.
+FIRST_SERVE ?= 3c4fbf1b
 # The store benchmarks of bench and bench-long, as KIND/SIZE[/MEMORY[/WRITERS]].
 # Each case runs in its own process, and in its own directory below TMPDIR.
 BENCH_CASES      ?= store/1M plain/1M store/20M plain/20M ads10/200k ads100/50k
@@ -43,7 +45,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -239,6 +241,10 @@ upgrade: ## test upgrading pools of the commit FROM whose replicas differ, and t
 	$(call build-older,$(FROM))
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgradeRepairsReplicas$$'
 
+operations: ## test a year of operations on pools of signpost serve behind HAProxy; needs root and make tools
+	$(call build-older,$(FIRST_SERVE))
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 20m -parallel 2 -v -run '^TestOperations$$'
+
 bench-long: ## benchmark stores of 200M and 1e9 multihashes; prints the required resources first
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'
 
@@ -254,6 +260,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	@$(MAKE) histories
 	@$(MAKE) rollback
 	@$(MAKE) upgrade
+	@$(MAKE) operations
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
 

@@ -9,7 +9,7 @@ import (
 )
 
 // olderEnv is the environment variable that holds the path of an older binary. "make rollback" sets it to a binary that cannot open the
-// current store format. "make upgrade" sets it to a binary that cannot repair replicas.
+// current store format. "make upgrade" sets it to a binary that cannot repair replicas, and "make operations" to the first with serve.
 const olderEnv = "SIGNPOST_OLDER_BINARY"
 
 // rollback is a pool on which a test runs the procedure "Go back to an older store format" in doc/reference/versions.md.

@@ -125,7 +125,13 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 		if turn >= min(firstPublishers+int(time.Since(began)/newPublisherEvery), len(publishers)) {
 			turn = 0
 		}
-		b := publishers[turn]
+		l.publishNext(ctx, sender, publishers[turn])
+		<-tick
+	}
+}
+
+// publishNext adds an advertisement to b's chain, and announces and watches it in the background.
+func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, b *ledger) {
 		ad := l.extend(b)
 		message := b.announced()
 		for _, url := range l.pool.announceURLs() {
@@ -136,8 +142,6 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 			})
 		}
 		l.running.Go(func() { l.watch(ctx, ad) })
-		<-tick
-	}
 }
 
 // extend adds an advertisement to b's chain. The advertisement either adds new content, or removes b's oldest indexed content.

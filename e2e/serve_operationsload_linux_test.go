@@ -1,0 +1,72 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// brokenPublishers is a third of all publishers, once the load has added all healthy ones.
+	brokenPublishers = maxPublishers / 2
+	// brokenPublishEvery is the interval between advertisements, across all broken publishers.
+	brokenPublishEvery = 700 * time.Millisecond
+)
+
+// addBrokenPublishers adds publishers that break once their first advertisement is indexed. A quarter of them die. The others lose an
+// advertisement, an entries block or both, and keep publishing. The load checks all of their other content.
+func (l *checkedLoad) addBrokenPublishers() {
+	t := l.clients.net.t
+	ctx, cancel := context.WithCancel(t.Context())
+	stopOthers := l.stop
+	l.stop = func() {
+		cancel()
+		stopOthers()
+	}
+	sender := announce.NewSender(l.publishers.client)
+	var ledgers []*ledger
+	var dead [brokenPublishers]atomic.Bool
+	for n := range brokenPublishers {
+		b := newLedger(t, fmt.Sprint("broken publisher ", n))
+		honest := delayRepeats(ipnisync.NewHandler(b.mem))
+		b.addr = addrOf(t, l.publishers.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if dead[n].Load() {
+				panic(http.ErrAbortHandler)
+			}
+			honest.ServeHTTP(w, r)
+		})))
+		l.extend(b)
+		eventually(t, "the announce is accepted", func() error { return sender.Send(ctx, l.pool.announceURLs()[0], b.announced()) })
+		ledgers = append(ledgers, b)
+	}
+	published := time.Now()
+	eventually(t, "the publishers are indexed before they break", func() error { return l.checkIndexed(published) })
+
+	var alive []*ledger
+	for n, b := range ledgers {
+		losesAd, losesEntries := n&1 != 0, n&2 != 0
+		t.Logf("publisher %s: loses an advertisement: %v, loses entries: %v", b.id, losesAd, losesEntries)
+		if losesAd {
+			b.loseAd()
+		}
+		if losesEntries {
+			b.loseEntries()
+		}
+		if losesAd || losesEntries {
+			alive = append(alive, b)
+		} else {
+			dead[n].Store(true)
+		}
+	}
+	l.running.Go(func() {
+		for turn := 0; wait.For(ctx, brokenPublishEvery); turn++ {
+			l.publishNext(ctx, sender, alive[turn%len(alive)])
+		}
+	})
+}
