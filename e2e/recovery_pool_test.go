@@ -211,9 +211,16 @@ func TestSingleMachineIsRestored(t *testing.T) {
 	b := publishAndFind(t, original.HTTP, "single")
 	backup := filepath.Join(dir, "backup")
 	commandOK(t, "snapshot", backup, "--with-keys", "--data", original.dir)
+	bucket := startBucket(t)
+	commandOK(t, "pool", "snapshot", bucket, "--with-keys", "--data", original.dir)
 	original.kill()
 
-	commandOK(t, "restore", backup, "--data", filepath.Join(dir, "current"))
+	listed := strings.Fields(commandOK(t, "restore", bucket, "--list").stdout)
+	folder := listed[len(listed)-1]
+	if r := command(t, "restore", bucket, "--data", filepath.Join(dir, "current")); !strings.Contains(r.stderr, original.ID) {
+		t.Errorf("restore without a folder does not name the machine's folder: %s", r.stderr)
+	}
+	commandOK(t, "restore", folder, "--data", filepath.Join(dir, "current"))
 	current := startServed(t, dir, "current")
 	eventually(t, "the index is complete", func() error { return current.checkMiss(http.StatusNotFound) })
 	b.want.mustFind(t, current.HTTP, "after the restore")

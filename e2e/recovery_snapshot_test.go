@@ -27,13 +27,18 @@ func TestDestroyedNodeIsRestored(t *testing.T) {
 // TestDestroyedNodeIsRestoredFromABucket is like TestDestroyedNodeIsRestored, but stores the snapshots on an S3 server.
 func TestDestroyedNodeIsRestoredFromABucket(t *testing.T) {
 	t.Parallel()
+	restoreStory(t, workDir(t), startBucket(t))
+}
+
+// startBucket starts an S3 server, and returns the URL of an empty backup location.
+func startBucket(t *testing.T) string {
 	backend := s3mem.New()
 	if err := backend.CreateBucket("backup"); err != nil {
 		t.Fatal(err)
 	}
 	srv := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
 	t.Cleanup(srv.Close)
-	restoreStory(t, workDir(t), "s3://backup/node?endpoint="+srv.URL)
+	return "s3://backup/node?endpoint=" + srv.URL
 }
 
 // snapshotTaken is the output of "signpost snapshot --json".
