@@ -236,17 +236,17 @@ func (p *Pool) noteMapped(members []Seen) {
 // hasUnmappedOffChain reports whether the pool map must be written before an assignment. That is the case if both of
 // these are true:
 //
-//   - Some member has content that cannot be fetched from the publisher, such as an import.
+//   - Some member has content that cannot be fetched from the publisher, such as an import or the part of a chain behind a gap.
 //   - Some member has started or restarted since the pool map was last written.
 //
 // The map tells a new owner which indexers it can copy a publisher's content from. Without the map, the new owner would
-// only fetch the chain from the publisher, and would miss the imported content.
+// only fetch the chain from the publisher, and would miss that content.
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	unmapped := func(n *Member) bool { return n.up() && !n.poolMap.startedAtLastWrite.Equal(n.facts.Node.Started) }
 	hasOffChain := func(n *Member) bool {
-		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain })
+		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain || r.Gaps > 0 })
 	}
 	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
 }

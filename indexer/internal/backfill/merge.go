@@ -25,10 +25,23 @@ import (
 // repair from recent blocks.
 const stalledAfter = 15 * time.Second
 
+// A broken publisher may keep advertising, so that its replica is never unchanged for that long. Such a replica is merged if its
+// checkpoint is stuck, and another member has a different one. A new advertisement interrupts the merge, so the attempts back off.
+const maxStuckBackoff = time.Hour
+
+// stuckCheckpoint schedules the merges of a replica whose checkpoint does not move.
+type stuckCheckpoint struct {
+	due      time.Time
+	attempts int
+}
+
 // stall is the unchanged state of a replica whose publisher is unavailable.
 type stall struct {
 	summary bulk.ChainSummary
 	since   time.Time
+	// growing is true if the replica has changed within stalledAfter.
+	growing bool
+	stuck   stuckCheckpoint
 	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
 	merged map[peer.ID]bulk.ChainSummary
 	// stranded is true if a merge has failed because of bulk.OtherRange.
@@ -114,12 +127,19 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 		}
 		s := before[id]
 		if s == nil || s.summary != summary {
-			s = &stall{summary: summary, since: time.Now()}
+			stuck := stuckCheckpoint{due: time.Now().Add(stalledAfter)}
+			if s != nil && s.summary.Mark == summary.Mark {
+				stuck = s.stuck
+			}
+			s = &stall{summary: summary, since: time.Now(), stuck: stuck}
 		}
 		c.merger.stalls[id] = s
-		if left := stalledAfter - time.Since(s.since); left > 0 {
+		left := stalledAfter - time.Since(s.since)
+		s.growing = left > 0
+		if s.growing {
 			next = min(next, left)
-		} else {
+		}
+		if !s.growing || !time.Now().Before(s.stuck.due) {
 			due = append(due, id)
 		}
 	}
@@ -137,10 +157,19 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 	var own []bulk.ChainSummary
 	theirs := make(map[peer.ID]bulk.ChainSummary)
 	for _, summary := range summaries {
-		if s := c.merger.stalls[summary.Publisher]; s != nil && s.merged[member] != summary && mayAdd(summary, s.summary) {
-			own = append(own, s.summary)
-			theirs[summary.Publisher] = summary
+		s := c.merger.stalls[summary.Publisher]
+		if s == nil || s.merged[member] == summary || !mayAdd(summary, s.summary) {
+			continue
 		}
+		if s.growing {
+			if !summary.Mark.Defined() || summary.Mark == s.summary.Mark {
+				continue
+			}
+			s.stuck.attempts++
+			s.stuck.due = time.Now().Add(wait.Backoff(s.stuck.attempts, stalledAfter, maxStuckBackoff))
+		}
+		own = append(own, s.summary)
+		theirs[summary.Publisher] = summary
 	}
 	if len(own) == 0 {
 		return false, nil
