@@ -1,15 +1,14 @@
 package assigner
 
 import (
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
 // TransferIntents moves the pins, drains and exemptions of indexers that are gone to the indexers that were restored from their
 // snapshots under new identities. It does nothing until the assigner is active and has read the pool's intents, so the caller must
-// repeat it. Signpost's own components use it.
-func (a *Assigner) TransferIntents(successors map[peer.ID]peer.ID) error {
+// repeat it. It is internal to Signpost, and may change.
+func TransferIntents(a *Assigner, successors lost.Successors) error {
 	if len(successors) == 0 || !a.active() || !a.pool.Complete() {
 		return nil
 	}

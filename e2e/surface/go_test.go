@@ -201,7 +201,7 @@ func (s *goSurface) object(obj types.Object) {
 	case *types.Func:
 		sig := obj.Signature()
 		for param := range sig.Params().Variables() {
-			if param.Type().String() == s.module+"/internal/host.Host" {
+			if strings.HasPrefix(param.Type().String(), s.module+"/internal/") {
 				return // an internal constructor, whose argument other modules cannot create
 			}
 		}

@@ -8,20 +8,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
+
+	"github.com/signpost-index/signpost/internal/backupfile"
 )
 
-// Source is a file of a checkpoint that is not in a local directory.
-type Source struct {
-	Path    string // slash-separated, relative to the checkpoint
-	Bytes   int64
-	Changed time.Time // modification time
-	Open    func(context.Context) (io.ReadSeekCloser, error)
-}
-
 // allSources returns all files to copy, sorted by path. Their paths are relative to the data directory.
-func (cfg TakeConfig) allSources() (sources []Source, err error) {
-	sources = slices.Clone(cfg.Sources)
+func (cfg TakeConfig) allSources(remote []backupfile.Source) (sources []backupfile.Source, err error) {
+	sources = slices.Clone(remote)
 	if len(sources) == 0 {
 		if sources, err = sourcesIn(cfg.Checkpoint); err != nil {
 			return nil, err
@@ -38,12 +31,12 @@ func (cfg TakeConfig) allSources() (sources []Source, err error) {
 		}
 		sources = append(sources, source)
 	}
-	slices.SortFunc(sources, func(a, b Source) int { return strings.Compare(a.Path, b.Path) })
+	slices.SortFunc(sources, func(a, b backupfile.Source) int { return strings.Compare(a.Path, b.Path) })
 	return sources, nil
 }
 
 // sourcesIn returns the files of a checkpoint in a local directory.
-func sourcesIn(dir string) (sources []Source, err error) {
+func sourcesIn(dir string) (sources []backupfile.Source, err error) {
 	err = filepath.WalkDir(dir, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -59,11 +52,11 @@ func sourcesIn(dir string) (sources []Source, err error) {
 	return sources, err
 }
 
-func localSource(name, file string) (Source, error) {
+func localSource(name, file string) (backupfile.Source, error) {
 	info, err := os.Stat(file)
 	if err != nil {
-		return Source{}, err
+		return backupfile.Source{}, err
 	}
 	open := func(context.Context) (io.ReadSeekCloser, error) { return os.Open(file) }
-	return Source{Path: name, Bytes: info.Size(), Changed: info.ModTime(), Open: open}, nil
+	return backupfile.Source{Path: name, Bytes: info.Size(), Changed: info.ModTime(), Open: open}, nil
 }

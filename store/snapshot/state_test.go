@@ -1,10 +1,7 @@
 package snapshot
 
 import (
-	"context"
 	"errors"
-	"io"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -43,8 +40,8 @@ func TestSourcesMustBeWithinTheStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	outside := Source{Path: "../" + IdentityFile, Open: func(context.Context) (io.ReadSeekCloser, error) { return os.Open(os.DevNull) }}
-	_, err = Take(t.Context(), TakeConfig{URL: t.TempDir(), Sources: []Source{format, outside}, Head: headWith()})
+	outside := backupfile.Source{Path: "../" + IdentityFile}
+	_, err = TakeFrom(t.Context(), TakeConfig{URL: t.TempDir(), Head: headWith()}, backupfile.Sources{format, outside})
 	if !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v, want ErrDamaged", err)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -27,8 +28,6 @@ type TakeConfig struct {
 	URL        string // the backup location, in the syntax of objects.Parse
 	Checkpoint string // the directory of a store's checkpoint
 	Head       Manifest
-	// Sources, if not empty, lists the files of the checkpoint, and replaces Checkpoint.
-	Sources []Source
 	// Private lists secret files to include. It maps IdentityFile or SecretFile to the local path of that file.
 	Private map[string]string
 	// Keep is the number of snapshots to retain, including the new one. Zero retains all.
@@ -54,6 +53,7 @@ type Taken struct {
 // taker holds the state of one Take.
 type taker struct {
 	cfg         TakeConfig
+	remote      backupfile.Sources // empty for a local checkpoint
 	place       *place
 	ids         []string        // IDs of the existing snapshots, oldest first
 	known       map[string]File // files of the newest readable snapshot, by path
@@ -65,7 +65,10 @@ type taker struct {
 // Take stores a checkpoint as a new snapshot, copying only the files that the backup location does not have, and then
 // prunes old snapshots. After an error there is no new snapshot, unless only the pruning failed. A retry reuses the
 // files that were already copied.
-func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
+func Take(ctx context.Context, cfg TakeConfig) (Taken, error) { return TakeFrom(ctx, cfg, nil) }
+
+// TakeFrom is like Take, but reads the given files instead of cfg.Checkpoint, if there are any. It is internal to Signpost, and may change.
+func TakeFrom(ctx context.Context, cfg TakeConfig, remote backupfile.Sources) (Taken, error) {
 	start := time.Now()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Held == nil {
@@ -76,7 +79,7 @@ func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 		return Taken{}, fmt.Errorf("take snapshot: %w", err)
 	}
 	defer p.Close()
-	t := &taker{cfg: cfg, place: p}
+	t := &taker{cfg: cfg, remote: remote, place: p}
 	if err := t.take(ctx); err != nil {
 		return t.taken, fmt.Errorf("take snapshot: %w", err)
 	}
@@ -154,7 +157,7 @@ func (t *taker) loadLastManifest(ctx context.Context) error {
 
 // copyAll copies the checkpoint and the secret files to the backup location, and returns their manifest entries.
 func (t *taker) copyAll(ctx context.Context) ([]File, error) {
-	sources, err := t.cfg.allSources()
+	sources, err := t.cfg.allSources(t.remote)
 	if err != nil {
 		return nil, err
 	}
@@ -175,7 +178,7 @@ func (t *taker) copyAll(ctx context.Context) ([]File, error) {
 	return files, g.Wait()
 }
 
-func (t *taker) copyOne(ctx context.Context, source Source) (File, error) {
+func (t *taker) copyOne(ctx context.Context, source backupfile.Source) (File, error) {
 	f := File{Path: source.Path, Bytes: source.Bytes, Changed: source.Changed.UTC()}
 	if f.Bytes == 0 {
 		f.SHA256 = emptySum

@@ -3,6 +3,8 @@ package lost
 import (
 	"net"
 	"strings"
+
+	"github.com/libp2p/go-libp2p/core/peer"
 )
 
 // While a whole pool is being restored, each machine that has not returned yet is a member with a placeholder address. Nothing is known
@@ -19,3 +21,6 @@ func UnrestoredAddress(previous string) string {
 
 // IsUnrestored reports whether an address, or a URL that contains it, is a result of UnrestoredAddress.
 func IsUnrestored(address string) bool { return strings.Contains(address, unrestoredDomain+":") }
+
+// Successors maps the IDs of indexers that are gone to those of the indexers that were restored from their snapshots.
+type Successors map[peer.ID]peer.ID

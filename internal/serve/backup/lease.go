@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
@@ -23,7 +24,8 @@ const releaseTimeout = 30 * time.Second
 type lease struct {
 	admin.Checkpoint
 	indexer admin.Snapshotter
-	release func() // may be called more than once
+	remote  backupfile.Sources // the files of the checkpoint, if they are read through a pool port
+	release func()             // may be called more than once
 }
 
 func acquire(ctx context.Context, indexer admin.Snapshotter, log *slog.Logger) (*lease, error) {
@@ -53,7 +55,7 @@ func acquire(ctx context.Context, indexer admin.Snapshotter, log *slog.Logger) (
 
 func (l *lease) renew(ctx context.Context) error { return l.indexer.RenewSnapshot(ctx, l.ID) }
 
-// take stores the checkpoint as a snapshot. cfg says where its files are.
+// take stores the checkpoint as a snapshot.
 func (l *lease) take(ctx context.Context, cfg snapshot.TakeConfig, state []snapshot.StateFile) (snapshot.Taken, error) {
 	cfg.Held = l.renew
 	cfg.Head = snapshot.Manifest{
@@ -62,7 +64,7 @@ func (l *lease) take(ctx context.Context, cfg snapshot.TakeConfig, state []snaps
 	for _, m := range l.Marks {
 		cfg.Head.Marks = append(cfg.Head.Marks, snapshot.Mark(m))
 	}
-	taken, err := snapshot.Take(ctx, cfg)
+	taken, err := snapshot.TakeFrom(ctx, cfg, l.remote)
 	if err != nil && errors.Is(l.renew(ctx), admin.ErrNotFound) {
 		err = fmt.Errorf("the indexer removed the checkpoint, because it restarted or was unreachable for too long: %w", err)
 	}

@@ -110,7 +110,7 @@ func (s *source) copyTo(ctx context.Context, url string, roster membership.Roste
 	take.URL = url
 	for _, f := range s.files {
 		open := func(ctx context.Context) (io.ReadSeekCloser, error) { return nopCloser{s.client.Open(ctx, f)}, nil }
-		take.Sources = append(take.Sources, snapshot.Source{Path: f.Path, Bytes: f.Bytes, Changed: f.Changed, Open: open})
+		s.remote = append(s.remote, backupfile.Source{Path: f.Path, Bytes: f.Bytes, Changed: f.Changed, Open: open})
 	}
 	return s.take(ctx, take, []snapshot.StateFile{intentsFile, rosterFile})
 }

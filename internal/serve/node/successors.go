@@ -13,7 +13,7 @@ import (
 func (r *assignerRole) transferIntents(ctx context.Context, a *assigner.Assigner) error {
 	var failures wait.Streak
 	for range wait.Ticks(ctx, time.Second) {
-		err := a.TransferIntents(r.member.Directory().Successors())
+		err := assigner.TransferIntents(a, r.member.Directory().Successors())
 		if level := failures.Level(err, slog.LevelWarn); err != nil {
 			r.log.Log(ctx, level, "cannot transfer intents to a restored machine; will retry", "err", err)
 		}
