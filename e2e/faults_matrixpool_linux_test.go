@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -100,23 +98,12 @@ func (p *redundantPool) killAtEnd() {
 
 func (p *redundantPool) startBalancer() {
 	p.t.Helper()
-	haproxy, err := exec.LookPath("haproxy")
-	if err != nil {
-		haproxy, err = exec.LookPath("/usr/sbin/haproxy") // not in the PATH of ordinary users on Debian
-	}
-	if err != nil {
-		p.t.Fatalf("HAProxy is missing; run make tools: %v", err)
-	}
 	m := p.addMachine("balancer")
-	file := filepath.Join(p.dir, "haproxy.cfg")
 	config := fmt.Appendf(nil, balancerConfig, m.hostPort(netFindPort))
 	for _, f := range p.frontends() {
 		config = fmt.Appendf(config, "\tserver %s %s\n", f.name, f.hostPort(netFindPort))
 	}
-	if err := os.WriteFile(file, config, 0o600); err != nil {
-		p.t.Fatal(err)
-	}
-	p.balancer = &netDaemon{netMachine: m, proc: m.spawn(haproxy, "-db", "-f", file)}
+	p.balancer = m.startHAProxy(string(config))
 }
 
 func (p *redundantPool) assigners() []*netDaemon { return []*netDaemon{p.primary, p.standby} }

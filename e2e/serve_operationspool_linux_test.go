@@ -110,7 +110,7 @@ func joinFlagsWith(tokenFile string, machines []*netDaemon) []string {
 // launch starts signpost serve without waiting for it. All timeouts are the defaults, except for the grace period.
 func (p *operatedPool) launch(d *netDaemon, flags ...string) {
 	args := []string{
-		"serve", "--data", p.dataOf(d.netMachine), "--allow-private", "--drain-for", "5s", "--grace", "40s",
+		"serve", "--data", p.dataOf(d.netMachine), "--allow-private", "--grace", "40s",
 		"--store-memory", "64MiB", "--ingest-memory", "32MiB",
 	}
 	proc := d.spawn(p.binary, append(args, flags...)...)
