@@ -46,12 +46,9 @@ func TestHoldKeepsNodeFrozen(t *testing.T) {
 	})
 }
 
-// TestHoldFileUnreadablePreventsStart checks that startup fails if the file that records a maintenance hold is unreadable, because
-// frontends rely on the node staying frozen during a hold. It also checks that a hold whose recorded end is far in the future lasts at most
-// an hour.
-func TestHoldFileUnreadablePreventsStart(t *testing.T) {
+func TestReadHoldRejectsDamageAndLimitsTheEnd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), holdFile)
-	for text, says := range map[string]string{`{"Until":`: "delete the file", `{"Until":"2999-01-01T00:00:00Z"}`: ""} {
+	for text, says := range map[string]string{`{"Until":`: holdFile, `{"Until":"2999-01-01T00:00:00Z"}`: ""} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -71,4 +68,19 @@ func TestHoldFileUnreadablePreventsStart(t *testing.T) {
 			t.Errorf("%s: after another start held until %v (%v), want %v", text, again.Until, err, h.Until)
 		}
 	}
+}
+
+func TestAssumedHoldCoversThePromise(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for reason, want := range map[string]time.Duration{"": 0, RestartReason: time.Minute, "an upgrade": admin.MaxHold} {
+			w, store, _ := testWatch(95, func() float64 { return 10 })
+			if reason != "" {
+				store.frozen = time.Now()
+			}
+			store.why = "maintenance: " + reason
+			if got := w.assumedHold("", time.Minute).remaining(time.Now()); got != want {
+				t.Errorf("frozen for %q: got a hold of %v, want %v", reason, got, want)
+			}
+		}
+	})
 }

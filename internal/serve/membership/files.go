@@ -102,7 +102,7 @@ func (cfg Config) readIndexSecret() ([]byte, error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if cfg.hasStore() {
-			return nil, fmt.Errorf("%s has an index, but %s is missing; give its secret with --index-secret, or copy it from another member",
+			return nil, fmt.Errorf("%s has an index, but %s is missing; give its secret with --index-secret, or copy it from a member",
 				cfg.Dir, cfg.SecretFile)
 		}
 		return nil, nil
