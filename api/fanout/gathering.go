@@ -271,12 +271,13 @@ func (g *gathering) queryBackend(
 //     be its only replica. A short pause of that replica must not make the answer inconclusive.
 //   - The pool is replicated, but the others cannot replace this backend. That happens during a repair, and before the
 //     first report of a new backend.
+//   - A backend has just joined, so the pool may have become replicated since the last reports.
 func (g *gathering) needsLongTimeout(i int) bool {
 	if g.arrived.Load() == 0 {
 		return true
 	}
 	if len(g.coverage.replicated) == 0 {
-		return false
+		return slices.ContainsFunc(g.backends, (*link).isJoining)
 	}
 	unfinished := len(g.backends) - int(g.finished.Load())
 	return unfinished > 1 || !g.coverage.completeWithout(sortedUnion(g.skipped, []string{g.backends[i].Name}), time.Now())

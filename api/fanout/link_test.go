@@ -434,3 +434,21 @@ func TestTimeoutIsLongerForAnIrreplaceableBackend(t *testing.T) {
 		})
 	}
 }
+
+// A pool of one machine becomes replicated when a second joins, but the reports say so only after the next poll. A short pause in between
+// must not turn a miss into a 503.
+func TestTimeoutIsLongerWhileABackendJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends, ds := dials("a", "b")
+		f := New(Config{Backends: backends[:1]})
+		for range 20 {
+			oneFind(t, f)
+		}
+		f.SetBackends(backends)
+		ds[1].set("wait 500ms")
+		if took, missing := oneFind(t, f); took != 500*time.Millisecond || len(missing) > 0 {
+			t.Errorf("with a slow backend: took %v and missed %v; want 500ms and none", took, missing)
+		}
+		synctest.Wait()
+	})
+}
