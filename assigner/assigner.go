@@ -181,7 +181,7 @@ func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
 			return pool.Connect(m, hc, token)
 		},
-		send:    sender.Send,
+		send:    withDetour(h, sender.Send),
 		forward: message.NewSender(outside).Send,
 		probe:   sender.SendProbe,
 		healthy: func(ctx context.Context, baseURL string) error { return announces.Healthy(ctx, hc, baseURL) },

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -50,7 +51,7 @@ func TestFailureMatrix(t *testing.T) {
 		})
 	}
 	running.Wait()
-	t.Logf("\n| failure | lookups | failed | failed after 5 s | wrong | indexed meanwhile | health |\n|---|--:|--:|--:|--:|--:|---|\n%s",
+	t.Logf("\n| failure | lookups | failed | failed late | wrong | indexed meanwhile | health |\n|---|--:|--:|--:|--:|--:|---|\n%s",
 		strings.Join(lines, ""))
 }
 
@@ -184,6 +185,7 @@ func (r *matrixRun) checkUnnamed() error {
 // judge checks the results of the lookups, and returns a line for the Markdown table of results.
 func (r *matrixRun) judge() string {
 	var lookups, failed, late, wrong int
+	limit := cmp.Or(r.row.outage, outageLimit)
 	lateBySecond := make(map[string]int)
 	for _, result := range r.load.resultsSince(time.Time{}) {
 		after := result.sent.Sub(r.failed)
@@ -199,7 +201,7 @@ func (r *matrixRun) judge() string {
 			continue
 		}
 		failed++
-		if after >= outageLimit {
+		if after >= limit {
 			late++
 			lateBySecond[fmt.Sprintf("second %3d: %s", int(after.Seconds()), result.failure)]++
 		}
@@ -210,7 +212,7 @@ func (r *matrixRun) judge() string {
 		r.t.Logf("%s (%d lookups)", kind, lateBySecond[kind])
 	}
 	if late > 0 && soak() {
-		r.t.Errorf("%d lookups failed later than %v after the failure, want none", late, outageLimit)
+		r.t.Errorf("%d lookups failed later than %v after the failure, want none", late, limit)
 	}
 	named := "–"
 	if !r.named.IsZero() {

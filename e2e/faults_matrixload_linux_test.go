@@ -132,16 +132,16 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 
 // publishNext adds an advertisement to b's chain, and announces and watches it in the background.
 func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, b *ledger) {
-		ad := l.extend(b)
-		message := b.announced()
-		for _, url := range l.pool.announceURLs() {
-			l.running.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-				defer cancel()
-				_ = sender.Send(ctx, url, message) // an announce may fail; checkIndexed detects ads that are never indexed
-			})
-		}
-		l.running.Go(func() { l.watch(ctx, ad) })
+	ad := l.extend(b)
+	message := b.announced()
+	for _, url := range l.pool.announceURLs() {
+		l.running.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+			defer cancel()
+			_ = sender.Send(ctx, url, message) // an announce may fail; checkIndexed detects ads that are never indexed
+		})
+	}
+	l.running.Go(func() { l.watch(ctx, ad) })
 }
 
 // extend adds an advertisement to b's chain. The advertisement either adds new content, or removes b's oldest indexed content.

@@ -20,6 +20,8 @@ type matrixRow struct {
 	// grace, if not zero, is the value of the assigners' --grace flag. The failure then outlasts this grace period, so that the pool
 	// reassigns the failed indexer's publishers.
 	grace time.Duration
+	// outage, if not zero, replaces outageLimit.
+	outage time.Duration
 	// prepare, if set, is called after the load has started and before the failure is injected.
 	prepare func(p *redundantPool)
 	// inject causes the failure, and returns the function that ends it.

@@ -129,6 +129,7 @@ func serveRows() []matrixRow {
 // cutOffFromMembers returns a row in which the load balancer and the publishers still reach the machine.
 func cutOffFromMembers(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " cut off from the other machines"), network: true, named: []component{c}}
+	row.outage = 10 * time.Second // the machine fails /health after 6 seconds, and the load balancer needs two more checks
 	row.inject = func(p *redundantPool) func() {
 		for _, other := range p.indexers {
 			if other != p.daemon(c) {

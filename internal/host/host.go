@@ -21,6 +21,9 @@ type Host struct {
 	Simulated Network
 	// DialPool makes TLS connections with the credentials of a member that has joined its pool with a token. It may be nil.
 	DialPool DialFunc
+	// Detour returns a URL at which a third member passes announces on to the given URL, or "". It also reports whether the direct
+	// link is known to fail. It may be nil.
+	Detour func(announceURL string) (via string, linkFails bool)
 }
 
 // Network returns the machine's network.

@@ -46,6 +46,7 @@
 //	/signpost/checkpoints/   the files of the indexer's checkpoint, for a backup
 //	/signpost/find/          the indexer's find API
 //	/signpost/ingest/        the indexer's ingest API
+//	/signpost/detour/ID/     announces for the indexer of another machine
 //	/signpost/assigner/      the public API of this machine's assigner
 //	/signpost/operator/      the admin API of this machine's assigner
 //	/signpost/pool/          the admin API of whichever assigner responds

@@ -168,6 +168,7 @@ func (m *Member) Close() error {
 func (m *Member) Host() host.Host {
 	h := m.cfg.Host
 	h.DialPool = m.DialPool
+	h.Detour = m.detour
 	return h
 }
 

@@ -48,6 +48,8 @@ func (m *Member) serve(ctx context.Context) {
 	mux.Handle("POST "+rotatePath, m.audited(m.serveRotation))
 	h := api.Below(membersPath, mux, api.Below(rotatePath, mux, m.withAdminToken(m.points[Admin])))
 	h = api.Below(checkpoints.Path, checkpoints.Handler(m.cfg.Dir), h)
+	mux.HandleFunc("PUT "+detourPath+"{machine}"+announcePath, m.serveDetour)
+	h = api.Below(detourPath, mux, h)
 	for service, handler := range map[Service]http.Handler{
 		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.points[Assigner],
 		Operator: m.withAdminToken(m.points[Operator]), Pool: m.withAdminToken(forwarder{m, Operator}),
