@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -137,14 +138,6 @@ type Config struct {
 	// context. Left may be nil if AwayFor is zero.
 	AwayFor time.Duration
 	Left    func()
-	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the
-	// health condition component-failed. It may be nil.
-	ComponentFailure func() string
-	// CaughtUp may be nil. Run calls it once the indexer has caught up with the other replicas, or has given up waiting for that.
-	CaughtUp func()
-	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. If it
-	// is nil, the indexer uses the list that an assigner has last sent.
-	Members func() map[peer.ID]string
 	// ScrubInterval is how often the indexer reads its whole store in the background, to find damage. It defaults to
 	// DefaultScrubInterval. A negative value disables the scrub.
 	ScrubInterval time.Duration
@@ -164,6 +157,7 @@ type Config struct {
 
 	// OpenOn sets these.
 	host    host.Host
+	hooks   hooks.Indexer
 	storeFS vfs.FS
 }
 

@@ -40,7 +40,7 @@ func (ix *Indexer) newBoard() *health.Board {
 	if ix.mirror != nil || ix.mirrorFrom != nil {
 		checks = append(checks, ix.mirrorCheck())
 	}
-	if failure := ix.cfg.ComponentFailure; failure != nil {
+	if failure := ix.cfg.hooks.ComponentFailure; failure != nil {
 		checks = append(checks, health.Check{Code: health.ComponentFailed, Look: func(time.Time) string { return failure() }})
 	}
 	if ix.gossip != nil {

@@ -64,6 +64,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -136,11 +137,11 @@ type Indexer struct {
 
 // Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
 // the Indexer takes ownership of the listeners.
-func Open(cfg Config) (*Indexer, error) { return OpenOn(host.Host{}, nil, cfg) }
+func Open(cfg Config) (*Indexer, error) { return OpenOn(host.Host{}, nil, hooks.Indexer{}, cfg) }
 
 // OpenOn is like Open, on the given host. The store uses storeFS, unless that is nil. OpenOn is internal to Signpost, and may change.
-func OpenOn(h host.Host, storeFS vfs.FS, cfg Config) (*Indexer, error) {
-	cfg.host, cfg.storeFS = h, storeFS
+func OpenOn(h host.Host, storeFS vfs.FS, callbacks hooks.Indexer, cfg Config) (*Indexer, error) {
+	cfg.host, cfg.storeFS, cfg.hooks = h, storeFS, callbacks
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
@@ -179,7 +180,7 @@ func OpenOn(h host.Host, storeFS vfs.FS, cfg Config) (*Indexer, error) {
 func (ix *Indexer) open() error {
 	start := time.Now()
 	ix.poolMap = ix.openPoolMap()
-	ix.catchingUp.Store(ix.cfg.AssignedOnly && (ix.cfg.Members != nil || len(ix.poolMap.Members()) > 0))
+	ix.catchingUp.Store(ix.cfg.AssignedOnly && (ix.cfg.hooks.Members != nil || len(ix.poolMap.Members()) > 0))
 	ix.damage = damage.Open(ix.cfg.DataDir, ix.log)
 	st, err := ix.openStore()
 	if err != nil {

@@ -34,7 +34,7 @@ const (
 )
 
 func (ix *Indexer) restartPool() restart.Pool {
-	members := ix.cfg.Members
+	members := ix.cfg.hooks.Members
 	if members == nil {
 		members = ix.poolMap.Members
 	}
@@ -57,8 +57,8 @@ func (ix *Indexer) catchUp(ctx context.Context) {
 		return
 	}
 	ix.catchingUp.Store(false)
-	if ix.cfg.CaughtUp != nil {
-		ix.cfg.CaughtUp()
+	if ix.cfg.hooks.CaughtUp != nil {
+		ix.cfg.hooks.CaughtUp()
 	}
 }
 

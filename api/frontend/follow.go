@@ -153,8 +153,8 @@ func (f *Frontend) useAssigners() {
 // members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
 func (f *Frontend) members() memberList {
 	var current memberList
-	if f.cfg.CurrentMembers != nil {
-		current = listOf(f.cfg.CurrentMembers())
+	if f.cfg.hooks.Members != nil {
+		current = listOf(f.cfg.hooks.Members())
 	}
 	return union(listOf(f.names.Members(f.lines)), listOf(f.cfg.Members), current, f.assigned, f.relayed)
 }

@@ -39,6 +39,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
@@ -63,15 +64,10 @@ type Config struct {
 	Assigners []string
 	// CurrentAssigners, if not nil, is called every second. It returns the base URLs that replace Assigner and Assigners.
 	CurrentAssigners func() []string
-	// CurrentMembers, if not nil, is called about every second. Lookups also query the indexers that it returns, even if no assigner
-	// lists them.
-	CurrentMembers func() []admin.PoolMember
 	// Announces, if not nil, serves /announce and /ingest/announce on Listener.
 	Announces http.Handler
 	// Local may be nil. While it is the only member of the pool, lookups read it directly.
 	Local *LocalIndexer
-	// Ready may be nil. While it returns false, /health fails with the given reason. Lookups are still answered.
-	Ready func() (ready bool, reason string)
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
 	Resolver string
@@ -107,7 +103,8 @@ type Config struct {
 	Version  string
 	Logger   *slog.Logger // may be nil
 
-	host host.Host // set by OpenOn
+	host  host.Host      // set by OpenOn
+	hooks hooks.Frontend // set by OpenOn
 }
 
 // Validate returns an error if the configuration is invalid. It reads no files and ignores the listeners. Errors refer
@@ -181,11 +178,13 @@ type Frontend struct {
 
 // Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing
 // yet. It succeeds even if no assigner responds. The Frontend owns the listeners once Open has returned without error.
-func Open(ctx context.Context, cfg Config) (*Frontend, error) { return OpenOn(ctx, host.Host{}, cfg) }
+func Open(ctx context.Context, cfg Config) (*Frontend, error) {
+	return OpenOn(ctx, host.Host{}, hooks.Frontend{}, cfg)
+}
 
 // OpenOn is like Open, on the given host. It is internal to Signpost, and may change.
-func OpenOn(ctx context.Context, h host.Host, cfg Config) (*Frontend, error) {
-	cfg.host = h
+func OpenOn(ctx context.Context, h host.Host, callbacks hooks.Frontend, cfg Config) (*Frontend, error) {
+	cfg.host, cfg.hooks = h, callbacks
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}

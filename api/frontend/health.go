@@ -90,17 +90,13 @@ func (f *Frontend) ready() (bool, string) {
 	if len(f.asked.Load().indexers) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).describeError) != "" {
 		return false, "no assigner has reported the pool's indexers yet"
 	}
-	if f.cfg.Ready != nil {
-		if ready, reason := f.cfg.Ready(); !ready {
+	if f.cfg.hooks.Ready != nil {
+		if ready, reason := f.cfg.hooks.Ready(f.finder.Isolated); !ready {
 			return false, reason
 		}
 	}
 	return f.finder.Ready()
 }
-
-// Isolated reports whether no indexer responds other than the one with the given find URL, and that one may lack part of the content.
-// Signpost's own components use it.
-func (f *Frontend) Isolated(local string) bool { return f.finder.Isolated(local) }
 
 // describeFilterFailures describes the filter failures that satisfy the predicate. Each description names the indexer
 // and the cause.

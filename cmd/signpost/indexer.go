@@ -22,6 +22,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
 )
@@ -270,7 +272,6 @@ func runIndexer(s *service) error {
 	}
 	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
 	cfg.Metrics, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenRelay)
-	cfg.CaughtUp = s.notifySystemd
 	ix, ready, err := s.openIndexer(cfg)
 	if err != nil {
 		return err
@@ -360,7 +361,7 @@ func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyL
 	if s.err != nil {
 		return nil, r, s.err
 	}
-	if ix, err = indexer.Open(cfg); err != nil {
+	if ix, err = indexer.OpenOn(host.Host{}, nil, hooks.Indexer{CaughtUp: s.notifySystemd}, cfg); err != nil {
 		return nil, r, err
 	}
 	s.tasks, s.closers = append(s.tasks, ix.Run), append(s.closers, ix.Close)

@@ -28,6 +28,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -329,7 +330,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
 	}
-	ix, err := indexer.OpenOn(host.Host{Simulated: p.host}, p.disk, cfg)
+	ix, err := indexer.OpenOn(host.Host{Simulated: p.host}, p.disk, hooks.Indexer{}, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -406,7 +407,7 @@ func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger
 	if m.configureFrontend != nil {
 		m.configureFrontend(&cfg)
 	}
-	f, err := frontend.OpenOn(ctx, host.Host{Simulated: p.host}, cfg)
+	f, err := frontend.OpenOn(ctx, host.Host{Simulated: p.host}, hooks.Frontend{}, cfg)
 	return f.Run, err
 }
 

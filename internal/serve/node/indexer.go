@@ -16,6 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -34,6 +35,7 @@ type indexerRole struct {
 	member  *membership.Member
 	cfg     indexer.Config
 	storeFS vfs.FS
+	hooks   hooks.Indexer
 	shared  bool // the process runs other daemons
 
 	current       atomic.Pointer[indexer.Indexer] // nil while the indexer is not open
@@ -64,7 +66,7 @@ func (r *indexerRole) isDispensable() bool {
 }
 
 func (r *indexerRole) open() error {
-	ix, err := indexer.OpenOn(r.member.Host(), r.storeFS, r.cfg)
+	ix, err := indexer.OpenOn(r.member.Host(), r.storeFS, r.hooks, r.cfg)
 	if err != nil {
 		return err
 	}
@@ -104,7 +106,7 @@ func (r *indexerRole) run(ctx context.Context) error {
 // reopen tries to open the indexer until that succeeds or ctx ends. In the meantime, the indexer's admin API responds with the
 // cause, which the assigners include in the pool's health.
 func (r *indexerRole) reopen(ctx context.Context) {
-	r.cfg.CaughtUp() // the frontend must not wait for an indexer that may never open
+	r.hooks.CaughtUp() // the frontend must not wait for an indexer that may never open
 	var standIns sync.WaitGroup
 	defer standIns.Wait()
 	ctx, stop := context.WithCancel(ctx)

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -87,10 +88,13 @@ func Open(cfg Config) (*Node, error) {
 		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
 		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
-		ix.Members, ix.CaughtUp = n.otherIndexers, sync.OnceFunc(func() { close(n.caughtUp) })
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
-		ix.ComponentFailure = role.recentFailure
 		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
+		n.indexer.hooks = hooks.Indexer{
+			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
+			Members:          n.otherIndexers,
+			ComponentFailure: role.recentFailure,
+		}
 		if err := n.indexer.start(); err != nil {
 			return nil, err
 		}
@@ -149,15 +153,11 @@ func (n *Node) configureFrontend(f *frontend.Config) {
 	member := n.cfg.Member
 	f.Metrics = n.metricsListener("/frontend")
 	f.IndexSecret, f.Announces = member.IndexSecret(), member.Announces()
-	f.CurrentMembers = func() []admin.PoolMember { return member.Directory().Indexers() }
 	f.CurrentAssigners = func() (urls []string) {
 		for _, machine := range member.Directory().AssignerMachines() {
 			urls = append(urls, machine.URL(membership.Assigner))
 		}
 		return urls
-	}
-	if n.cfg.Indexer != nil {
-		f.Ready = n.ready
 	}
 	if first := n.Indexer(); first != nil {
 		f.Local = &frontend.LocalIndexer{Finder: first.Finder(), URL: func() string {
@@ -224,7 +224,11 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 		}
 		AwaitMembers(ctx, client, n.cfg.Member.FindURL(), n.wait)
 	}
-	n.Frontend, err = frontend.OpenOn(ctx, n.cfg.Member.Host(), *n.cfg.Frontend)
+	callbacks := hooks.Frontend{Members: func() []admin.PoolMember { return n.cfg.Member.Directory().Indexers() }}
+	if n.cfg.Indexer != nil {
+		callbacks.Ready = n.ready
+	}
+	n.Frontend, err = frontend.OpenOn(ctx, n.cfg.Member.Host(), callbacks, *n.cfg.Frontend)
 	return err
 }
 

@@ -23,19 +23,18 @@ func (n *Node) otherIndexers() map[peer.ID]string {
 	return urls
 }
 
-// ready implements frontend.Config.Ready.
+// ready implements hooks.Frontend.Ready.
 //
 // A machine cannot tell whether it is cut off or all others have failed, and assumes the single failure. In a pool of two, both are single
 // failures. The machine then stays ready unless it is empty, because the load balancer may have no other.
-func (n *Node) ready() (ready bool, reason string) {
+func (n *Node) ready(isolated func(localURL string) bool) (ready bool, reason string) {
 	select {
 	case <-n.caughtUp:
 	default:
 		return false, "this machine is catching up with the other replicas"
 	}
-	isolated := n.Frontend.Isolated(n.cfg.Member.FindURL())
 	others := len(n.otherIndexers())
-	if isolated && (others > 1 || others == 1 && !n.hasContent(context.Background())) {
+	if isolated(n.cfg.Member.FindURL()) && (others > 1 || others == 1 && !n.hasContent(context.Background())) {
 		return false, "this machine reaches no other member of the pool, and may lack part of the content"
 	}
 	return true, ""

@@ -1,0 +1,30 @@
+// Package hooks connects a daemon to the process that runs it. Its types are arguments of the constructors named OpenOn, which keeps them
+// out of the promised API. All functions must be safe for concurrent use, and any may be nil.
+package hooks
+
+import (
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// Indexer has the hooks of an indexer.
+type Indexer struct {
+	// CaughtUp is called once the indexer has caught up with the other replicas, or has given up waiting for that.
+	CaughtUp func()
+	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. The
+	// default is the list that an assigner has last sent.
+	Members func() map[peer.ID]string
+	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the health
+	// condition component-failed.
+	ComponentFailure func() string
+}
+
+// Frontend has the hooks of a frontend.
+type Frontend struct {
+	// Members is called about every second. Lookups query the indexers that it returns, even if no assigner lists them.
+	Members func() []admin.PoolMember
+	// Ready makes /health fail with the given reason while it returns false. Lookups are still answered. Its argument is
+	// fanout.Finder.Isolated.
+	Ready func(isolated func(localURL string) bool) (ready bool, reason string)
+}
