@@ -149,6 +149,8 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 		switch {
 		case h.Coverage.Replicas > 1 && h.AsOf.Sub(known.AsOf) > holdingsEvery:
 			current[name] = h // keep the previous round's report, which is newer than any available now
+		case h.Coverage.Replicas > 1 && known.Coverage.Replicas == 0 && name == h.lostName():
+			current[name] = h // the assigner has restarted, and knows the lost indexer only from the pool map
 		case !reported:
 			// There is no report for this backend, for example because its indexer has moved and the assigner has
 			// forgotten the old address. Keep the indexer's ID, so that the indexer is recognized if it responds at a

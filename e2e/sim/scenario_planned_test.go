@@ -97,3 +97,19 @@ func ownsPublishers(m *machine) bool {
 	m.w.must(err)
 	return len(assigned) > 0
 }
+
+// The assigner that succeeds a reinstalled machine may poll the new identity before it reads the pool map. It must still notice the loss.
+func TestReinstalledPrimaryWithTheOnlyReplica(t *testing.T) {
+	run(t, "serve=2 replicas=1 seed=5", func(w *world) {
+		w.do("publish p1 2; publish p2 2; settle; die p1; die p2; stop s1; reinstall s1; wait 20s")
+		w.must(w.machine("s2").answers(digest("absent"), http.StatusServiceUnavailable, nil))
+	})
+}
+
+// A machine that is stopped before the other is ready keeps answering until that one has caught up with a slow publisher.
+func TestStoppingMachineWaitsForItsReplica(t *testing.T) {
+	run(t, "serve=2 replicas=2", func(w *world) {
+		w.do("publish p1 1; settle; stop s1; publish p1 3; wait 20s; slow p1 3s; start s1; stop s2")
+		w.must(w.machine("s1").answers(digest("absent"), http.StatusNotFound, nil))
+	})
+}

@@ -121,7 +121,9 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
-		left := own && !slices.ContainsFunc(p.members, func(n *Member) bool { return n.Admin == mm.Admin })
+		// The address may have responded with a new identity before the map was read.
+		mayBeSame := func(n *Member) bool { return n.Admin == mm.Admin && (n.facts == nil || n.facts.ID == mm.ID) }
+		left := own && !slices.ContainsFunc(p.members, mayBeSame)
 		if mm.ID != "" && (left || lost.IsURL(mm.Admin)) {
 			p.addLostMember(FactsOf(mm), now)
 		}
@@ -226,7 +228,11 @@ func (p *Pool) missingRoles(members []Seen, departed *Facts, requireSameBranch b
 		if departed.wasEmpty(r) {
 			continue
 		}
-		if !replaces(others, departed, r, requireSameBranch) || !sufficient && !hasCaughtUp(others, departed, r) {
+		needed := r
+		if sufficient && departed.mappedReplicas > 1 {
+			needed = onlyRangesOfHolder(r)
+		}
+		if !replaces(others, departed, needed, requireSameBranch) || !sufficient && !hasCaughtUp(others, departed, r) {
 			missing := *r
 			// Frontends would otherwise do without a role that lists no content.
 			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasStarting(r)

@@ -41,6 +41,18 @@ func (p *Pool) isLastReportSufficient(others []Seen, departed *Facts) bool {
 	return canWatch(departed) || departed.mappedReplicas > 1 && p.cfg.Requests.Value(unreplicatedKey(departed.ID)) == ""
 }
 
+// onlyRangesOfHolder omits the progress of a holder, and returns other roles unchanged. The checkpoint of a holder passes advertisements at
+// which the owners are stuck, and a pool map lacks the digests that would show that. If isLastReportSufficient is true, an assigner has
+// already made that comparison.
+func onlyRangesOfHolder(role *admin.PublisherRole) *admin.PublisherRole {
+	if role.Role != admin.RoleHolder {
+		return role
+	}
+	return &admin.PublisherRole{
+		Publisher: role.Publisher, Role: role.Role, Ranges: role.Ranges, OffChain: role.OffChain, OffChainParts: role.OffChainParts,
+	}
+}
+
 // withoutInheritedCheckpoint clears the checkpoint of an owner that has applied nothing since it took the publisher over. The content
 // up to that checkpoint is on other indexers. If the chain has forked since, no owner may ever reach it.
 func withoutInheritedCheckpoint(role *admin.PublisherRole) *admin.PublisherRole {

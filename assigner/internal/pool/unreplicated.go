@@ -99,7 +99,7 @@ func updateMarks(marks map[string]string, watches map[peer.ID]*replicationWatch,
 		current[key] = true
 		if w.overdue {
 			marks[key] = "true"
-		} else if now.Sub(w.timelySince) >= unmarkAfter {
+		} else if w.final || now.Sub(w.timelySince) >= unmarkAfter {
 			delete(marks, key)
 		}
 	}
@@ -116,6 +116,9 @@ type replicationWatch struct {
 	replicated  time.Time // the others have all content that the indexer had at this time
 	overdue     bool      // that was more than holdings.UnreplicatedAfter ago
 	timelySince time.Time // when it was last overdue, or when the watch began
+	// final is true if the indexer is shutting down, and the others have all of its content. Its mark is then deleted immediately,
+	// because the assigner may stop with it.
+	final bool
 	// missing has the publishers of which the others lack content that the indexer had at the last comparison.
 	missing map[peer.ID]bool
 }
@@ -158,6 +161,7 @@ func watchReplication(previous map[peer.ID]*replicationWatch, compared, members 
 			w.target, w.replicated = m.Facts, w.target.rolesReadAt
 		}
 		w.overdue = now.Sub(w.replicated) > holdings.UnreplicatedAfter
+		w.final = !m.Facts.awayUntil.IsZero() && canWatch(m.Facts) && len(w.missing) == 0
 		if w.overdue {
 			w.timelySince = now
 		}

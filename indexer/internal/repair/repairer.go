@@ -303,6 +303,8 @@ func (r *Repairer) repair(ctx context.Context, m *member, publisher peer.ID, c c
 	}
 	switch {
 	case ctx.Err() != nil:
+	case errors.Is(err, ingest.ErrClosed): // the indexer is shutting down
+		return comparison{notBefore: time.Now().Add(maxInterval)}
 	case errors.Is(err, ingest.ErrBusy):
 		return comparison{notBefore: time.Now().Add(maxInterval)}
 	case err != nil:
