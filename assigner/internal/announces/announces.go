@@ -50,6 +50,7 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/mount"
 )
 
 // acceptTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute
@@ -264,8 +265,12 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 	return false, nil
 }
 
-// isErrorResponse reports whether err is an HTTP error response, as opposed to a transport error.
-func isErrorResponse(err error) bool { return errors.As(err, new(*message.StatusError)) }
+// isErrorResponse reports whether err is an HTTP error response, as opposed to a transport error. The response of a
+// machine whose assigner is starting or has stopped counts as a transport error.
+func isErrorResponse(err error) bool {
+	response, ok := errors.AsType[*message.StatusError](err)
+	return ok && response.Body != mount.NoAssigner
+}
 
 // URL returns the announce endpoint for an ingest URL. The ingest URL may have a path, for example if a proxy serves
 // several indexers.
