@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/internal/mount"
 )
 
 func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
@@ -116,6 +117,21 @@ func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestStandbyAcceptsAnnounceWhilePrimaryStarts(t *testing.T) {
+	inBubble(t, "A", func(t *testing.T, s *story) {
+		s.announces.StandbyFor = "http://primary.example"
+		s.announces.Journal = t.TempDir()
+		s.primary = func(context.Context, string) error { return nil }
+		s.other = func(context.Context, string, announce.Announce) error {
+			return &announce.StatusError{Code: http.StatusServiceUnavailable, Body: mount.NoAssigner}
+		}
+		s.mustStart()
+		if w := putAnnounce(s.assigner, announceOf(realID(t, 1), "direct"), false); w.Code != http.StatusNoContent {
+			t.Errorf("got %d %s, want 204", w.Code, w.Body)
+		}
+	})
 }
 
 // pageAndHealth returns the assigner's /health response, and whether it reports itself as passive.

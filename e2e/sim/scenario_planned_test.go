@@ -102,7 +102,8 @@ func ownsPublishers(m *machine) bool {
 func TestReinstalledPrimaryWithTheOnlyReplica(t *testing.T) {
 	run(t, "serve=2 replicas=1 seed=5", func(w *world) {
 		w.do("publish p1 2; publish p2 2; settle; die p1; die p2; stop s1; reinstall s1; wait 20s")
-		w.must(w.machine("s2").answers(digest("absent"), http.StatusServiceUnavailable, nil))
+		resp, err := w.get(w.machine("s2").url(findPort) + "/multihash/" + digest("absent").B58String())
+		w.must(expect(resp.status == http.StatusServiceUnavailable, "a miss returns %d, %v; want 503", resp.status, err))
 	})
 }
 
