@@ -158,9 +158,15 @@ func (s survey) alternatives(r holdings.Replica) (replicas []holdings.Replica) {
 	return replicas
 }
 
-// isReplaced reports whether lookups could do without a replica.
+// isReplaced reports whether lookups could do without a replica. Frontends withhold the results of a replica that has read less of the
+// chain, because it may have missed removals. Having the same content is therefore not enough.
 func (s survey) isReplaced(r holdings.Replica) bool {
-	return holdings.Compare(s.alternatives(r), r, holdings.ConfirmedContent, 1).Enough()
+	others := s.alternatives(r)
+	hasReadAsMuch := func(other holdings.Replica) bool { return !holdings.MayMissRemovals(other.CoveredPublisher, r.CoveredPublisher) }
+	if len(others) > 0 && !slices.ContainsFunc(others, hasReadAsMuch) {
+		return false
+	}
+	return holdings.Compare(others, r, holdings.ConfirmedContent, 1).Enough()
 }
 
 func (s survey) hasOtherOwner(r holdings.Replica) bool {
