@@ -52,6 +52,14 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 
+// The pool finds this optional interface with a type assertion.
+var _ branch.Witness = httpClient{}
+
+// Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.
+func (c httpClient) Progress(ctx context.Context, ads []string) ([]branch.Progress, error) {
+	return c.Witness.Progress(ctx, ads)
+}
+
 func (c httpClient) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	return c.find.Providers(ctx)
 }

@@ -218,12 +218,17 @@ func (s storedRoles) missing(f *Facts) (publishers []peer.ID) {
 	var others []holdings.Replica
 	for _, role := range f.Roles {
 		others = others[:0]
+		needed := (&Seen{Facts: f}).Replica(role)
 		for _, other := range s[role.Publisher] {
 			if other.member.Facts.Domain() != f.Domain() {
-				others = append(others, other.member.Replica(other.role))
+				r := other.member.Replica(other.role)
+				if known := other.member.Facts.branches; known.HasPassed(needed.End) {
+					r.Known = known // the chain has forked since the indexer stopped ingesting
+				}
+				others = append(others, r)
 			}
 		}
-		if !holdings.Compare(others, (&Seen{Facts: f}).Replica(role), holdings.ConfirmedContent, 1).Enough() {
+		if !holdings.Compare(others, needed, holdings.ConfirmedContent, 1).Enough() {
 			publishers = append(publishers, role.Publisher)
 		}
 	}
