@@ -56,6 +56,7 @@
 //	isolate Z              drop all connections between a zone and the other machines
 //
 //	publish P N            advertise N new contexts
+//	stream P D             advertise one every D, until "heal" or "settle"
 //	withdraw P K           remove a context
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another
@@ -108,6 +109,7 @@
 //	ready S                wait until it passes /health
 //	restart S              stop, start and ready; "restart all" is a rolling restart
 //	join S                 add a new machine, and wait until it is ready
+//	reinstall S            after "stop", destroy its disk, let it join at the same address, and wait until it is ready
 //	failed-join S          start a new machine with other pool settings, which exits on a busy port
 //	retire S               drain it, and remove it
 //	backup                 take a snapshot of the pool
@@ -116,7 +118,6 @@
 // These steps are for faults:
 //
 //	remove S               destroy and remove a machine that is down; "join S" then reuses its address
-//	reinstall S            destroy its disk, let it join at the same address, and wait until it is ready
 //	unmount S, mount S     restart it with an empty data directory, or with its own again
 //	isolate S              drop its connections to and from the other members, until "mend"
 //	offline S              kill it, and leave it only the address of a local bridge, until "mend"

@@ -44,6 +44,7 @@ type publisher struct {
 	server        *http.Server
 	client        *http.Client
 	stopAnnounces func()
+	stopStream    func()
 
 	chain []*ad // oldest first
 	delay time.Duration
@@ -69,7 +70,7 @@ func (w *world) publisher(name string) *publisher {
 		return w.publishers[i]
 	}
 	n := len(w.publishers) + 1
-	p := &publisher{w: w, name: name, number: n, only: make(map[cid.Cid]netip.Addr), stopAnnounces: func() {}}
+	p := &publisher{w: w, name: name, number: n, only: make(map[cid.Cid]netip.Addr), stopAnnounces: func() {}, stopStream: func() {}}
 	p.addr = netip.AddrFrom4([4]byte{127, byte(2 + n>>8), byte(n), 1})
 	p.key, p.id = w.identity(name)
 	p.blocks = ipnihttp.NewMemory(p.key, "/indexer/ingest/mainnet")
@@ -100,6 +101,7 @@ func (p *publisher) stop() {
 	if p.host == nil {
 		return
 	}
+	p.stopStream()
 	p.stopAnnounces()
 	p.host.Kill()
 	_ = p.server.Close() // errors do not matter, because Kill has already reset the connections
@@ -203,6 +205,21 @@ func (p *publisher) add(multihashes int) *record {
 	r.added = p.push(r, schema.Advertisement{Entries: r.entries, Metadata: r.metadata})
 	p.w.locked(func() { p.w.records = append(p.w.records, r) })
 	return r
+}
+
+// stream publishes a context at the given interval, until the pool is healed or the publisher stops.
+func (p *publisher) stream(interval time.Duration) {
+	const maxAds = 100 // so that an operation that takes long stays cheap
+	p.stopStream()
+	ctx, cancel := context.WithCancel(p.w.ctx)
+	p.stopStream = cancel
+	p.w.tasks.Go(func() {
+		// The odd nanoseconds keep this goroutine from running at the same time as a step or another stream.
+		for n := 0; n < maxAds && wait.For(ctx, interval+time.Duration(101+p.number)); n++ {
+			p.add(3)
+			p.announce()
+		}
+	})
 }
 
 // withdraw advertises the removal of a context.

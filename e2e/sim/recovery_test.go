@@ -89,6 +89,7 @@ func (w *world) heal() {
 	w.locked(func() {
 		for _, p := range w.publishers {
 			p.delay = 0
+			p.stopStream()
 		}
 		for _, f := range w.running(frontendKind) {
 			f.noteIsolation()

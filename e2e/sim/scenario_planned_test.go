@@ -27,7 +27,7 @@ func (w *world) keepPublishing(names ...string) (stop func() int) {
 	})
 }
 
-// A script cannot publish during a step. Here, publishers advertise throughout the planned operations, and no lookup may fail.
+// Publishers advertise throughout the planned operations, and no lookup may fail.
 func TestPlannedOperationsWithBusyPublishers(t *testing.T) {
 	for name, test := range map[string]struct{ pool, steps string }{
 		"restart":        {"serve=2", "restart all; restart all"},

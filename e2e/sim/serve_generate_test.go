@@ -24,7 +24,8 @@ var operations = []operation{
 	{3, 1, "... stop S ... wait {0s,1s,10s,40s}; start S; ready S"},
 	{3, 2, "... restart all"},
 	{3, 2, "... restart S ... stop T ... start T; ready T ... restart S"},
-	{3, 1, "... join U ..."},
+	{3, 2, "... stop S; wait {0s,10s}; reinstall S ... {,restart T}"},
+	{3, 1, "... join U ... {,restart S}"},
 	{3, 3, "... retire S"},
 	{1, 2, "join U ... retire S"},
 	{1, 3, "retire S ... join S"},
@@ -62,6 +63,7 @@ var breakages = []string{
 var activities = []string{
 	"publish P {1,2,5}",
 	"publish p1 1; publish p2 1; publish B 1",
+	"stream {P,B} {700ms,2s}",
 	"withdraw P {0,1,5}",
 	"withdraw P {0,2}; publish P 1",
 	"{update P 1,move P,fork p1 1,revive B}",

@@ -16,14 +16,16 @@ import (
 // This file has the steps for machines that run signpost serve.
 
 // plannedSteps are the steps that must fail no lookup (property 6). Any other step on a machine is a fault.
-var plannedSteps = []string{"join", "failed-join", "stop", "start", "ready", "restart", "retire", "rotate-token", "at", "get", "check"}
+var plannedSteps = []string{
+	"join", "failed-join", "stop", "start", "ready", "restart", "reinstall", "retire", "rotate-token", "at", "get", "check",
+}
 
 // serveStep performs a step on one machine. It returns false if the step is not recognized.
 func (w *world) serveStep(verb string, m *machine, args []string) bool {
 	if isNew := verb == "join" || verb == "failed-join"; isNew == m.member {
 		return true
 	}
-	if !slices.Contains(plannedSteps, verb) || verb == "stop" && !w.mayStop(m) {
+	if !slices.Contains(plannedSteps, verb) || verb == "stop" && !w.mayStop(m) || verb == "reinstall" && m.proc != nil {
 		w.locked(func() { w.faultlessSince = time.Time{} })
 	}
 	switch verb {

@@ -134,6 +134,8 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 			p.add(3)
 		}
 		p.announce()
+	case "stream":
+		p.stream(w.duration(args[0]))
 	case "withdraw":
 		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
 			p.withdraw(r)
