@@ -38,8 +38,9 @@ var operations = []operation{
 	{1, 1, "... crash S ... start S"},
 	{3, 2, "crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
 	{1, 2, "crash S ... join U; wait {1s,70s}; remove S"},
-	{3, 2, "wipe S ... serving"},
-	{2, 2, "unmount S ... serving; mount S"},
+	// The previous recovery is not over until the assigner has recorded it; see holdings.UnreplicatedEvery.
+	{3, 2, "wait 3s; wipe S ... serving"},
+	{2, 2, "wait 3s; unmount S ... serving; mount S"},
 	{3, 2, "isolate S ... serving; {,rotate-token T}; wait {0s,50s}"},
 	{2, 1, "offline {S,all}; start all ... wait {3s,40s}"},
 	{1, 2, "renumber S ... start S"},

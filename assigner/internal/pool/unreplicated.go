@@ -29,7 +29,8 @@ import (
 const (
 	// unreplicatedPrefix is the prefix of the replicated keys that are the marks.
 	unreplicatedPrefix = "unreplicated "
-	// unmarkAfter is how long the others must keep up with an indexer before its mark is deleted. It limits the rate of writes.
+	// unmarkAfter is how long the others must keep up with an indexer before its mark is deleted, if they are never level with it.
+	// It limits the rate of writes.
 	unmarkAfter = 30 * time.Second
 	// maxWatchedRoles is the number of publishers above which the progress of an indexer of an older release is read too rarely. It
 	// then keeps its mark.
@@ -99,7 +100,7 @@ func updateMarks(marks map[string]string, watches map[peer.ID]*replicationWatch,
 		current[key] = true
 		if w.overdue {
 			marks[key] = "true"
-		} else if w.final || now.Sub(w.timelySince) >= unmarkAfter {
+		} else if w.level || now.Sub(w.timelySince) >= unmarkAfter {
 			delete(marks, key)
 		}
 	}
@@ -116,9 +117,9 @@ type replicationWatch struct {
 	replicated  time.Time // the others have all content that the indexer had at this time
 	overdue     bool      // that was more than holdings.UnreplicatedAfter ago
 	timelySince time.Time // when it was last overdue, or when the watch began
-	// final is true if the indexer is shutting down, and the others have all of its content. Its mark is then deleted immediately,
-	// because the assigner may stop with it.
-	final bool
+	// level is true if the indexer responds or has shut down, and the others have all of its content. Its mark is then deleted
+	// immediately, because the assigner may stop with the indexer. Its successor would take the mark as a sign of lost content.
+	level bool
 	// missing has the publishers of which the others lack content that the indexer had at the last comparison.
 	missing map[peer.ID]bool
 }
@@ -161,7 +162,7 @@ func watchReplication(previous map[peer.ID]*replicationWatch, compared, members 
 			w.target, w.replicated = m.Facts, w.target.rolesReadAt
 		}
 		w.overdue = now.Sub(w.replicated) > holdings.UnreplicatedAfter
-		w.final = !m.Facts.awayUntil.IsZero() && canWatch(m.Facts) && len(w.missing) == 0
+		w.level = (m.Up || !m.Facts.awayUntil.IsZero()) && canWatch(m.Facts) && len(w.missing) == 0
 		if w.overdue {
 			w.timelySince = now
 		}
