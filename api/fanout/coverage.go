@@ -49,6 +49,9 @@ type coverage struct {
 	shards [shardCount]*contents
 	// unwritable lists the backends that cannot apply changes, and silent those that did not answer the last poll.
 	unwritable, silent []string
+	// unreported lists the replicated backends that have failed recently, and whose reports have expired. They count as failed until they
+	// report again, even if they answer a lookup, because their roles may have changed in the meantime.
+	unreported []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
 	// unknown lists the backends that may be stale, because they had never responded when the coverage was built.
@@ -160,6 +163,9 @@ func (c *coverage) addBackend(h Holdings, now time.Time) {
 		// a suspended process.
 		c.replicated[h.Backend] = requirement{until: now.Add(ConfirmedFor), domain: h.domain(), replicas: n}
 		c.processes[h.Backend] = h.process
+		if n > 0 && h.silent && h.expired {
+			c.unreported = append(c.unreported, h.Backend)
+		}
 	}
 	if h.silent {
 		c.silent = append(c.silent, h.Backend)
@@ -179,9 +185,13 @@ func (c *coverage) addBackend(h Holdings, now time.Time) {
 // completeWithout reports whether an answer is complete without the unresponsive backends. The list of names must be
 // sorted.
 func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
-	unresponsive = slices.DeleteFunc(slices.Clone(unresponsive), func(name string) bool { return c.moved[name] })
+	hasMoved := func(name string) bool { return c.moved[name] }
+	unresponsive = slices.DeleteFunc(slices.Clone(unresponsive), hasMoved)
 	if len(unresponsive) == 0 {
 		return true
+	}
+	if len(c.unreported) > 0 {
+		unresponsive = slices.DeleteFunc(sortedUnion(c.unreported, unresponsive), hasMoved)
 	}
 	if restarted := c.restarted(); len(restarted) > 0 {
 		unresponsive = sortedUnion(restarted, unresponsive)

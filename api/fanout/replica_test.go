@@ -38,6 +38,11 @@ func TestReplicasReplaceIngestingBackend(t *testing.T) {
 		{name: "two failures may hide a new publisher", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a c": false}},
 		{name: "an old failure does not count", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a c": true, "a b": false},
 			change: func(a, _ *Holdings) { a.AsOf = a.AsOf.Add(-2 * time.Minute) }},
+		{name: "a partition has just ended", a: "p[..]@5", c: "p[..]@5", want: map[string]bool{"a": false, "b": false},
+			change: func(a, b *Holdings) {
+				a.AsOf, b.AsOf = a.AsOf.Add(-40*time.Second), b.AsOf.Add(-40*time.Second)
+				a.silent, b.silent = true, true
+			}},
 		{name: "three replicas", a: "p[..]@5", b: "p[..]@5", c: "p[..]@5", want: map[string]bool{"a b": true, "a b c": false},
 			change: func(a, b *Holdings) { a.Coverage.Replicas, b.Coverage.Replicas = 3, 3 }},
 		{name: "the pool is not replicated", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": false, "b": true},
