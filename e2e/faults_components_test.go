@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,14 +48,17 @@ func TestServeRunsWithoutItsIndexer(t *testing.T) {
 		t.Fatal(err)
 	}
 	second.launch()
-	second.ready()
-	publishAndFind(t, second.HTTP, "published meanwhile")
 	second.awaitOutput(t, "health --json", "pool-node-silent", "keeps trying to start its indexer: open store")
+	publishAndFind(t, second.HTTP, "published meanwhile")
+	if a := mustGet(t, second.HTTP+"/health", ""); a.status != http.StatusServiceUnavailable {
+		t.Errorf("/health has status %d, want 503, so that a rolling restart stops", a.status)
+	}
 
 	// Replace the link atomically, because a missing directory would be damage.
 	if err := errors.Join(os.Symlink(rows+".intact", rows+".link"), os.Rename(rows+".link", rows)); err != nil {
 		t.Fatal(err)
 	}
+	second.ready()
 	first.awaitOutput(t, "health", "ok; the pool would survive")
 	if files := filesIn(t, filepath.Join(second.dir, "quarantine")); files != nil {
 		t.Errorf("got the quarantine %v, want none", files)

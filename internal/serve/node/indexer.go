@@ -106,7 +106,6 @@ func (r *indexerRole) run(ctx context.Context) error {
 // reopen tries to open the indexer until that succeeds or ctx ends. In the meantime, the indexer's admin API responds with the
 // cause, which the assigners include in the pool's health.
 func (r *indexerRole) reopen(ctx context.Context) {
-	r.hooks.CaughtUp() // the frontend must not wait for an indexer that may never open
 	var standIns sync.WaitGroup
 	defer standIns.Wait()
 	ctx, stop := context.WithCancel(ctx)

@@ -31,6 +31,9 @@ func (n *Node) ready(isolated func(localURL string) bool) (ready bool, reason st
 	select {
 	case <-n.caughtUp:
 	default:
+		if n.Indexer() == nil {
+			return false, "this machine's indexer does not start; signpost health gives the cause"
+		}
 		return false, "this machine is catching up with the other replicas"
 	}
 	others := len(n.otherIndexers())
