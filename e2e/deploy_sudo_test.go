@@ -16,6 +16,7 @@ func TestRootLeavesNoFilesInAnotherUsersData(t *testing.T) {
 	const user = "65534:65534"
 	dir := workDir(t)
 	data, empty, backup := filepath.Join(dir, "data"), filepath.Join(dir, "empty"), filepath.Join(dir, "backup")
+	run(t, "install", "-d", "-o", "1000", data) // a person may create the directory for a daemon that runs as root
 	startIndexer(t, dir, "data").stop()
 
 	// The data is root's, so the owner of the directory itself does not matter.

@@ -12,7 +12,11 @@ import (
 	"syscall"
 )
 
-const rootID = 0
+const (
+	rootID = 0
+	// Linux distributions give the user IDs in this range to people, and others to services.
+	firstPersonID, lastPersonID = 1000, 59999
+)
 
 // markers are the files whose owner shows which user has run a daemon in a directory.
 var markers = []string{"identity.key", "lock", "store"}
@@ -39,7 +43,7 @@ func otherUser(path string) (uid, gid int, found bool) {
 // Check returns an error if this process runs as root, and the file or directory at path belongs to another user.
 func Check(path string) error {
 	uid, _, found := otherUser(path)
-	if !found || !createsFilesAsRoot(path) {
+	if !found || isPersonsEmptyDir(path, uid) || !createsFilesAsRoot(path) {
 		return nil
 	}
 	name := fmt.Sprintf("'#%d'", uid) // the syntax of sudo for a user without a name
@@ -48,6 +52,13 @@ func Check(path string) error {
 	}
 	return fmt.Errorf("it belongs to user %s, who could not use the files that root would create; "+
 		"run this command with sudo -u %s, or give it to root for good with chown -R root %s", name, name, path)
+}
+
+// isPersonsEmptyDir reports whether path is an empty directory that does not belong to a service. People create those for daemons that
+// they then always run as root, for example in a container.
+func isPersonsEmptyDir(path string, uid int) bool {
+	entries, err := os.ReadDir(path)
+	return err == nil && len(entries) == 0 && firstPersonID <= uid && uid <= lastPersonID
 }
 
 // createsFilesAsRoot reports whether a new file at path would belong to root. Some file systems, such as NFS with root_squash,
