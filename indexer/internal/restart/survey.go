@@ -162,7 +162,9 @@ func (s survey) alternatives(r holdings.Replica) (replicas []holdings.Replica) {
 // chain, because it may have missed removals. Having the same content is therefore not enough.
 func (s survey) isReplaced(r holdings.Replica) bool {
 	others := s.alternatives(r)
-	hasReadAsMuch := func(other holdings.Replica) bool { return !holdings.MayMissRemovals(other.CoveredPublisher, r.CoveredPublisher) }
+	hasReadAsMuch := func(other holdings.Replica) bool {
+		return !holdings.MayMissRemovals(other.CoveredPublisher, r.CoveredPublisher)
+	}
 	if len(others) > 0 && !slices.ContainsFunc(others, hasReadAsMuch) {
 		return false
 	}
