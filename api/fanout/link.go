@@ -45,15 +45,16 @@ type links struct {
 
 // state tracks the recent health and latency of a backend.
 type state struct {
-	breaker      *gobreaker.TwoStepCircuitBreaker[struct{}]
-	failure      atomic.Pointer[error]     // the last failure reported to the breaker
-	lastResponse atomic.Pointer[time.Time] // time of the last response to any request
-	lastPoll     atomic.Pointer[time.Time] // start of the last poll that it has answered
-	lastSlow     atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
-	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
-	joined       bool                      // the address appeared in DNS after startup; immutable
-	addedAt      time.Time                 // when it joined a working pool, or zero; immutable
-	foreign      atomic.Bool               // the server does not implement the find API
+	breaker       *gobreaker.TwoStepCircuitBreaker[struct{}]
+	failure       atomic.Pointer[error]     // the last failure reported to the breaker
+	failedProcess atomic.Pointer[string]    // the backend's process at the time of that failure
+	lastResponse  atomic.Pointer[time.Time] // time of the last response to any request
+	lastPoll      atomic.Pointer[time.Time] // start of the last poll that it has answered
+	lastSlow      atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
+	mean          atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
+	joined        bool                      // the address appeared in DNS after startup; immutable
+	addedAt       time.Time                 // when it joined a working pool, or zero; immutable
+	foreign       atomic.Bool               // the server does not implement the find API
 }
 
 // upAfterResponse is how long a backend is considered up after a response.
@@ -153,7 +154,10 @@ func (l *link) callWithBreaker(do func() error) error {
 	}
 	done, err := l.breaker.Allow()
 	if err != nil {
-		return errOpen
+		if !l.restartedSinceFailure() {
+			return errOpen
+		}
+		done = func(error) {}
 	}
 	err = do()
 	if errors.Is(err, errLate) && l.heardWithin(timeoutGrace) {
@@ -164,6 +168,7 @@ func (l *link) callWithBreaker(do func() error) error {
 	}
 	if isBackendFailure(err) {
 		l.failure.Store(&err)
+		l.failedProcess.Store(new(l.process.ID()))
 	} else {
 		l.noteAnswer()
 	}
@@ -171,12 +176,19 @@ func (l *link) callWithBreaker(do func() error) error {
 	return err
 }
 
+// restartedSinceFailure reports whether a new process has responded since the last failure. An open breaker does not apply to that
+// process, whose first report may not let other replicas answer in its place.
+func (l *link) restartedSinceFailure() bool {
+	failed := l.failedProcess.Load()
+	return failed != nil && *failed != l.process.ID()
+}
+
 // callUnrecorded is like callWithBreaker, but does not report the outcome to the circuit breaker.
 func (l *link) callUnrecorded(do func() error) error {
 	if l.presence != present {
 		return errAbsent
 	}
-	if l.breaker.State() == gobreaker.StateOpen {
+	if l.breaker.State() == gobreaker.StateOpen && !l.restartedSinceFailure() {
 		return errOpen
 	}
 	err := do()
