@@ -36,9 +36,9 @@ var operations = []operation{
 	// Faults.
 	{2, 2, "{crash S,hang S,cut S all; crash S} ... serving; wait {0s,50s}"},
 	{1, 1, "... crash S ... start S"},
-	{3, 2, "crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
-	{1, 2, "crash S ... join U; wait {1s,70s}; remove S"},
 	// The previous recovery is not over until the assigner has recorded it; see holdings.UnreplicatedEvery.
+	{3, 2, "wait 3s; crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
+	{1, 2, "wait 3s; crash S ... join U; wait {1s,70s}; remove S"},
 	{3, 2, "wait 3s; wipe S ... serving"},
 	{2, 2, "wait 3s; unmount S ... serving; mount S"},
 	{3, 2, "isolate S ... serving; {,rotate-token T}; wait {0s,50s}"},
