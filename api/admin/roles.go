@@ -65,7 +65,7 @@ type PublisherRole struct {
 	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain. The height of that ad is then unknown.
 	BeyondGap string `json:",omitempty"`
 	// AboveHeight is the height of the newest of those ads, or 0 if it is unknown. It exceeds Height plus Above by the number of older
-	// ads that are still pending.
+	// ads that are still pending. If the indexer has yet to read parts of the chain, it considers only the ads before the oldest part.
 	AboveHeight uint64 `json:",omitzero"`
 	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
 	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.

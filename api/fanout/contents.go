@@ -26,8 +26,6 @@ type contents struct {
 	replacements map[lagKey]*replacement
 	// hidesLive is true if one backend hides the content of a publisher that another can reach.
 	hidesLive bool
-	// unequalGaps is true if one backend may have content that another cannot reach; see mayHaveAdsBehindGap.
-	unequalGaps bool
 
 	mu       sync.Mutex
 	verdicts map[string]verdict // caches the result of verdictOn
@@ -92,11 +90,6 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		reached := slices.ContainsFunc(replicas, func(h holding) bool { return !h.Hidden && !h.Unreachable })
 		c.hidesLive = c.hidesLive || hidden && reached
 	}
-	for backend, content := range c.replicated {
-		for _, earlier := range content {
-			c.unequalGaps = c.unequalGaps || c.mayHaveAdsBehindGap(backend, earlier)
-		}
-	}
 	var earlierLags map[lagKey]lag
 	if before != nil {
 		earlierLags = before.lags
@@ -104,24 +97,6 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	c.lags, c.behind = findLags(all, earlierLags, now)
 	c.replacements = c.findReplacements(all, now)
 	return c
-}
-
-// mayHaveAdsBehindGap reports whether a backend has been stuck, since its earlier report, at an advertisement that another owner with a
-// gap and the same checkpoint does not list. The backend may then have applied advertisements behind that gap. Counts do not show this
-// while the chain grows, because the other owner's newer advertisements make up for them.
-func (c *contents) mayHaveAdsBehindGap(backend string, earlier holdings.Replica) bool {
-	if earlier.Above == 0 || len(earlier.Gaps) == 0 {
-		return false
-	}
-	replicas := c.supply[earlier.Publisher]
-	own := slices.IndexFunc(replicas, func(h holding) bool { return h.backend == backend })
-	return own >= 0 && slices.ContainsFunc(replicas, func(other holding) bool {
-		isUnread := func(ad string) bool {
-			return slices.Contains(replicas[own].Gaps, ad) && !slices.Contains(other.Gaps, ad)
-		}
-		hasGap := other.BeyondGap != "" && len(other.Gaps) > 0
-		return hasGap && other.Mark == earlier.Mark && slices.ContainsFunc(earlier.Gaps, isUnread)
-	})
 }
 
 // verdictOn checks, for each unresponsive backend, whether the responding backends have its content in this shard. The key

@@ -21,7 +21,6 @@ import (
 //   - A backend has recently restarted or left. It may have lost content that the pool has confirmed, and that the reports of the
 //     remaining replicas do not list yet.
 //   - A backend hides a publisher as dead, although another can reach it.
-//   - A backend may have content behind a gap at which another is stuck.
 //   - The backends' policies or denylists differ. Each backend must then be able to deny a key.
 
 const (
@@ -84,8 +83,8 @@ func (c *coverage) isUniform(all []*link) bool {
 			return false
 		}
 	}
-	differ := slices.ContainsFunc(c.shards[:], func(shard *contents) bool { return shard != nil && (shard.hidesLive || shard.unequalGaps) })
-	return len(c.stale) == 0 && !differ && !c.rulesDiffer()
+	hidesLive := slices.ContainsFunc(c.shards[:], func(shard *contents) bool { return shard != nil && shard.hidesLive })
+	return len(c.stale) == 0 && !hidesLive && !c.rulesDiffer()
 }
 
 // rulesDiffer reports whether two replicated backends have reported different policies or denylists.

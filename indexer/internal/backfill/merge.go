@@ -26,7 +26,8 @@ import (
 const stalledAfter = 15 * time.Second
 
 // A broken publisher may keep advertising, so that its replica is never unchanged for that long. Such a replica is merged if its
-// checkpoint is stuck, and another member has a different one. A new advertisement interrupts the merge, so the attempts back off.
+// checkpoint is stuck, and another member has a different one or has read more. A new advertisement interrupts the merge, so the
+// attempts back off.
 const maxStuckBackoff = time.Hour
 
 // stuckCheckpoint schedules the merges of a replica whose checkpoint does not move.
@@ -162,7 +163,9 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			continue
 		}
 		if s.growing {
-			if !summary.Mark.Defined() || summary.Mark == s.summary.Mark {
+			hasOtherMark := summary.Mark.Defined() && summary.Mark != s.summary.Mark
+			hasReadMore := summary.Above+summary.Pending > s.summary.Above+s.summary.Pending
+			if !hasOtherMark && !hasReadMore {
 				continue
 			}
 			s.stuck.attempts++

@@ -242,9 +242,10 @@ func (c comparison) missesKnownAd(r *Replica) bool {
 }
 
 // endsBelowAppliedAd reports whether needed has applied an advertisement that is newer than all that r has applied. Counts do not show
-// that if r has older advertisements which needed cannot fetch.
+// that if r has older advertisements which needed cannot fetch, or has grown beyond a gap since needed's report. Heights are known only
+// up to the first gap.
 func (c comparison) endsBelowAppliedAd(r *Replica) bool {
-	known := r.Above == 0 || r.AboveHeight > 0
+	known := r.Above == 0 || r.AboveHeight > 0 || r.End.Beyond != ""
 	return known && max(c.height(r), r.AboveHeight) < c.needed.AboveHeight
 }
 
@@ -252,6 +253,11 @@ func (c comparison) endsBelowAppliedAd(r *Replica) bool {
 // that if r has older advertisements that needed is missing. They suffice if r has a gap too, is no higher, and is missing the same.
 func (c comparison) missesAdBeyondGap(r *Replica) bool {
 	n := c.needed
+	if unread := unreadSections(n.CoveredPublisher); len(unread) > 1 && r.Mark == n.Mark && r.End.Beyond != "" && !n.More && !n.Unsure {
+		if len(r.Gaps) > 0 && !slices.Contains(r.Gaps, unread[len(unread)-1]) {
+			return true // r is stuck at a newer gap, and cannot reach what lies between the two
+		}
+	}
 	if r.Known.HasBeyond(r.End, n.End) {
 		return false
 	}

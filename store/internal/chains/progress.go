@@ -210,13 +210,25 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 	return cid.Undef, nil
 }
 
-// NewestDoneHeight returns the height of a publisher's newest done ad above the progress mark. It returns 0 if there is no such ad, if a
-// chain walk is unfinished, or if more than limit older ads are pending.
+// NewestDoneHeight returns the height of a publisher's newest done ad between the progress mark and the oldest unfinished chain walk.
+// It returns 0 if there is no such ad, or if more than limit older ads are pending. If more than limit ads are done on each side of that
+// walk, the result is an upper bound.
 func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
-	if w.Above == 0 || w.Scans > 0 {
+	if w.Above == 0 {
 		return 0, nil
 	}
-	newest, err := NewestAd(r, rows.PrefixAbove, pub, w.Mark.Pos, rows.MaxPosition)
+	scans, err := ListScans(r, pub, w)
+	if err != nil {
+		return 0, err
+	}
+	done, end := w.Above, rows.MaxPosition
+	if len(scans) > 0 {
+		end = scans[len(scans)-1].Pos
+		if done, err = countDoneBelow(r, pub, w, end, limit); err != nil || done == 0 {
+			return 0, err
+		}
+	}
+	newest, err := NewestAd(r, rows.PrefixAbove, pub, w.Mark.Pos, end)
 	if err != nil || !newest.Ad.Defined() {
 		return 0, err
 	}
@@ -225,7 +237,20 @@ func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) 
 	if err != nil || len(older) > limit {
 		return 0, err
 	}
-	return w.Height + w.Above + uint64(len(older)), nil
+	return w.Height + done + uint64(len(older)), nil
+}
+
+// countDoneBelow returns the number of done ads between the progress mark and a position. It reads at most limit rows on each side of
+// the position, and returns an upper bound if there are more on both.
+func countDoneBelow(r engine.Reader, pub peer.ID, w rows.Progress, pos rows.Position, limit int) (uint64, error) {
+	skip := func(_, _ []byte) (struct{}, error) { return struct{}{}, nil }
+	middle := rows.PeerPosKey(rows.PrefixAbove, pub, pos)
+	older, err := collectRows(engine.Scan, r, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), middle, limit, skip)
+	if err != nil || len(older) < limit {
+		return uint64(len(older)), err
+	}
+	newer, err := collectRows(engine.Scan, r, middle, rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), limit, skip)
+	return w.Above - uint64(len(newer)), err
 }
 
 // Top implements store.Store.Top.

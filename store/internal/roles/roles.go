@@ -146,7 +146,7 @@ type RoleState struct {
 	AppliedAbove uint64
 	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished.
 	BeyondGap cid.Cid
-	// AboveHeight is the height of the newest of those advertisements, or 0 if it is unknown.
+	// AboveHeight is the height of the newest of those advertisements that precede all unfinished walks, or 0 if it is unknown.
 	AboveHeight uint64
 	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
 	// compared only while the publisher is unreachable.
