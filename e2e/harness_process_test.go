@@ -28,7 +28,7 @@ const (
 	// out and the indexer retries the ad after up to 75 s.
 	patience = 90 * time.Second
 	// stopPatience is the timeout for a process to exit. It exceeds the daemons' grace period for requests in flight.
-	stopPatience = 20 * time.Second
+	stopPatience = 40 * time.Second // an indexer may wait 30 seconds for other replicas
 	pollEvery    = 50 * time.Millisecond
 	// leastPause and mostPause bound the pause between two polls, which is otherwise a tenth of the time waited so far. This backoff keeps
 	// the polling from slowing down a long operation.

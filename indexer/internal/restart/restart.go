@@ -105,7 +105,7 @@ func (p Pool) AwaitReplacement(ctx context.Context) (needsHold bool) {
 		if len(missing) == 0 {
 			return slices.ContainsFunc(s.others, member.isAbsent) && slices.ContainsFunc(s.others, member.isReady)
 		}
-		if time.Since(start) >= replacedWithin || !slices.ContainsFunc(missing, s.hasOtherOwner) {
+		if time.Since(start) >= replacedWithin || !slices.ContainsFunc(missing, s.isIngestedElsewhere) {
 			p.Log.Warn("lookups that find nothing return 503 until this indexer is back, or other indexers have all of its content",
 				"publishers", describe(missing))
 			return false

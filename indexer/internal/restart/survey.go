@@ -175,6 +175,13 @@ func (s survey) hasOtherOwner(r holdings.Replica) bool {
 	return slices.ContainsFunc(s.alternatives(r), func(other holdings.Replica) bool { return other.Role == admin.RoleOwner })
 }
 
+func (s survey) isIngestedElsewhere(r holdings.Replica) bool {
+	return slices.ContainsFunc(s.others, func(m member) bool {
+		other, ok := m.replicas[r.Publisher]
+		return ok && other.Role == admin.RoleOwner && m.canIngest()
+	})
+}
+
 // mustReach reports whether this indexer still has to catch up with an earlier state of another member's replica, given how long it has
 // waited.
 func (s survey) mustReach(target holdings.Replica, waited time.Duration) bool {
