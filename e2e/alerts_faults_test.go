@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -59,6 +60,29 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 		return nil
 	})
 	f.fires(t, dir, map[string][]string{"SignpostLookupsFail": {"indexer"}, "SignpostStoreDamaged": {"indexer"}, "SignpostStoreFailed": nil})
+}
+
+// TestAlertsWhenAStoreIsInaccessible replaces the log's directory with a link to itself. That is not damage, and also affects root.
+func TestAlertsWhenAStoreIsInaccessible(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer")
+	defer ix.kill()
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
+	c := newChain(t, "is in the log")
+	c.add("all", multihashes("is in the log", 10))
+	c.announce(ix.Ingest)
+	untilDone(t, ix.Ingest, c)
+	o.untilHealthy()
+
+	f := o.after(func() {
+		log := filepath.Join(ix.dir, "store", "log")
+		if err := errors.Join(os.Rename(log, log+".intact"), os.Symlink(log, log)); err != nil {
+			t.Fatal(err)
+		}
+		command(t, "store", "check", "--admin", ix.Admin) // reads the log, and fails
+	}, map[string]string{"indexer": "store-unreadable"})
+	f.fires(t, dir, map[string][]string{"SignpostStoreUnreadable": {"indexer"}, "SignpostStoreDamaged": nil})
 }
 
 // TestAlertsWhenARestoreWaits simulates an indexer that was restored from a snapshot, and cannot catch up because its only publisher is

@@ -19,9 +19,18 @@ func TestServeRunsDespiteABusyGossipPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer busy.Close()
-	s := startServed(t, workDir(t), "only", "--allow-private", "--listen-p2p", address)
+	dir := workDir(t)
+	s := startServed(t, dir, "only", "--allow-private", "--listen-metrics", freeAddr(t))
+	daemons := map[string]string{"serve": s.Metrics}
+	f := fault{before: scrape(t, daemons)}
+	s.stop()
+	s.args = append(s.args, "--listen-p2p", address)
+	s.launch()
+	s.ready()
 	publishAndFind(t, s.HTTP, "announces over HTTP")
 	s.awaitOutput(t, "health", "component-failed", "--listen-p2p")
+	f.after = scrape(t, daemons)
+	f.fires(t, dir, map[string][]string{"SignpostComponentFailed": {"serve"}})
 
 	if err := busy.Close(); err != nil {
 		t.Fatal(err)
