@@ -80,14 +80,14 @@ func (f *Facts) end(r *admin.PublisherRole) branch.End {
 	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed, r.Height).WithBeyond(r.BeyondGap)
 }
 
-// Same reports whether two states of an indexer are equivalent for planning. Differences in load are ignored.
+// Same reports whether two states of an indexer are equivalent for planning and for the pool map. Differences in load are ignored.
 func (f *Facts) Same(g *Facts) bool {
 	if (f.Unassigned == nil) != (g.Unassigned == nil) || f.awayUntil.IsZero() != g.awayUntil.IsZero() {
 		return false
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
 		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && f.Node.Zone == g.Node.Zone &&
-		slices.Equal(f.Preferred, g.Preferred) &&
+		f.Node.Replicas == g.Node.Replicas && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b *admin.PublisherRole) bool {
 			if a == b {
 				return true
