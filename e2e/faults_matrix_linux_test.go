@@ -20,8 +20,9 @@ const (
 	// In a soak run, a failure lasts at least failureTime, and lookups continue for at least recoveryTime after it ends.
 	failureTime  = 20 * time.Second
 	recoveryTime = 10 * time.Second
-	// matrixPools is the number of rows (failure scenarios) that are tested concurrently, each on its own pool.
-	matrixPools = 4
+	// matrixPools is the number of rows (failure scenarios) that are tested concurrently, each on its own pool. A pool of signpost serve
+	// uses up to half a CPU, so more would starve each other on two.
+	matrixPools = 3
 )
 
 // TestFailureMatrix checks that a pool in which every component is redundant hides any single failure from clients. Lookups must recover
