@@ -39,7 +39,13 @@ func (f *Finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q 
 		}
 		f.metrics.hedged.Inc()
 	}
-	return f.selectBatch(ctx, known, held, keys, q, routes.stale, false)
+	if len(routes.stale) > 0 {
+		b, err := f.selectBatch(ctx, known, held, keys, q, routes.stale, false)
+		if err != nil || len(b.Missing) == 0 {
+			return b, err
+		}
+	}
+	return f.selectBatch(ctx, known, held, keys, q, nil, false)
 }
 
 // selectBatch is SelectBatch without the omitted backends, which are either a reserve or stale.

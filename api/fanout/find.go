@@ -76,22 +76,10 @@ func (f *Finder) find(
 		return nil, selection.Nothing, nil
 	}
 	asked, first := reserveLast(asked, routes.reserveFor(mh))
-	g := &gathering{
-		f:        f,
-		ctx:      ctx,
-		query:    q,
-		backends: asked,
-		first:    first,
-		skipped:  skipped,
-		coverage: held,
-		wait:     f.adaptiveTimeout(),
-		errs:     slices.Repeat([]error{errPending}, len(asked)),
-		omitted:  make([]selection.Omitted, len(asked)),
-	}
+	g := f.newGathering(ctx, q, held, asked, first, skipped)
 	var seen map[fingerprint]struct{} // nil with a single backend, because one backend returns no duplicates
-	if len(asked) > 1 {
+	if len(asked)+len(skipped) > 1 {
 		seen = make(map[fingerprint]struct{})
-		g.received = make([][]find.ProviderResult, len(asked))
 	}
 	give := func(r find.ProviderResult) bool {
 		if g.denial.deniesKey() {
@@ -113,6 +101,15 @@ func (f *Finder) find(
 		return nil, selection.Nothing, nil
 	}
 	passed, doubtful := g.resolveSuspects()
+	if len(skipped) > 0 && (len(doubtful) > 0 || !g.isComplete()) && ctx.Err() == nil {
+		// Another backend has just failed or restarted, so the stale ones are needed after all.
+		asked, skipped = f.candidates(known, mh), nil
+		g = f.newGathering(ctx, q, held, asked, len(asked), nil)
+		if !g.queryAll(mh, give) {
+			return nil, selection.Nothing, nil
+		}
+		passed, doubtful = g.resolveSuspects()
+	}
 	if !yieldAll(passed, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
 		return nil, selection.Nothing, nil
 	}

@@ -53,6 +53,26 @@ type gathering struct {
 	received [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
 }
 
+// newGathering returns the initial state of a lookup.
+func (f *Finder) newGathering(ctx context.Context, q selection.Query, c *coverage, asked []*link, first int, skipped []string) *gathering {
+	g := &gathering{
+		f:        f,
+		ctx:      ctx,
+		query:    q,
+		backends: asked,
+		first:    first,
+		skipped:  skipped,
+		coverage: c,
+		wait:     f.adaptiveTimeout(),
+		errs:     slices.Repeat([]error{errPending}, len(asked)),
+		omitted:  make([]selection.Omitted, len(asked)),
+	}
+	if len(asked) > 1 {
+		g.received = make([][]find.ProviderResult, len(asked))
+	}
+	return g
+}
+
 // errPending is the placeholder error in gathering.errs for a backend that has not finished its answer, or is in reserve.
 var errPending = errors.New("asked")
 
