@@ -57,7 +57,9 @@ func TestRestartOfEachReplicaFailsNoLookup(t *testing.T) {
 			signaled := time.Now()
 			ix.stop()
 			took := time.Since(signaled)
-			w.must(expect(took <= 9*time.Second, "%s has exited after %v, want at most 9s", ix, took))
+			// The second indexer also waits for the first, which has only just returned, to get the newest advertisements.
+			limit := []time.Duration{9 * time.Second, 15 * time.Second}[n]
+			w.must(expect(took <= limit, "%s has exited after %v, want at most %v", ix, took, limit))
 			w.do("wait 2s")
 			if n == 1 {
 				ix.renumber()
