@@ -59,6 +59,7 @@ func (p Pool) CatchUp(ctx context.Context) {
 	}
 	defer p.HTTP.CloseIdleConnections()
 	s := p.survey(ctx)
+	startedEmpty := len(s.own.replicas) == 0
 	for p.Held() && slices.ContainsFunc(s.others, member.isReady) && wait.For(ctx, s.pause) {
 		s = p.survey(ctx)
 	}
@@ -67,7 +68,7 @@ func (p Pool) CatchUp(ctx context.Context) {
 	start, progressedAt, progress := time.Now(), time.Now(), uint64(0)
 	for s.own.canIngest() {
 		targets = slices.DeleteFunc(targets, func(target holdings.Replica) bool {
-			return !p.Allowed(target.Publisher) || !s.mustReach(target, time.Since(start))
+			return !p.Allowed(target.Publisher) || !s.mustReach(target, time.Since(start), startedEmpty)
 		})
 		if len(targets) == 0 {
 			return

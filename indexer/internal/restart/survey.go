@@ -175,16 +175,17 @@ func (s survey) hasOtherOwner(r holdings.Replica) bool {
 	return slices.ContainsFunc(s.alternatives(r), func(other holdings.Replica) bool { return other.Role == admin.RoleOwner })
 }
 
+// isIngestedElsewhere reports whether a member other than this indexer and r's ingests r's publisher.
 func (s survey) isIngestedElsewhere(r holdings.Replica) bool {
 	return slices.ContainsFunc(s.others, func(m member) bool {
 		other, ok := m.replicas[r.Publisher]
-		return ok && other.Role == admin.RoleOwner && m.canIngest()
+		return ok && other.Role == admin.RoleOwner && m.canIngest() && m.header.ID != r.End.Indexer
 	})
 }
 
 // mustReach reports whether this indexer still has to catch up with an earlier state of another member's replica, given how long it has
-// waited.
-func (s survey) mustReach(target holdings.Replica, waited time.Duration) bool {
+// waited. An indexer that has started empty may replace one whose publishers have gone to other members, so it also waits for those.
+func (s survey) mustReach(target holdings.Replica, waited time.Duration, startedEmpty bool) bool {
 	i := slices.IndexFunc(s.others, func(m member) bool { return m.isReady() && m.header.ID == target.End.Indexer })
 	if i < 0 || s.isReplaced(target) {
 		return false
@@ -194,6 +195,9 @@ func (s survey) mustReach(target holdings.Replica, waited time.Duration) bool {
 		return false
 	}
 	if own, ok := s.own.replicas[target.Publisher]; ok && own.Role == admin.RoleOwner {
+		return true
+	}
+	if startedEmpty && s.isIngestedElsewhere(target) {
 		return true
 	}
 	return waited < assignedWithin && !s.hasOtherOwner(target)
