@@ -195,6 +195,12 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 	}
 	if restarted := c.restarted(); len(restarted) > 0 {
 		unresponsive = sortedUnion(restarted, unresponsive)
+		// If the backend has a new disk, the pool may already list its previous indexer as lost. That is the same failure.
+		for _, h := range c.reports {
+			if h.Coverage.Replicas > 1 && slices.Contains(restarted, h.Backend) && h.Backend != h.lostName() {
+				unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return name == h.lostName() })
+			}
+		}
 	}
 	if !now.After(c.startingUntil) {
 		unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return slices.Contains(c.starting, name) })
