@@ -198,7 +198,7 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 		// If the backend has a new disk, the pool may already list its previous indexer as lost. That is the same failure.
 		for _, h := range c.reports {
 			if h.Coverage.Replicas > 1 && slices.Contains(restarted, h.Backend) && h.Backend != h.lostName() {
-				unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return name == h.lostName() })
+				unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return strings.EqualFold(name, h.lostName()) })
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -169,14 +170,19 @@ func (f *Finder) updateCoverage(set *links) {
 	var all []Holdings
 	newest := make(map[peer.ID]time.Time)
 	for _, h := range f.lastReports {
-		i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+		// The name of a lost indexer is in lower case if the frontend knows only its URL.
+		isItsLink := func(l *link) bool {
+			return l.Name == h.Backend || l.presence == absentLost && strings.EqualFold(l.Name, h.Backend)
+		}
+		i := slices.IndexFunc(links, isItsLink)
 		if i < 0 && h.silent && !slices.ContainsFunc(f.lastReports, func(other Holdings) bool { return other.Backend == h.lostName() }) {
 			h.Backend = h.lostName()
-			i = slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+			i = slices.IndexFunc(links, isItsLink)
 		}
 		if i < 0 {
 			continue
 		}
+		h.Backend = links[i].Name
 		heard := links[i].lastResponse.Load()
 		outdated := func(report Holdings) bool { return heard != nil && heard.Sub(report.AsOf) > ConfirmedFor }
 		if outdated(h.baseline()) {

@@ -315,3 +315,17 @@ func TestReplicaThatFailsAgainIsDispensable(t *testing.T) {
 		wantDispensable(t, f, true, "after the second failure")
 	})
 }
+
+func TestReportAppliesToALostIndexerThatIsKnownOnlyByItsURL(t *testing.T) {
+	gone := replica("a lost indexer", time.Now(), "p[..]@5")
+	gone.Backend = gone.lostName()
+	members := Members{Backends: []Backend{{Name: "b", Finder: &actor{}}}, Lost: []string{strings.ToLower(gone.Coverage.ID.String())}}
+	f := New(Config{})
+	f.SetMembers(members)
+	for other, want := range map[string]bool{"p[..]@5": true, "p[..]@4": false} {
+		f.SetHoldings([]Holdings{gone, replica("b", time.Now(), other)})
+		if got := f.coverage.Load().completeWithout(members.Absent(), time.Now()); got != want {
+			t.Errorf("with the replica %s: complete = %v, want %v", other, got, want)
+		}
+	}
+}
