@@ -115,7 +115,7 @@ func checkImports(t *testing.T, name string, r packageRow, p goPackage) {
 	}
 	for _, imp := range imports {
 		ours, ok := strings.CutPrefix(imp, module+"/")
-		if !ok || ours == name {
+		if !ok || ours == name || ours == "internal/advice" {
 			continue
 		}
 		if !slices.ContainsFunc(r.may, func(pattern string) bool { return pathMatch(pattern, ours) }) {

@@ -1,0 +1,119 @@
+package advice
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// The catalog of suggested commands. A word with capital letters is a parameter.
+var (
+	Health = define(anyDaemon, "health")
+
+	PoolAdd           = define(assigner, "pool add find=URL ingest=URL admin=URL")
+	PoolAllow         = define(assigner, "pool allow PUBLISHER")
+	PoolConfirm       = define(assigner, "pool confirm REQUEST")
+	PoolDeny          = define(assigner, "pool deny PUBLISHER")
+	PoolDenyAll       = define(assigner, "pool deny all")
+	PoolDrain         = define(assigner, "pool drain INDEXER")
+	PoolExplain       = define(assigner, "pool explain PUBLISHER")
+	PoolList          = define(assigner, "pool list")
+	PoolPin           = define(assigner, "pool assign PUBLISHER INDEXER")
+	PoolReindex       = define(assigner, "pool reindex")
+	PoolReindexResume = define(assigner, "pool reindex --resume")
+	PoolRemove        = define(assigner, "pool remove INDEXER")
+	PoolReplication   = define(assigner, "pool replication PUBLISHER COPIES")
+	PoolUndrain       = define(assigner, "pool undrain INDEXER")
+	PoolUnfreeze      = define(assigner, "pool unfreeze INDEXER")
+	PoolUnpin         = define(assigner, "pool assign PUBLISHER")
+	PoolUpgradeExec   = define(assigner, "pool upgrade --resume --exec COMMAND")
+	PoolUpgradeResume = define(assigner, "pool upgrade --resume")
+	TaskEnd           = define(assigner, "pool tasks end TASK")
+	TaskResume        = define(assigner, "pool tasks resume TASK")
+	TaskRetry         = define(assigner, "pool tasks retry TASK")
+	TaskSkip          = define(assigner, "pool tasks skip TASK --reason TEXT")
+
+	IndexerStatus       = define(indexer, "status")
+	PolicyShow          = define(indexer, "policy show")
+	Snapshot            = define(indexer, "snapshot DEST")
+	StoreCheck          = define(indexer, "store check")
+	StoreCompact        = define(indexer, "store compact")
+	StoreForceWhole     = define(indexer, "store mark-whole --force")
+	StoreMarkWhole      = define(indexer, "store mark-whole")
+	StoreReindex        = define(indexer, "store reindex")
+	StoreRemoveProvider = define(indexer, "store remove-provider PROVIDER")
+	StoreRepair         = define(indexer, "store repair")
+	StoreStatus         = define(indexer, "store status")
+	Unfreeze            = define(indexer, "unfreeze")
+
+	AdResync        = define(owners, "ad resync PUBLISHER")
+	AdSkip          = define(owners, "ad skip --publisher PUBLISHER CID")
+	PublisherStatus = define(owners, "status --publisher PUBLISHER")
+
+	Join        = define(noDaemon, "serve --data NEW_DIR --join MEMBER --token-file join-token")
+	Quarantine  = define(noDaemon, "check DIR --quarantine")
+	RotateToken = define(noDaemon, "pool rotate-token --data DIR")
+)
+
+// target is the daemon that a command must be told how to reach.
+type target int
+
+const (
+	noDaemon  target = iota // the command's own arguments are enough
+	anyDaemon               // preferably an assigner
+	assigner
+	indexer
+	owners // an indexer that has the publisher; with --data, the command finds it
+)
+
+// prefix starts every command.
+const prefix = "signpost "
+
+// Command is an entry of the catalog.
+type Command struct {
+	target target
+	syntax string
+}
+
+// catalog does not change after the package is initialized.
+var catalog []Command
+
+func define(t target, syntax string) Command {
+	c := Command{t, syntax}
+	catalog = append(catalog, c)
+	return c
+}
+
+// Catalog returns all commands that Signpost can suggest.
+func Catalog() []Command { return slices.Clone(catalog) }
+
+// With returns the text of the command, with the arguments in place of its first parameters. Further parameters remain as
+// placeholders for the operator.
+func (c Command) With(args ...any) string {
+	words := strings.Fields(c.syntax)
+	for i, word := range words {
+		if !isParameter(word) || len(args) == 0 {
+			continue
+		}
+		words[i] = quote(fmt.Sprint(args[0]))
+		if !accepts(word, words[i]) {
+			words[i] = "'" + words[i] + "'"
+		}
+		args = args[1:]
+	}
+	return prefix + strings.Join(words, " ")
+}
+
+// String returns the text of the command, with placeholders for all parameters.
+func (c Command) String() string { return c.With() }
+
+func isParameter(word string) bool { return word != strings.ToLower(word) }
+
+// accepts reports whether a word of a message can be the argument for a parameter, as opposed to a flag or the next word of the
+// sentence. Only the random ID of a request can look like an English word.
+func accepts(parameter, word string) bool {
+	if word == "" || word[0] == '-' {
+		return false
+	}
+	return parameter == "REQUEST" || strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") != ""
+}

@@ -1,0 +1,54 @@
+package advice
+
+import (
+	"slices"
+	"strings"
+)
+
+// AddIndexer says how to add an indexer to the pool. member is the pool port of any machine, if the pool has one.
+func (s Setup) AddIndexer(member string) string {
+	if s.Joined() {
+		return "add a machine: copy join-token from a member's data directory to it, and there run " + Join.With("NEW_DIR", member)
+	}
+	return "add an indexer with " + PoolAdd.With()
+}
+
+// MakeRoom says how to get an indexer away from a disk limit, and names the setting behind that limit. limit is a value of
+// admin.FrozenBy.
+func MakeRoom(limit string) string {
+	switch limit {
+	case "quota":
+		return "restart the indexer with a larger --disk-quota"
+	case "free":
+		return "free disk space, or restart the indexer with a smaller --disk-reserve"
+	}
+	return "free disk space, or restart the indexer with a higher --freeze-at"
+}
+
+// Shape returns a remedy without the arguments of its commands. Remedies of the same shape give the same advice about different objects.
+func Shape(remedy string) string {
+	return mapCommands(remedy, func(call *invocation) {
+		call.text, call.access = call.command.String(), nil
+	})
+}
+
+// maxMerged limits the number of commands that Merge lists in one place. The others appear when those have been run.
+const maxMerged = 5
+
+// Merge combines remedies of the same Shape. Where their commands differ, it lists them with semicolons, as a shell accepts them.
+func Merge(remedies []string) string {
+	parts := Split(remedies[0])
+	variants := make([][]string, len(parts))
+	for _, remedy := range remedies {
+		for i, part := range Split(remedy) {
+			if i < len(parts) && len(variants[i]) < maxMerged && !slices.Contains(variants[i], part.Text) {
+				variants[i] = append(variants[i], part.Text)
+			}
+		}
+	}
+	var b strings.Builder
+	for _, texts := range variants {
+		b.WriteString(strings.Join(texts, "; "))
+	}
+	return b.String()
+}
