@@ -41,6 +41,9 @@ type coverage struct {
 	// are complete without them until startingUntil.
 	starting      []string
 	startingUntil time.Time
+	// formerAddresses lists the lost indexers that still have a report under their address. If a machine is reinstalled between two
+	// polls, both names are unresponsive, but that is one failure.
+	formerAddresses []formerAddress
 	// versions maps a backend's name to the version of its roles and stored chain ranges.
 	versions map[string]string
 	// reports are the sharded reports from which the coverage was built, sorted by backend.
@@ -71,6 +74,9 @@ type coverage struct {
 	// verdicts caches the result of verdictOn for each set of unresponsive backends.
 	verdicts sync.Map
 }
+
+// formerAddress has the two names of a lost indexer.
+type formerAddress struct{ lost, backend string }
 
 // reporter is a backend, and the ID of its process at the time of its report.
 type reporter struct {
@@ -195,11 +201,10 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 	}
 	if restarted := c.restarted(); len(restarted) > 0 {
 		unresponsive = sortedUnion(restarted, unresponsive)
-		// If the backend has a new disk, the pool may already list its previous indexer as lost. That is the same failure.
-		for _, h := range c.reports {
-			if h.Coverage.Replicas > 1 && slices.Contains(restarted, h.Backend) && h.Backend != h.lostName() {
-				unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return strings.EqualFold(name, h.lostName()) })
-			}
+	}
+	for _, former := range c.formerAddresses {
+		if slices.Contains(unresponsive, former.backend) {
+			unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return name == former.lost })
 		}
 	}
 	if !now.After(c.startingUntil) {

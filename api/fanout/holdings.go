@@ -211,6 +211,7 @@ func (f *Finder) updateCoverage(set *links) {
 	}
 	c := newCoverage(all, before, now)
 	c.moved, c.clones, c.unknown = moved, clones, unknownBackends(links, all)
+	c.formerAddresses = formerAddresses(links, all)
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
 	for _, h := range all {
 		if _, supplies := c.versions[h.Backend]; supplies {
@@ -277,6 +278,21 @@ func hasSilentAddress(indexer lost.Indexer, all []Holdings) bool {
 	return slices.ContainsFunc(all, func(h Holdings) bool {
 		return h.silent && h.Coverage.ID != "" && indexer.Is(lost.Of(h.Coverage.ID))
 	})
+}
+
+// formerAddresses returns the value of coverage.formerAddresses.
+func formerAddresses(links []*link, all []Holdings) (found []formerAddress) {
+	for _, l := range links {
+		if l.presence != absentLost {
+			continue
+		}
+		for _, h := range all {
+			if h.Coverage.Replicas > 1 && h.Backend != l.Name && l.lost.Is(lost.Of(h.Coverage.ID)) {
+				found = append(found, formerAddress{lost: l.Name, backend: h.Backend})
+			}
+		}
+	}
+	return found
 }
 
 // startingAddresses returns the addresses that are probably the new address of a restarting indexer, and until when lookups

@@ -229,6 +229,9 @@ func TestReplicaLossIsNotCountedAsSecondFailure(t *testing.T) {
 		if without(lost) {
 			t.Error("the lost indexer is dispensable although its former address responds")
 		}
+		if !without("a", lost) {
+			t.Error("before the next poll, the lost indexer and its former address count as two failures")
+		}
 		a.down.Store(true)
 		time.Sleep(holdingsEvery)
 		if !without("a", lost) || without("a", other) {
