@@ -62,6 +62,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 		Token:    backfill.Token(ix.cfg.IndexSecret),
 		Log:      ix.log,
 		Repaired: ix.repaired,
+		Stopping: ix.cfg.Draining,
 	})
 }
 

@@ -88,7 +88,7 @@ func (i *Ingester) Repair(ctx context.Context, publisher peer.ID, offer recent.O
 }
 
 // isUseful reports whether an offer has anything that this indexer has failed to get. Advertisements that merely wait for
-// their turn do not count, so a replica that lags behind a working publisher keeps fetching from the publisher.
+// their turn count only for a final offer, so a replica that lags behind a working publisher normally keeps fetching from the publisher.
 func (i *Ingester) isUseful(ctx context.Context, publisher peer.ID, offer recent.Offer) (bool, error) {
 	st := i.cfg.Store
 	if offer.Head != nil && !i.hasUnreadHead(publisher) {
@@ -96,21 +96,21 @@ func (i *Ingester) isUseful(ctx context.Context, publisher peer.ID, offer recent
 			return err == nil, err
 		}
 	}
-	unreachable := i.status.Of(publisher).unreachable.Load()
+	urgent := offer.Final || i.status.Of(publisher).unreachable.Load()
 	waiting, givenUp, err := i.offeredAds(publisher, offer)
 	if err != nil {
 		return false, err
 	}
-	if len(givenUp) > 0 || len(waiting) > 0 && (unreachable || waiting[0].Trouble.Attempts > 0) {
+	if len(givenUp) > 0 || len(waiting) > 0 && (urgent || waiting[0].Trouble.Attempts > 0) {
 		return true, nil
 	}
 	var resumeAt []cid.Cid
 	for _, scan := range st.ProgressSummary(publisher).Scans {
-		if unreachable || scan.Trouble.Attempts > 0 {
+		if urgent || scan.Trouble.Attempts > 0 {
 			resumeAt = append(resumeAt, scan.Next)
 		}
 	}
-	if request, _, _ := st.Revisit(publisher); unreachable && canRevisitFromReplica(request) {
+	if request, _, _ := st.Revisit(publisher); urgent && canRevisitFromReplica(request) {
 		newest, _, _ := st.Newest(publisher) // after an error, the fetch below fails
 		resumeAt = append(resumeAt, newest.Ad)
 	}
@@ -209,7 +209,7 @@ func (w *worker) makeWayFor(r *repair) bool {
 	defer w.i.mu.Unlock()
 	switch {
 	case w.repair != r || w.interrupt == nil:
-	case time.Now().Before(w.uninterruptedUntil):
+	case time.Now().Before(w.uninterruptedUntil) && !r.offer.Final:
 		w.repair = nil
 		return false
 	default:

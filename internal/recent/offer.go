@@ -17,6 +17,8 @@ type Offer struct {
 	// Addrs are the publisher's addresses. The receiver uses them only if it knows none.
 	Addrs    []string
 	Outcomes []Outcome
+	// Final is true if the member is about to exit. The receiver then uses the offer even if the publisher works.
+	Final bool
 	// Fetch returns a block of the member's cache. The block has not been checked against its CID.
 	Fetch func(context.Context, cid.Cid) ([]byte, error)
 }

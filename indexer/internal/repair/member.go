@@ -51,8 +51,9 @@ type member struct {
 
 // progress is a member's last report about one publisher.
 type progress struct {
-	newest cid.Cid
-	poll   uint64 // identifies the report
+	newest   cid.Cid
+	poll     uint64 // identifies the report
+	stopping bool   // see changes.Stopping
 }
 
 // watch records the member's changes until ctx ends, and signals new blocks and new failures.
@@ -115,7 +116,7 @@ func (m *member) record(c changes, complete, refuses bool) {
 		m.failures = *c.Failures
 	}
 	for _, one := range c.Chains {
-		m.chains[one.Publisher] = progress{one.Newest, m.polls}
+		m.chains[one.Publisher] = progress{one.Newest, m.polls, c.Stopping}
 		m.changed[one.Publisher] = true
 	}
 }

@@ -3,7 +3,8 @@
 // Replicas fetch from the publisher independently. If the publisher dies, loses a block or is unreachable from one of them,
 // they would stay different. Each member therefore keeps its recent blocks (package recent), and serves them to the others.
 // A [Repairer] watches what the other members have fetched. If it has failed to get the same from the
-// publisher, it fetches it from them, and the ingester verifies and applies it as usual.
+// publisher, it fetches it from them, and the ingester verifies and applies it as usual. It also fetches whatever a stopping
+// member has, because a slow publisher might not serve it before that member exits.
 //
 // The cost is proportional to the publisher's share of the cache, and does not depend on the size of the index. Differences
 // that are no longer in any cache are merged instead; see package backfill.
@@ -67,6 +68,8 @@ type changes struct {
 	Chains  []change `json:",omitempty"`
 	// Failures is present if its version differs from the one in the request.
 	Failures *failures `json:",omitempty"`
+	// Stopping is true if the member is waiting for the others to catch up, so that it can exit. Process changes along with it.
+	Stopping bool `json:",omitempty"`
 }
 
 // failures lists all publishers with advertisements that a member could not fetch. It is immutable.

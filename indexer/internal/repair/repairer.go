@@ -54,6 +54,7 @@ type Config struct {
 	Token    string
 	Log      *slog.Logger
 	Repaired prometheus.Counter // counts the repaired ads
+	Stopping <-chan struct{}    // closed when the indexer starts to shut down; may be nil
 }
 
 // shares reports whether the indexer exchanges a publisher's blocks with other members. It does not while it hides the
@@ -202,10 +203,13 @@ func (r *Repairer) compareAll() (due []result) {
 			}
 			p := pair{id, publisher}
 			last, ours := before[p], r.stateOf(publisher)
+			if theirs.stopping && !last.theirs.stopping {
+				last.notBefore = time.Time{}
+			}
 			switch {
 			case ours.mark == theirs.newest && ours.rejected == 0 && ours.revisit == 0:
 				continue // the usual case needs no entry
-			case !ours.failing && ours.rejected == 0:
+			case !ours.failing && ours.rejected == 0 && !theirs.stopping:
 				last = r.awaitAnnounce(publisher, theirs.newest, last)
 			case (last.theirs != theirs || last.ours != ours) && !time.Now().Before(last.notBefore):
 				due = append(due, result{p, comparison{theirs: theirs, ours: ours}})
@@ -295,6 +299,7 @@ func (r *Repairer) repair(ctx context.Context, m *member, publisher peer.ID, c c
 		offered, err = m.offer(ctx, publisher, newest.Ad)
 	}
 	if err == nil {
+		offered.Final = c.theirs.stopping
 		finished, more, err = r.cfg.Ingester.Repair(ctx, publisher, offered)
 	}
 	if finished > 0 {
@@ -313,7 +318,7 @@ func (r *Repairer) repair(ctx context.Context, m *member, publisher peer.ID, c c
 		return comparison{notBefore: time.Now().Add(maxInterval)}
 	case more:
 		return comparison{}
-	case finished == 0:
+	case finished == 0 && !offered.Final:
 		c.notBefore = time.Now().Add(min(costFactor*time.Since(start), maxPause))
 	}
 	r.failures.End()

@@ -54,9 +54,21 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// emptyChanges returns a response that has only the state of the process. A stopping process has a new name, so that its clients get a
+// list of all chains.
+func (h *handler) emptyChanges() changes {
+	select {
+	case <-h.Stopping:
+		return changes{Process: h.process + "-stopping", Stopping: true}
+	default:
+		return changes{Process: h.process}
+	}
+}
+
 func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
+	response := h.emptyChanges()
 	since, err := strconv.ParseUint(r.FormValue("version"), 10, 64)
-	if err != nil || r.FormValue("process") != h.process {
+	if err != nil || r.FormValue("process") != response.Process {
 		since = 0
 	}
 	// Send the header first, because clients limit the time until they get it.
@@ -74,9 +86,15 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 			m.noteWatching()
 		}
 	}
-	if r.FormValue("process") == h.process && version == since && !hasNewFailures() {
+	if r.FormValue("process") == response.Process && version == since && !hasNewFailures() {
 		_ = control.Flush() // an error also cancels the request
+		stopping := h.Stopping
+		if response.Stopping {
+			stopping = nil
+		}
 		select {
+		case <-stopping:
+			response = h.emptyChanges()
 		case <-changed:
 			publishers, version, _ = h.Cache.Changes(since)
 		case <-failedChanged:
@@ -86,14 +104,14 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
-	if r.FormValue("process") != h.process {
+	if r.FormValue("process") != response.Process {
 		// Chains without recent blocks can differ too. The client then asks their publishers, and merges if that fails.
 		publishers = nil
 		for _, a := range h.Store.Assignments() {
 			publishers = append(publishers, a.Publisher)
 		}
 	}
-	response := changes{Process: h.process, Version: version}
+	response.Version = version
 	if hasNewFailures() {
 		response.Failures = &failed
 	}
