@@ -254,7 +254,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	checks = append(checks,
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
-	a.board = health.New(health.Config{
+	a.board = health.NewOn(cfg.host.Advice, a.remedies(), health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
@@ -274,8 +274,21 @@ func (c Config) withDefaults() Config {
 	c.CallTimeout = cmp.Or(c.CallTimeout, DefaultCallTimeout)
 	c.Grace = cmp.Or(c.Grace, DefaultGrace)
 	c.Moves = cmp.Or(c.Moves, DefaultMoves)
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	c.Logger = c.host.Advice.Logger(cmp.Or(c.Logger, slog.New(slog.DiscardHandler)))
 	return c
+}
+
+// remedies returns the remedies that name a command, or a setting that only some assigners have.
+func (a *Assigner) remedies() map[health.Code]func() string {
+	remedies := a.operators.Remedies()
+	remedies[health.JournalFailed] = func() string { return "check the disk of the assigner's directory " + a.cfg.Announces.Journal }
+	if !a.cfg.host.Advice.Joined() {
+		remedies[health.JournalFailed] = func() string { return "check the disk of --journal" }
+		remedies[health.AssignersBothActive] = func() string {
+			return "restore the connection from the standby to the primary, and check --standby-for"
+		}
+	}
+	return remedies
 }
 
 // Health returns the board that reports the pool's health conditions.

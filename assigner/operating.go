@@ -108,6 +108,7 @@ func (a *Assigner) openOperating() error {
 		Followed: func(id peer.ID) judge.Admission { return a.follower.Admission(id) },
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
+		Setup: a.cfg.host.Advice, AdvertiseURL: a.cfg.AdvertiseURL,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})

@@ -77,7 +77,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	all := problemLines(ot.Assigner, true)
 	for _, want := range []string{
 		"critical: admin.x: A write failed | " + "admin.x" + ": write /secret/dir -> look at the disk",
-		"admin.x is full and ingests no new content | " + "admin.x" + ": the quota is used up -> add an indexer",
+		"admin.x is full and ingests no new content | " + "admin.x" + ": the quota is used up -> restart the indexer with a larger --disk-quota",
 		"admin.y refuses the assigner | " + "admin.y" + ": it rejects the assigner's token -> set token-file in its pool line",
 		"admin.z has never responded | " + "admin.z",
 		"| frontend 10.0.0.9:3000: ",
@@ -157,7 +157,7 @@ func TestHealthNamesUnplacedPublisher(t *testing.T) {
 		ot.pool.Plan(time.Now())
 		return ot.says(health.AssignerNoRoom, time.Now())
 	}
-	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: unpin the publisher with signpost pool assign "+ot.p.String(); !strings.Contains(got, want) {
+	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: delete the publisher from preset= in the pool file"; !strings.Contains(got, want) {
 		t.Errorf("bound to a frozen indexer: %q, want %q", got, want)
 	}
 	if err := ot.SetPool(ot.cfg.Members); err != nil {

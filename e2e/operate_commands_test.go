@@ -212,7 +212,7 @@ func TestUnfreezeCommandSucceedsUnlessTheIndexerIsFull(t *testing.T) {
 	}
 	full := startIndexer(t, dir, "full", "--disk-quota", "1", "--freeze-at", "90")
 	eventually(t, "the indexer freezes", func() error { return isFrozen(full, true) })
-	mustFail(t, []string{"unfreeze", "--admin", full.Admin}, "the limit is 90 %", "free disk space")
+	mustFail(t, []string{"unfreeze", "--admin", full.Admin}, "the limit is 90 %", "--disk-quota")
 }
 
 func TestAnyPublisherFlagAcceptsAdsForOtherProviders(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -58,7 +59,24 @@ func (ix *Indexer) newBoard() *health.Board {
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
 	ix.registry.MustRegister(certexpiry.Collector{})
-	return health.New(health.Config{Checks: checks, Logger: ix.log, Registerer: ix.registry})
+	return health.NewOn(ix.cfg.host.Advice, ix.remedies(), health.Config{Checks: checks, Logger: ix.log, Registerer: ix.registry})
+}
+
+// remedies returns the remedies that name a command, or the setting that has caused the condition.
+func (ix *Indexer) remedies() map[health.Code]func() string {
+	return map[health.Code]func() string{
+		health.DiskFilling:      ix.disk.FillingRemedy,
+		health.Frozen:           ix.disk.FrozenRemedy,
+		health.PublisherGap:     ix.lag.GapRemedy,
+		health.PublisherLagging: ix.lag.LaggingRemedy,
+		health.StoreDamaged: func() string {
+			return fmt.Sprintf("do what the condition's detail says, or replace the failing disk and run %s; when it has finished, run %s",
+				advice.StoreReindex, advice.StoreMarkWhole)
+		},
+		health.StoreRestored: func() string {
+			return "wait; if a publisher that the detail names is permanently gone, run " + advice.StoreMarkWhole.With()
+		},
+	}
 }
 
 func errorString(err error) string {

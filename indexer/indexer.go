@@ -145,7 +145,7 @@ func OpenOn(h host.Host, storeFS vfs.FS, callbacks hooks.Indexer, cfg Config) (*
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Logger = h.Advice.Logger(cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)))
 	cfg.Zone, _ = userinput.Zone(cfg.Zone) // Validate has checked it
 	cfg.FreezePercent = cmp.Or(cfg.FreezePercent, DefaultFreezePercent)
 	id, err := peer.IDFromPrivateKey(cfg.Key)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -60,8 +61,8 @@ func (ix *Indexer) mirrorCheck() health.Check {
 			details = append(details, fmt.Sprintf("--mirror is behind by %s: %v", text.Count(status.Queued, "advertisement"), status.Err))
 		}
 		if missed.Lately(now) > 0 {
-			details = append(details, fmt.Sprintf("--mirror has missed %s: run signpost ad resync for the publishers in %s",
-				text.Count(int(status.Missed), "advertisement"), filepath.Join(ix.cfg.DataDir, mirrorSpoolDir, "missed")))
+			details = append(details, fmt.Sprintf("--mirror has missed %s: run %s for the publishers in %s",
+				text.Count(int(status.Missed), "advertisement"), advice.AdResync, filepath.Join(ix.cfg.DataDir, mirrorSpoolDir, "missed")))
 		}
 		if err := ix.mirrorFrom.Status().Err; err != nil && ix.mirrorFrom != ix.mirror {
 			details = append(details, fmt.Sprintf("--mirror-from: %v", err))

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/relay"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,7 +42,7 @@ func (r *relayStore) Put(ctx context.Context, v relay.Value, mhs []multihash.Mul
 	seq, err := r.store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
 	switch {
 	case errors.Is(err, store.ErrFrozen):
-		return fmt.Errorf("%w: the indexer is frozen; free disk space, then run signpost unfreeze", relay.ErrNoContent)
+		return fmt.Errorf("%w: the indexer is frozen; for the remedy, run %s on its machine", relay.ErrNoContent, advice.Health)
 	case errors.Is(err, store.ErrNoSpace):
 		return fmt.Errorf("%w: %w", relay.ErrNoContent, err)
 	}

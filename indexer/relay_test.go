@@ -192,7 +192,7 @@ func TestRelayAppliesRemovalsAndMetadataWhileFrozen(t *testing.T) {
 	if err := r.ix.store.Freeze(time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	if answer := r.want(http.StatusInternalServerError, "PUT", path, body); !strings.Contains(answer, "signpost unfreeze") {
+	if answer := r.want(http.StatusInternalServerError, "PUT", path, body); !strings.Contains(answer, "signpost health") {
 		t.Errorf("no remedy in %s", answer)
 	}
 	r.want(http.StatusAccepted, "PUT", path, `{"entries":null,"metadata":"oBIA"}`)

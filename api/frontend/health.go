@@ -82,7 +82,13 @@ func (f *Frontend) newBoard() *health.Board {
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
 	f.registry.MustRegister(certexpiry.Collector{})
-	return health.New(health.Config{Checks: checks, Logger: f.log, Registerer: f.registry})
+	remedies := map[health.Code]func() string{}
+	if f.cfg.CurrentAssigners == nil {
+		remedies[health.AssignerSilent] = func() string {
+			return "check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"
+		}
+	}
+	return health.NewOn(f.cfg.host.Advice, remedies, health.Config{Checks: checks, Logger: f.log, Registerer: f.registry})
 }
 
 // ready reports whether a load balancer should send lookups to this frontend, and if not, why.

@@ -1,6 +1,10 @@
 package health
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/internal/advice"
+)
 
 // Severity is the urgency of a condition.
 type Severity string
@@ -94,36 +98,40 @@ type Definition struct {
 	Remedy   string // one line, without a full stop
 }
 
-// definitions lists all codes in display order.
+// seeHealth ends a remedy whose command depends on the deployment.
+var seeHealth = "; for the exact command, run " + advice.Health.With()
+
+// definitions lists all codes in display order. The remedies are also those of the alert rules, so they must hold however the daemon was
+// started. A daemon that knows better passes its own to NewOn.
 var definitions = []Definition{
 	{DiskFilling, Warning, "indexer", "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left",
-		"free disk space, or add an indexer with signpost pool add"},
+		"free disk space, raise the limit, or add an indexer" + seeHealth},
 	{Frozen, Warning, "indexer", "the indexer is frozen and ingests no new content",
-		"add an indexer, or free disk space and run signpost unfreeze"},
+		"add an indexer, or make room and unfreeze this one" + seeHealth},
 	{DiskUnmeasured, Warning, "indexer", "disk usage cannot be measured, or the frozen state cannot be saved",
 		"check the file system of the directory that the detail names"},
 	{NoSpace, Critical, "indexer", "free disk space is below --disk-reserve, so ingestion has stopped",
-		"free space on the store's file system; the indexer resumes automatically"},
+		"free space on the store's file system, or restart the indexer with a smaller --disk-reserve; ingestion then resumes"},
 	{StoreFailed, Critical, "indexer", "a write failed; lookups continue, but nothing is stored",
 		"check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds"},
 	{StoreDamaged, Critical, "indexer", "index entries may be missing, so lookups that find nothing fail",
-		"do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"},
+		"do what the condition's detail says, or replace the failing disk and re-index the store" + seeHealth},
 	{StoreUnreadable, Critical, "indexer", "reads of the store fail for a reason other than damage",
 		"fix the cause in the detail, such as file permissions or the limit on open files; nothing is lost"},
 	{StoreRestored, Warning, "indexer", "the indexer is catching up after a restore, so lookups that find nothing return 503",
-		"wait; if a publisher that the detail names is permanently gone, run signpost store mark-whole"},
+		"wait; if a publisher that the detail names is permanently gone, mark the store as complete" + seeHealth},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
 		"find out what else is using the disk, or move the store to a faster one"},
 	{PublisherGap, Warning, "indexer", "a publisher's chain has a gap: an advertisement cannot be fetched",
-		"ask the publisher to serve the advertisement, or skip it with signpost ad skip"},
+		"ask the publisher to serve the advertisement, or skip it" + seeHealth},
 	{PublisherLagging, Warning, "indexer", "a publisher's advertisements have been pending for half an hour",
-		"run signpost status --publisher ID to see the response of the publisher's server"},
+		"check the response of the publisher's server in the publisher's status" + seeHealth},
 	{PublishersUnreachable, Warning, "indexer", "more than half of the recently contacted publishers are unreachable",
 		"check the indexer's network and DNS first"},
 	{PublisherUnfetched, Info, "indexer, assigner", "some publishers have never been fetched; announced ones are retried for a day",
-		"run signpost status --publisher ID for the cause; on a private network, start the indexer with --allow-private"},
+		"fix the cause in the detail, and ask the publisher to announce again"},
 	{MirrorFailing, Warning, "indexer", "a mirror could not be written or read in the last ten minutes",
-		"check the locations in --mirror and --mirror-from"},
+		"check the location of the mirror that the detail names"},
 	{GossipAlone, Info, "indexer, assigner", "no gossip peer is connected, so announces arrive by HTTP only",
 		"add a peer with --gossip-peer, or disable gossip with --listen-p2p none"},
 	{AnnouncesDropped, Warning, "indexer, assigner", "announces were dropped or refused in the last ten minutes",
@@ -151,7 +159,7 @@ var definitions = []Definition{
 	{BackendFailing, Warning, "frontend", "lookups at an indexer are slow or fail",
 		"check the indexer's load and disk, and the network between it and the frontend"},
 	{BackendDown, Warning, "frontend", "an indexer is not responding, so lookups may be incomplete",
-		"restart the indexer; if it is permanently gone, run signpost pool remove, so that frontends with --assigner stop querying it"},
+		"restart the indexer; if it is permanently gone, remove it from the pool"},
 	{NoQuorum, Critical, "frontend", "at least half of the indexers are not responding, so lookups may be incomplete",
 		"check the network between the frontend and the indexers, then the indexers"},
 	{FilterWrong, Critical, "frontend",
@@ -164,12 +172,11 @@ var definitions = []Definition{
 		"not up to date",
 		"start indexers that are down and wait for their filters to load; storetheindex and --no-filter indexers are always queried"},
 	{AssignerSilent, Warning, "frontend", "an assigner is not responding, so the frontend uses the other one or the last known member list",
-		"check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"},
+		"check that assigner, and that this machine can reach the address in the detail"},
 	{ClockSkew, Warning, "frontend", "the clocks of this machine and the assigner differ by more than 30 seconds",
 		"synchronize both clocks with NTP"},
 	{PoolNodeSilent, Warning, "assigner", "the assigner cannot use some indexers",
-		"do what the condition's detail says for each indexer, or restart the indexer; if it is permanently gone, " +
-			"run signpost pool remove"},
+		"do what the condition's detail says for each indexer, or restart it; if it is permanently gone, remove it" + seeHealth},
 	{AssignerDown, Warning, "assigner", "the pool's other assigner is down, so there is no standby",
 		"restart the other assigner, or check its network; if this assigner fails too, announces and repairs stop"},
 	{FrontendDown, Warning, "assigner", "a frontend has stopped reporting, so it is dead, hung or cut off from this assigner",
@@ -177,7 +184,7 @@ var definitions = []Definition{
 	{PoolFileStale, Warning, "assigner, frontend", "the pool file has an error, so the previous member list is still in effect",
 		"correct the line that the detail names; the file is reloaded automatically"},
 	{AssignerNoRoom, Critical, "assigner", "no indexer can ingest the new content of some publishers",
-		"add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"},
+		"add an indexer, or unpin publishers that are pinned to an unavailable one" + seeHealth},
 	{UnderReplicated, Warning, "assigner", "some publishers have fewer replicas than configured",
 		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
 	{ReplicaBehind, Warning, "assigner", "some replicas are behind another one, and are not catching up",
@@ -185,14 +192,14 @@ var definitions = []Definition{
 	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
 		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
-		"check the disk of --journal"},
+		"check the disk of the file that the detail names"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",
-		"fix the cause in the detail, add an indexer, or cancel the drain with signpost pool undrain"},
+		"fix the cause in the detail, or cancel the drain" + seeHealth},
 	{PoolMapFailed, Warning, "assigner", "the assigner cannot save its publisher assignments (pool map) or the operators' requests " +
 		"(intents) on some indexers",
 		"check the disk and the log of the indexers that the detail names"},
 	{AssignersBothActive, Warning, "assigner", "two assigners are active at the same time",
-		"restore the connection from the standby to the primary, and check --standby-for"},
+		"restore the connection from the standby to the primary"},
 	{StandingBy, Info, "assigner", "this assigner is on standby for another one",
 		"no action is needed while the other assigner responds"},
 }

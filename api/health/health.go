@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -93,8 +94,10 @@ type Config struct {
 
 // Board tracks the current conditions of a daemon. It is safe for concurrent use.
 type Board struct {
-	cfg Config
-	now func() time.Time
+	cfg      Config
+	setup    advice.Setup
+	remedies map[Code]func() string
+	now      func() time.Time
 
 	mu        sync.Mutex // guards the fields below; held while calling Check.Look
 	checkedAt time.Time
@@ -102,9 +105,13 @@ type Board struct {
 }
 
 // New returns a Board. It panics if a check has an undefined or duplicate code.
-func New(cfg Config) *Board {
+func New(cfg Config) *Board { return NewOn(advice.Setup{}, nil, cfg) }
+
+// NewOn is like New, for a daemon with the given setup. While a condition is present, its function in remedies is called after each
+// check, and a result other than "" replaces the remedy of the code. NewOn is internal to Signpost, and may change.
+func NewOn(setup advice.Setup, remedies map[Code]func() string, cfg Config) *Board {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-	b := &Board{cfg: cfg, now: time.Now, present: make(map[Code]Condition)}
+	b := &Board{cfg: cfg, setup: setup, remedies: remedies, now: time.Now, present: make(map[Code]Condition)}
 	seen := make(map[Code]bool)
 	for _, c := range b.cfg.Checks {
 		if _, ok := Of(c.Code); !ok || seen[c.Code] {
@@ -166,7 +173,7 @@ func (b *Board) runChecks(now time.Time) {
 		case detail != "" && !was:
 			c = check.Code.Since(now)
 			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins",
-				"code", c.Code, "severity", c.Severity, "detail", detail, "remedy", c.Remedy)
+				"code", c.Code, "severity", c.Severity, "detail", detail, "remedy", b.remedy(check.Code))
 		case detail == "" && was:
 			delete(b.present, check.Code)
 			b.cfg.Logger.Info("condition ends", "code", check.Code, "elapsed", now.Sub(c.Since).Round(time.Second))
@@ -174,9 +181,17 @@ func (b *Board) runChecks(now time.Time) {
 		case detail == "":
 			continue
 		}
-		c.Detail = detail
+		c.Detail, c.Remedy = detail, b.remedy(check.Code)
 		b.present[check.Code] = c
 	}
+}
+
+func (b *Board) remedy(code Code) string {
+	d, _ := Of(code)
+	if specific := b.remedies[code]; specific != nil {
+		return cmp.Or(specific(), d.Remedy)
+	}
+	return d.Remedy
 }
 
 // levels maps severities to log levels. Info maps to the zero value, slog.LevelInfo.
@@ -184,6 +199,14 @@ var levels = map[Severity]slog.Level{Critical: slog.LevelError, Warning: slog.Le
 
 // ServeHTTP serves the Report at Path.
 func (b *Board) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if b.setup.Joined() {
+		b.serve(w, r, b.setup.WithoutPaths())
+		return
+	}
+	b.serve(w, r, advice.Setup{}) // the client knows best how it has reached this admin port
+}
+
+func (b *Board) serve(w http.ResponseWriter, r *http.Request, reader advice.Setup) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
 	}
@@ -194,13 +217,19 @@ func (b *Board) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if b.cfg.Reported != nil {
 		said = ReportOf(append(said.Conditions, b.cfg.Reported(b.now())...))
 	}
+	said.Conditions = slices.Clone(said.Conditions)
+	for i := range said.Conditions {
+		c := &said.Conditions[i]
+		c.Detail, c.Remedy = reader.Complete(c.Detail), reader.Complete(c.Remedy)
+	}
 	api.JSON(w, http.StatusOK, said)
 }
 
 // Beside returns a handler that serves the Board's Report at Path, and passes requests for all other paths to h.
 func (b *Board) Beside(h http.Handler) http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle(Path, b)
+	// This is not the admin port, so suggested commands must name that.
+	mux.HandleFunc(Path, func(w http.ResponseWriter, r *http.Request) { b.serve(w, r, b.setup.WithoutPaths()) })
 	mux.Handle("/", h)
 	return mux
 }

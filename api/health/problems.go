@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -47,7 +48,7 @@ func depth(code Code) int {
 // if one of the problem's conditions can cause c.
 func (p Problem) includes(c Condition) bool {
 	if p.Code == c.Code {
-		return c.Code != PoolNodeSilent || p.Remedy == c.Remedy // a different remedy implies a different cause
+		return c.Code != PoolNodeSilent || advice.Shape(p.Remedy) == advice.Shape(c.Remedy) // a different remedy implies a different cause
 	}
 	if p.Severity == Info {
 		return false
@@ -78,12 +79,41 @@ func Problems(conditions []Condition) (all []Problem) {
 		if !c.Since.IsZero() && c.Since.Before(p.Since) {
 			p.Since = c.Since
 		}
-		if p.Code == c.Code && p.Remedy != c.Remedy {
-			p.Remedy = cmp.Or(c.Code.Since(c.Since).Remedy, p.Remedy)
-		}
+	}
+	for i := range all {
+		all[i].Remedy = all[i].combinedRemedy()
 	}
 	slices.SortStableFunc(all, func(x, y Problem) int { return worseFirst(x.Condition, y.Condition) })
 	return all
+}
+
+// maxNamedDaemons limits the number of daemons that a combined remedy names for each piece of advice.
+const maxNamedDaemons = 3
+
+// combinedRemedy returns one remedy for the most severe reports of the root cause. If they need different things, it says which daemon
+// needs what.
+func (p Problem) combinedRemedy() string {
+	var shapes []string
+	remedies, daemons := make(map[string][]string), make(map[string][]string) // by shape
+	for _, c := range p.At {
+		if c.Code != p.Code || c.Severity != p.At[0].Severity {
+			continue
+		}
+		shape := advice.Shape(c.Remedy)
+		if remedies[shape] == nil {
+			shapes = append(shapes, shape)
+		}
+		remedies[shape] = append(remedies[shape], c.Remedy)
+		daemons[shape] = append(daemons[shape], cmp.Or(c.From, "the assigner"))
+	}
+	if len(shapes) == 1 {
+		return advice.Merge(remedies[shapes[0]])
+	}
+	var clauses []string
+	for _, shape := range shapes {
+		clauses = append(clauses, "for "+text.Some(daemons[shape], maxNamedDaemons, ", ")+": "+advice.Merge(remedies[shape]))
+	}
+	return strings.Join(clauses, "; ")
 }
 
 // Tally formats the number of problems of each severity, as in "1 critical, 2 warnings". It returns "" if no problem

@@ -17,8 +17,8 @@
 		place.className = "note " + kind;
 		place.hidden = !text;
 	};
-	// named replaces the peer IDs in text with the names that the page shows for them.
-	const named = text => text.replace(/\b(12D3KooW|16Uiu2HA|Qm)[0-9A-Za-z]{38,}\b/g, id =>
+	// named replaces the peer IDs in text with the names that the page shows for them, except in a command.
+	const named = text => text.replace(/(?<!signpost [a-z -]+)\b(12D3KooW|16Uiu2HA|Qm)[0-9A-Za-z]{38,}\b/g, id =>
 		live.querySelector(`tr[data-node="${id}"] .name, a[title="${id}"]`)?.textContent ?? id.slice(0, 4) + "…" + id.slice(-6));
 	const say = (text, bad) => show(outcome, named(text), bad ? "bad" : "ok");
 	const ask = (url, options) => fetch(url, {
@@ -138,6 +138,8 @@
 		get("field").hidden = !pending.field;
 		form.value.required = Boolean(pending.field) && pending.field !== "name";
 		get("fieldlabel").textContent = b.dataset.label || "";
+		yes.hidden = form.reason.parentElement.hidden = !asked.does;
+		yes.nextElementSibling.textContent = asked.does ? "Cancel" : "Close";
 		yes.textContent = b.textContent;
 		yes.className = b.classList.contains("danger") ? "danger" : "main";
 		yes.disabled = b.classList.contains("danger") || b.dataset.do.startsWith("PUT /signpost/v1/pool/drain?");

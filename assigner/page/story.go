@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -25,14 +26,17 @@ var daemonURL = regexp.MustCompile(`\bhttps?://([^\s/?#"]+)(\s|$)`)
 
 // plain returns s with the names of indexers in place of their IDs and URLs, cut to maxText characters.
 func (p *Pool) plain(s string) string {
-	s = text.ReplaceIDs(s[:min(len(s), utf8.UTFMax*maxText)], func(id string) string {
+	name := func(id string) string {
 		if decoded, err := peer.Decode(id); err == nil {
 			return p.name(decoded)
 		}
 		return text.Short(id)
+	}
+	s = advice.MapProse(s[:min(len(s), utf8.UTFMax*limitFor(s))], func(prose string) string {
+		return daemonURL.ReplaceAllString(text.ReplaceIDs(prose, name), "$1$2")
 	})
 	// Truncate only after the IDs have been replaced, so that no ID is cut in the middle.
-	return cut(daemonURL.ReplaceAllString(s, "$1$2"))
+	return cut(s)
 }
 
 // stepTemplates holds two text templates for each kind of step. The first is for a planned or running step, and the

@@ -29,6 +29,7 @@ var templateFuncs = template.FuncMap{
 	"count":       text.Count,
 	"bytes":       bytesText,
 	"rate":        text.Rate,
+	"remedy":      remedy,
 	"cut":         cut,
 	"reason":      func(why string) string { return cut(text.StepReason(why)) },
 	"cause":       func(err string) string { return cut(text.Cause(err)) },
@@ -147,14 +148,19 @@ func headline(p *Pool) severityStyle {
 }
 
 // cut reduces a string from an untrusted source to one line of at most maxText characters.
-func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText) }
+func cut(s string) string {
+	limit := limitFor(s)
+	return api.PlainText(s[:min(len(s), utf8.UTFMax*limit)], limit)
+}
 
 // wrapPoints matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are never split.
 var wrapPoints = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
 // wrappable escapes an external string, and allows line breaks after its dots and slashes.
 func wrappable(s string) template.HTML {
-	return template.HTML(wrapPoints.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%")), "$1<wbr>$2"))
+	return withCommands(s, func(prose string) string {
+		return wrapPoints.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(prose, " %", "\u00a0%")), "$1<wbr>$2")
+	})
 }
 
 // short abbreviates a peer ID for use in running text.
@@ -224,7 +230,7 @@ func buttons(p *Pool, problem Problem) []Action {
 	}
 	switch health.Code(problem.Code) {
 	case health.DiskFilling, health.Frozen, health.NoSpace, health.AssignerNoRoom, health.UnderReplicated:
-		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // the first action is "Add an indexer"
+		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // the first action adds an indexer
 	}
 	return all
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
 	"github.com/signpost-index/signpost/internal/text"
@@ -213,7 +214,7 @@ func (s *service) openAssigner(cfg assigner.Config) (a *assigner.Assigner, r rea
 	if cfg.Gossip, err = s.gossip(cfg.Key, cfg.Registerer); err != nil {
 		return nil, r, err
 	}
-	if a, err = assigner.Open(cfg); err != nil {
+	if a, err = assigner.OpenOn(host.Host{Advice: daemonSetup(s.c, nil, cfg.Operating.Admin)}, cfg); err != nil {
 		return nil, r, err
 	}
 	s.tasks, s.closers = append(s.tasks, a.Run), append(s.closers, func() error { a.Close(); return nil })

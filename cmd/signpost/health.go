@@ -93,6 +93,10 @@ func runHealth(c *cli.Context) error {
 		if err != nil {
 			return cli.Exit(err, exitUnknown)
 		}
+		for _, d := range daemons {
+			completeReport(cmp.Or(directorySetup(d.dataDir), credentials(c)), d.URL, d.Report)
+		}
+		delete(c.App.Metadata, metaSetup) // each daemon has its own
 		daemons = withAssignersVerdicts(daemons)
 		return showHealth(c, daemons, daemons)
 	}
@@ -104,6 +108,7 @@ func runHealth(c *cli.Context) error {
 		return cli.Exit(fmt.Errorf("ask for health: %w; give the admin URL of an indexer or assigner, or the metrics URL of a frontend",
 			err), exitUnknown)
 	}
+	completeReport(setupOf(c.App), at, r)
 	return showHealth(c, r, []daemon{{Report: r}})
 }
 
@@ -272,7 +277,7 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 		return
 	}
 	if d.Role == "serve" {
-		d.Error = "its data directory is not known or not readable: run signpost health --" + flagData + " DIR as the daemon's user"
+		d.Error = "its data directory is not known or not readable: run this command with --" + flagData + " DIR as the daemon's user"
 		return
 	}
 	type answer struct {
@@ -306,7 +311,7 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 			d.URL, d.Error = a.url, "rejected the token: give the correct --"+flagAdminToken
 			return
 		case refused && status.Status == http.StatusBadRequest: // plain HTTP to a TLS listener
-			d.Error = "uses TLS: run signpost health https://NAME:PORT with the name in its certificate"
+			d.Error = "uses TLS: give its URL, https://NAME:PORT, with the name in its certificate"
 		case ctx.Err() != nil && d.Note == "":
 			d.Error = "does not answer"
 		}

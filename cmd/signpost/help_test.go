@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // TestHelpListsEachItemOnceInAGroup checks that --help lists each command and flag exactly once. It fails if a new command or flag has not
@@ -54,7 +55,7 @@ func TestAbbreviatedIDsGetAnExplanation(t *testing.T) {
 	} {
 		var stderr bytes.Buffer
 		err := explainAbbreviation(misused("invalid argument"), args)
-		if code := failure.Report(err, &stderr); code != exitMisused || !strings.Contains(stderr.String(), "--wide") {
+		if code := failure.Report(err, advice.Setup{}, &stderr); code != exitMisused || !strings.Contains(stderr.String(), "--wide") {
 			t.Errorf("%q: got exit code %d and %q, want a usage error that mentions --wide", args, code, &stderr)
 		}
 	}

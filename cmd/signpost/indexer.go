@@ -361,7 +361,8 @@ func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyL
 	if s.err != nil {
 		return nil, r, s.err
 	}
-	if ix, err = indexer.OpenOn(host.Host{}, nil, hooks.Indexer{CaughtUp: s.notifySystemd}, cfg); err != nil {
+	machine := host.Host{Advice: daemonSetup(s.c, cfg.Admin, nil)}
+	if ix, err = indexer.OpenOn(machine, nil, hooks.Indexer{CaughtUp: s.notifySystemd}, cfg); err != nil {
 		return nil, r, err
 	}
 	s.tasks, s.closers = append(s.tasks, ix.Run), append(s.closers, ix.Close)

@@ -31,6 +31,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 const (
@@ -58,11 +59,12 @@ func run(args []string, stdout, stderr io.Writer) int {
 		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" })
 	} else {
 		if err := checkPublishArgs(app, args); err != nil {
-			return failure.Report(err, stderr)
+			return failure.Report(err, advice.Setup{}, stderr)
 		}
 		args = flagsFirst(app, args)
 	}
-	return failure.Report(explainAbbreviation(app.RunContext(ctx, args), args), stderr)
+	err := explainAbbreviation(app.RunContext(ctx, args), args)
+	return failure.Report(err, setupOf(app), stderr)
 }
 
 func newApp(stdout, stderr io.Writer) *cli.App {
@@ -159,9 +161,11 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 				}
 			}
 			if asksMember {
+				chosen := c.IsSet(flagAdmin)
 				if err := useMember(c); err != nil {
 					return err
 				}
+				c.App.Metadata[metaSetup] = clientSetup(c, chosen)
 			}
 			return action(c)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -129,7 +130,7 @@ func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, e
 	}
 	switch len(found) {
 	case 0:
-		return "", misused("%q: give a peer ID, such as 12D3KooW..., or a name that signpost pool list shows", given)
+		return "", misused("%q: give a peer ID, such as 12D3KooW..., or a name that %s shows", given, advice.PoolList)
 	case 1:
 		return peer.Decode(found[0])
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
@@ -50,7 +51,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			return slices.ContainsFunc(l.Pool.Members,
 				func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
 		})
-		verdict, problems := "not known: run signpost health", []health.Problem(nil)
+		verdict, problems := "not known: run "+advice.Health.With(), []health.Problem(nil)
 		token, _ := readToken(c.String(flagAdminToken)) // already validated when the client was created
 		if r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token); err == nil {
 			verdict = summary([]daemon{{Report: r}})
@@ -74,7 +75,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		}
 		problem := cmp.Or(m.Error, m.FrozenWhy)
 		if m.Error == "" && m.LostShare > 0 {
-			problem = fmt.Sprintf("%.2g %% of its postings may be lost: signpost pool reindex", 100*m.LostShare)
+			problem = fmt.Sprintf("%.2g %% of its postings may be lost: %s", 100*m.LostShare, advice.PoolReindex)
 		}
 		rate, lag := text.Rate(m.MultihashesPerSecond), humanize.Comma(int64(m.PendingAds))
 		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the figures are unavailable or stale
@@ -283,7 +284,7 @@ func intentLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("exempt     %s is excluded from advice%s", e.Indexer, originText(e.Wish, now))
 	}
 	for _, w := range in.Proposals {
-		t.Line("waiting    for a second operator; confirm with signpost pool confirm %s: %s%s", w.ID, w.Text, originText(w.Wish, now))
+		t.Line("waiting    for a second operator: %s%s; confirm with %s", w.Text, originText(w.Wish, now), advice.PoolConfirm.With(w.ID))
 	}
 	if t.Len() > 0 && !p.Kept {
 		t.Line("The assigner does not save these requests to disk, because it has no --intents file.")

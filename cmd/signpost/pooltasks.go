@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 func tasksCommand() *cli.Command {
@@ -186,9 +187,20 @@ func (f *follower) follow(ctx context.Context) error {
 	if errors.Is(err, context.Canceled) {
 		return fmt.Errorf(
 			"%s continues at the assigner as far as it can without this command; "+
-				"run signpost pool %s --%s to reattach", f.id, f.kind, flagResume)
+				"run %s to reattach", f.id, f.resumeCommand())
 	}
 	return err
+}
+
+// resumeCommand returns the command that continues the task.
+func (f *follower) resumeCommand() string {
+	switch {
+	case f.kind == assigner.TaskReindex:
+		return advice.PoolReindexResume.With()
+	case len(f.restartCommand) > 0:
+		return advice.PoolUpgradeExec.With(strings.Join(f.restartCommand, " "))
+	}
+	return advice.PoolUpgradeResume.With()
 }
 
 // handleUpdate prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to
@@ -196,7 +208,7 @@ func (f *follower) follow(ctx context.Context) error {
 func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
 		if f.printedStates[s.Indexer] != s.State && s.State != assigner.StepPending {
-			f.say("%s  %s  %s", s.Indexer, s.State, s.Text)
+			f.say("%s  %s  %s", s.Indexer, s.State, setupOf(f.c.App).Complete(s.Text))
 		}
 		f.printedStates[s.Indexer] = s.State
 	}
@@ -212,9 +224,8 @@ func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool
 	case assigner.TaskFailed:
 		for _, s := range t.Steps {
 			if s.State == assigner.StepFailed {
-				return true, fmt.Errorf("%s has stopped at indexer %s: %s; signpost pool %s --%s retries the step, "+
-					"and signpost pool tasks skip %s --reason TEXT skips that indexer",
-					t.ID, s.Indexer, api.PlainText(s.Text, 0), f.kind, flagResume, t.ID)
+				return true, fmt.Errorf("%s has stopped at indexer %s: %s; %s retries the step, and %s skips that indexer",
+					t.ID, s.Indexer, api.PlainText(s.Text, 0), f.resumeCommand(), advice.TaskSkip.With(t.ID))
 			}
 		}
 	}
@@ -242,7 +253,8 @@ func reindexCommand() *cli.Command {
 
 func runPoolReindex(c *cli.Context, client *assigner.Client) error {
 	if c.Bool(flagResume) && c.Bool(flagDetach) {
-		return misused("--%s always waits for the task; to continue without waiting, use signpost pool tasks resume or retry", flagResume)
+		return misused("--%s always waits for the task; to continue without waiting, use %s or %s",
+			flagResume, advice.TaskResume, advice.TaskRetry)
 	}
 	set := assigner.ReindexSettings{BackWithin: c.Duration(flagBackWithin), MarkWhole: c.Bool(flagThenMarkWhole)}
 	return followTask(c, client, assigner.TaskReindex, nil, func(indexers []string) (assigner.Done, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/text"
@@ -88,8 +89,7 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 	if depth < 0 {
 		return "", misused("--%s %d: give a number of advertisements, or 0 for all", flagDepth, depth)
 	}
-	return fmt.Sprintf("resync of %s started; signpost status --publisher %[1]s --admin %[2]s shows the progress",
-			ids[0], c.String(flagAdmin)),
+	return fmt.Sprintf("resync of %s started; %s shows the progress", ids[0], advice.PublisherStatus.With(ids[0])),
 		client.Sync(c.Context, ids[0], admin.SyncOptions{Depth: depth, Resync: true})
 }
 
@@ -107,7 +107,8 @@ func runProgress(c *cli.Context, client *admin.Client, standings statesClient, p
 			content.Line("  content     %s", entries[0].Standing.Sentence())
 		}
 		if errors.Is(err, admin.ErrNotFound) {
-			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain shows which indexer has the publisher", publisher)
+			return fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it",
+				publisher, advice.PoolExplain.With(publisher))
 		}
 		if err != nil {
 			return explainAdminError(c, "indexer", err)

@@ -155,7 +155,7 @@ func TestShortPeerIDsAreAccepted(t *testing.T) {
 func TestResultIsPrintedAsSentences(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/store/reindex": `{"Publishers":3,"PassedOver":1}`})
 	var errs strings.Builder
-	if code := run([]string{"signpost", "store", "reindex", "--admin", url}, io.Discard, &errs); code != 0 || !strings.Contains(errs.String(), "mark-whole. Skipped") {
+	if code := run([]string{"signpost", "store", "reindex", "--admin", url}, io.Discard, &errs); code != 0 || !strings.Contains(errs.String(), "3 publishers. Skipped") {
 		t.Errorf("status %d: %s", code, errs.String())
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"
@@ -248,7 +249,7 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 	case !ok:
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot does not say whether the index had other machines. If signpost serve starts a new\n"+
 			"pool with it, lookups that find nothing return 503 until you confirm that the pool is complete:\n"+
-			"  signpost pool remove", membership.UnknownMachinesAddress(), "--data", cfg.Dir)
+			"  "+advice.Setup{DataDir: cfg.Dir}.Complete(advice.PoolRemove.With(membership.UnknownMachinesAddress())))
 	case len(roster.Indexers) > 0:
 		fmt.Fprintf(c.App.ErrWriter, "the pool also had %s. Join this machine to the running pool, or restore those too\n",
 			api.PlainText(strings.Join(slices.Sorted(maps.Values(roster.Indexers)), ", "), 0))

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -83,7 +84,7 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	if s.LostShare > 0 {
 		out += fmt.Sprintf("postings of %.4f %% of all multihashes were lost to damage: "+
 			"lookups of the affected multihashes fail if they find nothing;\n"+
-			"signpost store reindex restores them\n", 100*s.LostShare)
+			"%s restores them\n", 100*s.LostShare, advice.StoreReindex)
 	}
 	if s.Job != nil {
 		out += jobText(s.Job) + "\n"
@@ -130,7 +131,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 			return err
 		}
 		if c.Bool(flagDetach) {
-			return printDone(c, assigner.Done{Text: string(kind) + " started; signpost store status shows the progress"})
+			return printDone(c, assigner.Done{Text: string(kind) + " started; " + advice.StoreStatus.With() + " shows the progress"})
 		}
 		status, err := awaitJob(c.Context, client, kind)
 		if err != nil {
@@ -176,15 +177,13 @@ func awaitJob(ctx context.Context, client *admin.Client, kind admin.JobKind) (st
 
 func runReindex(c *cli.Context, client *admin.Client) (string, error) {
 	done, err := client.Reindex(c.Context)
-	said := fmt.Sprintf(
-		"the indexer is reprocessing all advertisements of %s; when it has finished, run signpost store mark-whole",
-		text.Count(done.Publishers, "publisher"))
+	said := fmt.Sprintf("the indexer is reprocessing all advertisements of %s", text.Count(done.Publishers, "publisher"))
 	if done.PassedOver > 0 {
 		said += fmt.Sprintf(". Skipped because they are not assigned or have no known address: %s. "+
 			"The indexer's log names these publishers. Assign them again to restore their lost postings",
 			text.Count(done.PassedOver, "publisher"))
 	}
-	return said, err
+	return said + ". When the indexer has finished, run " + advice.StoreMarkWhole.With(), err
 }
 
 func runRemoveProvider(c *cli.Context, client *admin.Client) (string, error) {

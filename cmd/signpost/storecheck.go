@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
@@ -66,6 +67,7 @@ type checkResult struct {
 const maxDamageLines = 1000
 
 func runCheck(c *cli.Context) error {
+	c.App.Metadata[metaSetup] = directorySetup(c.Args().First())
 	dir := c.Args().First()
 	cfg, err := checkConfig(c, dir)
 	if err != nil {
@@ -97,7 +99,7 @@ func runCheck(c *cli.Context) error {
 		err = check()
 	}
 	if errors.Is(err, store.ErrInUse) {
-		err = fmt.Errorf("%w; to check a running indexer, use signpost store check", err)
+		err = fmt.Errorf("%w; to check a running indexer, use %s", err, advice.StoreCheck)
 	}
 	if err != nil {
 		return cli.Exit(errors.Join(err, printChecked(c, r, false)), exitUnchecked)
@@ -165,14 +167,14 @@ func checkedText(r checkResult, repaired bool) string {
 	case r.Anew:
 		t.Line("the store could not be repaired: all of it is quarantined, and the indexer starts with a new one. " +
 			"It fetches everything again")
-		t.Line("from the publishers below. Until then, lookups that find nothing fail. When no publisher is lagging, " +
-			"run signpost store mark-whole")
+		t.Line("from the publishers below. Until then, lookups that find nothing fail. When no publisher is lagging, "+
+			"run %s", advice.StoreMarkWhole)
 	case r.LostShare > 0:
 		t.Line(
 			"postings of %.4f %% of all multihashes may be lost, and lookups of those multihashes fail if they find nothing. "+
 				"On its next start, the",
 			100*r.LostShare)
-		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run signpost store mark-whole")
+		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run %s", advice.StoreMarkWhole)
 	case !slices.ContainsFunc(r.Damage, isLog):
 		t.Line("the store is repaired, and nothing is lost")
 	default:

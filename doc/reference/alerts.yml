@@ -25,7 +25,7 @@ groups:
           code: disk-filling
           doc: doc/reference/health.md#disk-filling
           summary: "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left"
-          remedy: "free disk space, or add an indexer with signpost pool add"
+          remedy: "free disk space, raise the limit, or add an indexer; for the exact command, run signpost health"
       - alert: SignpostFrozen
         expr: signpost_health_condition{code="frozen"} == 1
         for: 2m
@@ -34,7 +34,7 @@ groups:
           code: frozen
           doc: doc/reference/health.md#frozen
           summary: "the indexer is frozen and ingests no new content"
-          remedy: "add an indexer, or free disk space and run signpost unfreeze"
+          remedy: "add an indexer, or make room and unfreeze this one; for the exact command, run signpost health"
       - alert: SignpostDiskUnmeasured
         expr: signpost_health_condition{code="disk-unmeasured"} == 1
         for: 2m
@@ -52,7 +52,7 @@ groups:
           code: no-space
           doc: doc/reference/health.md#no-space
           summary: "free disk space is below --disk-reserve, so ingestion has stopped"
-          remedy: "free space on the store's file system; the indexer resumes automatically"
+          remedy: "free space on the store's file system, or restart the indexer with a smaller --disk-reserve; ingestion then resumes"
       - alert: SignpostStoreFailed
         expr: signpost_health_condition{code="store-failed"} == 1
         for: 1m
@@ -70,7 +70,7 @@ groups:
           code: store-damaged
           doc: doc/reference/health.md#store-damaged
           summary: "index entries may be missing, so lookups that find nothing fail"
-          remedy: "do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"
+          remedy: "do what the condition's detail says, or replace the failing disk and re-index the store; for the exact command, run signpost health"
       - alert: SignpostStoreUnreadable
         expr: signpost_health_condition{code="store-unreadable"} == 1
         for: 2m
@@ -88,7 +88,7 @@ groups:
           code: store-restored
           doc: doc/reference/health.md#store-restored
           summary: "the indexer is catching up after a restore, so lookups that find nothing return 503"
-          remedy: "wait; if a publisher that the detail names is permanently gone, run signpost store mark-whole"
+          remedy: "wait; if a publisher that the detail names is permanently gone, mark the store as complete; for the exact command, run signpost health"
       - alert: SignpostStoreSlow
         expr: signpost_health_condition{code="store-slow"} == 1
         for: 2m
@@ -110,7 +110,7 @@ groups:
           code: publisher-gap
           doc: doc/reference/health.md#publisher-gap
           summary: "a publisher's chain has a gap: an advertisement cannot be fetched"
-          remedy: "ask the publisher to serve the advertisement, or skip it with signpost ad skip"
+          remedy: "ask the publisher to serve the advertisement, or skip it; for the exact command, run signpost health"
       - alert: SignpostPublisherLagging
         expr: signpost_health_condition{code="publisher-lagging"} == 1 unless on (code) signpost_assigner_publisher_fault == 1
         for: 2m
@@ -119,7 +119,7 @@ groups:
           code: publisher-lagging
           doc: doc/reference/health.md#publisher-lagging
           summary: "a publisher's advertisements have been pending for half an hour"
-          remedy: "run signpost status --publisher ID to see the response of the publisher's server"
+          remedy: "check the response of the publisher's server in the publisher's status; for the exact command, run signpost health"
       - alert: SignpostPublishersUnreachable
         expr: signpost_health_condition{code="publishers-unreachable"} == 1 unless on (code) signpost_assigner_publisher_fault == 1
         for: 2m
@@ -137,7 +137,7 @@ groups:
           code: mirror-failing
           doc: doc/reference/health.md#mirror-failing
           summary: "a mirror could not be written or read in the last ten minutes"
-          remedy: "check the locations in --mirror and --mirror-from"
+          remedy: "check the location of the mirror that the detail names"
       - alert: SignpostAnnouncesDropped
         expr: signpost_health_condition{code="announces-dropped"} == 1
         for: 2m
@@ -236,7 +236,7 @@ groups:
           code: backend-down
           doc: doc/reference/health.md#backend-down
           summary: "an indexer is not responding, so lookups may be incomplete"
-          remedy: "restart the indexer; if it is permanently gone, run signpost pool remove, so that frontends with --assigner stop querying it"
+          remedy: "restart the indexer; if it is permanently gone, remove it from the pool"
       - alert: SignpostNoQuorum
         expr: signpost_health_condition{code="no-quorum"} == 1
         for: 1m
@@ -272,7 +272,7 @@ groups:
           code: assigner-silent
           doc: doc/reference/health.md#assigner-silent
           summary: "an assigner is not responding, so the frontend uses the other one or the last known member list"
-          remedy: "check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"
+          remedy: "check that assigner, and that this machine can reach the address in the detail"
       - alert: SignpostClockSkew
         expr: signpost_health_condition{code="clock-skew"} == 1
         for: 2m
@@ -290,7 +290,7 @@ groups:
           code: pool-node-silent
           doc: doc/reference/health.md#pool-node-silent
           summary: "the assigner cannot use some indexers"
-          remedy: "do what the condition's detail says for each indexer, or restart the indexer; if it is permanently gone, run signpost pool remove"
+          remedy: "do what the condition's detail says for each indexer, or restart it; if it is permanently gone, remove it; for the exact command, run signpost health"
       - alert: SignpostAssignerDown
         expr: signpost_health_condition{code="assigner-down"} == 1
         for: 2m
@@ -326,7 +326,7 @@ groups:
           code: assigner-no-room
           doc: doc/reference/health.md#assigner-no-room
           summary: "no indexer can ingest the new content of some publishers"
-          remedy: "add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"
+          remedy: "add an indexer, or unpin publishers that are pinned to an unavailable one; for the exact command, run signpost health"
       - alert: SignpostUnderReplicated
         expr: signpost_health_condition{code="under-replicated"} == 1
         for: 2m
@@ -362,7 +362,7 @@ groups:
           code: journal-failed
           doc: doc/reference/health.md#journal-failed
           summary: "the announce journal cannot be written"
-          remedy: "check the disk of --journal"
+          remedy: "check the disk of the file that the detail names"
       - alert: SignpostDrainStuck
         expr: signpost_health_condition{code="drain-stuck"} == 1
         for: 2m
@@ -371,7 +371,7 @@ groups:
           code: drain-stuck
           doc: doc/reference/health.md#drain-stuck
           summary: "a drain cannot finish, or has made no progress for a minute"
-          remedy: "fix the cause in the detail, add an indexer, or cancel the drain with signpost pool undrain"
+          remedy: "fix the cause in the detail, or cancel the drain; for the exact command, run signpost health"
       - alert: SignpostPoolMapFailed
         expr: signpost_health_condition{code="pool-map-failed"} == 1
         for: 2m
@@ -389,7 +389,7 @@ groups:
           code: assigners-both-active
           doc: doc/reference/health.md#assigners-both-active
           summary: "two assigners are active at the same time"
-          remedy: "restore the connection from the standby to the primary, and check --standby-for"
+          remedy: "restore the connection from the standby to the primary"
       - alert: SignpostWouldNotSurvive
         expr: signpost_assigner_survives_indexer_loss == 0
         for: 4m
@@ -398,7 +398,7 @@ groups:
           code: under-replicated
           doc: doc/reference/health.md#under-replicated
           summary: "the pool would not survive the loss of one indexer"
-          remedy: "run signpost pool list, whose first line gives the cause and the progress of the repair"
+          remedy: "run signpost health, whose first line gives the cause and the progress of the repair"
       # Failures that a daemon cannot report itself.
       - alert: SignpostDown
         expr: up{job=~"signpost.*"} == 0
@@ -435,4 +435,4 @@ groups:
           code: store-damaged
           doc: doc/reference/health.md#store-damaged
           summary: "lookups return 500 or are truncated, because this daemon is failing"
-          remedy: "read its log, and verify the store with signpost store check"
+          remedy: "read its log, and check for damage with signpost health"

@@ -188,7 +188,8 @@ func TestUnfreezeOfAFullIndexerNamesTheRemedy(t *testing.T) {
 				}
 				w.within(10*time.Second, "the indexer freezes", isFrozen)
 				err := ix.admin().Unfreeze(w.ctx)
-				for _, text := range []string{"the limit is 90 %", "free disk space"} {
+				settings := map[admin.FrozenBy]string{admin.FrozenByQuota: "--disk-quota", admin.FrozenByPercent: "--freeze-at"}
+				for _, text := range []string{"the limit is 90 %", settings[cause]} {
 					w.must(expect(strings.Contains(fmt.Sprint(err), text), "unfreeze: got %v, want an error with %q", err, text))
 				}
 				w.must(isFrozen())

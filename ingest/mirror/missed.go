@@ -10,6 +10,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // missedDir is the subdirectory of the spool that lists the publishers of missed advertisements.
@@ -28,7 +30,7 @@ func (m *Mirror) Missed(publisher peer.ID, ad cid.Cid, cause error) {
 		cause = errors.Join(cause, listMissed(filepath.Join(m.spool.dir, missedDir), publisher))
 	}
 	m.missed.warnings.Do(func() {
-		m.cfg.Logger.Warn("the mirror has missed an ad; signpost ad resync writes it again",
+		m.cfg.Logger.Warn("the mirror has missed an ad; "+advice.AdResync.With(publisher)+" writes it again",
 			"publisher", publisher, "ad", ad, "missed", total, "err", cause)
 	})
 }

@@ -24,7 +24,7 @@ func TestComplete(t *testing.T) {
 		{"a publisher", member, AtIndexer(AdResync.With("P1"), "https://x:2", ""), "signpost ad resync P1 --data /b"},
 		{"an optional argument", member, "signpost pool assign P1 unpins", "signpost pool assign P1 --data /b unpins"},
 		{"an earlier release", member, "signpost pool unfreeze when ready", "signpost pool unfreeze when ready"},
-		{"a path", member, "/var/lib/signpost status", "/var/lib/signpost status"},
+		{"a path", member, "/var/lib/signpost health", "/var/lib/signpost health"},
 		{"a new machine", member, Join.With(), Join.With()},
 		{"an assigner", separate, PoolDrain.With("host"), "signpost pool drain 'host' --admin http://a:4 --admin-token-file /token"},
 		{"an unknown indexer", separate, "signpost unfreeze", "signpost unfreeze"},

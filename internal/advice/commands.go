@@ -9,6 +9,7 @@ import (
 // The catalog of suggested commands. A word with capital letters is a parameter.
 var (
 	Health = define(anyDaemon, "health")
+	States = define(anyDaemon, "status --state all")
 
 	PoolAdd           = define(assigner, "pool add find=URL ingest=URL admin=URL")
 	PoolAllow         = define(assigner, "pool allow PUBLISHER")
@@ -33,9 +34,8 @@ var (
 	TaskRetry         = define(assigner, "pool tasks retry TASK")
 	TaskSkip          = define(assigner, "pool tasks skip TASK --reason TEXT")
 
-	IndexerStatus       = define(indexer, "status")
+	PolicyPublish       = define(indexer, "policy publish PROVIDER PUBLISHER")
 	PolicyShow          = define(indexer, "policy show")
-	Snapshot            = define(indexer, "snapshot DEST")
 	StoreCheck          = define(indexer, "store check")
 	StoreCompact        = define(indexer, "store compact")
 	StoreForceWhole     = define(indexer, "store mark-whole --force")

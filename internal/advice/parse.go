@@ -103,7 +103,7 @@ func parse(s string) (call invocation, length int) {
 			call.command, length = c, n
 		}
 	}
-	if length == 0 {
+	if length == 0 || strings.HasPrefix(s[length:], " --help") || strings.HasPrefix(s[length:], " takes ") { // as in usage errors
 		return call, 0
 	}
 	call.text, call.access = s[:length], make(map[string]string)

@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // DialFunc is the type of net.Dialer.DialContext.
@@ -24,6 +26,8 @@ type Host struct {
 	// Detour returns a URL at which a third member passes announces on to the given URL, or "". It also reports whether the direct
 	// link is known to fail. It may be nil.
 	Detour func(announceURL string) (via string, linkFails bool)
+	// Advice says how an operator's commands on this machine reach the daemon.
+	Advice advice.Setup
 }
 
 // Network returns the machine's network.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // Intents is the state that operators have requested for the pool. The actual state is stored at the indexers.
@@ -363,7 +364,7 @@ func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	n := slices.IndexFunc(in.Proposals, func(p Proposal) bool { return p.ID == id })
 	if n < 0 {
 		return Proposal{}, fmt.Errorf("%w: no request %.100q is waiting for a second operator; "+
-			"signpost pool list shows the pending requests", admin.ErrNotFound, id)
+			"%s shows the pending requests", admin.ErrNotFound, id, advice.PoolList)
 	}
 	p := in.Proposals[n]
 	in.Proposals = slices.Delete(slices.Clone(in.Proposals), n, n+1)

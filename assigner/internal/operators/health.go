@@ -67,8 +67,8 @@ func (o *Operators) noRoom(now time.Time) string {
 			}
 		}
 		if len(pinned) > 0 {
-			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin the publisher with signpost pool assign %[1]s",
-				id, strings.Join(pinned, ", ")))
+			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: %s",
+				id, strings.Join(pinned, ", "), o.unpinRemedy(id, members)))
 		}
 	}
 	return strings.Join(summary, "; ")
@@ -77,13 +77,21 @@ func (o *Operators) noRoom(now time.Time) string {
 // stuckDrains describes the drains that cannot finish, or have stopped making progress.
 func (o *Operators) stuckDrains(now time.Time) string {
 	var details []string
-	stuck := o.Pool.Outcome().Stuck
 	for _, m := range o.Pool.Members(now) {
-		if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
-			details = append(details, fmt.Sprintf("indexer %s: %s", m.Name(), content))
-		} else if m.Leaving.Stalled || stuck[m.ID()] > 0 {
-			details = append(details, fmt.Sprintf("indexer %s waits for %s", m.Name(), m.Leaving.Waiting))
+		if detail := o.stuckDrain(m); detail != "" {
+			details = append(details, detail)
 		}
 	}
 	return text.Some(details, maxListedIndexers, "; ")
+}
+
+// stuckDrain returns why a member's drain is stuck, or "" if it is not.
+func (o *Operators) stuckDrain(m pool.Seen) string {
+	if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
+		return fmt.Sprintf("indexer %s: %s", m.Name(), content)
+	}
+	if m.Leaving.Stalled || o.Pool.Outcome().Stuck[m.ID()] > 0 {
+		return fmt.Sprintf("indexer %s waits for %s", m.Name(), m.Leaving.Waiting)
+	}
+	return ""
 }

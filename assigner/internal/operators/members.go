@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -63,7 +64,7 @@ func (o *Operators) updateRoster() error {
 // token file must therefore be named in the pool file, or be in the pool file's directory.
 func (o *Operators) checkAddable(l admin.PoolLine) error {
 	if o.Unlist != nil {
-		return fmt.Errorf("%w: the machines of this pool join with a token; use --join and --token-file", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the machines of this pool join with a token; %s", admin.ErrBadRequest, o.AddIndexer())
 	}
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
@@ -164,9 +165,9 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 // an address, so the note names it by its peer ID.
 func missedNote(publishers int, id string) string {
 	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
-		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503. To abandon that content, "+
-		"remove the indexer again by its peer ID: signpost pool remove %s",
-		text.Count(publishers, "publisher"), id)
+		"%s shows the removed indexer as lost, and lookups that find nothing return 503. To abandon that content, "+
+		"remove the indexer again by its peer ID: %s",
+		text.Count(publishers, "publisher"), advice.PoolList, advice.PoolRemove.With(id))
 }
 
 func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) {
@@ -216,7 +217,7 @@ func (o *Operators) Removable(m pool.Seen) error {
 		}
 		return nil
 	}
-	first := "drain it first (signpost pool drain), and remove it when it is drained"
+	first := "drain it first (" + advice.PoolDrain.With(m.Host()) + "), and remove it when it is drained"
 	if !m.Up {
 		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) +
 			": remove the indexer after that time, or restart it so that it keeps its publishers"
@@ -265,7 +266,7 @@ func (o *Operators) callMember(successText string, call func(pool.Client, contex
 		defer cancel()
 		if err := call(m.Client, ctx); err != nil {
 			o.Pool.Asked(m.ID(), m.Admin, intents.Wish{})
-			return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), pool.WithCause(err))
+			return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), advice.Reword(pool.WithCause(err), m.Direct))
 		}
 		return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), successText)}, nil
 	}
@@ -289,10 +290,14 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 		if member || len(mm.Publishers) == 0 || !o.Requests.Lost() || o.mapMerged {
 			continue
 		}
+		remedy := "add it with " + advice.PoolAdd.With("find="+mm.Find, "ingest=URL", "admin="+mm.Admin)
+		if o.Setup.Joined() {
+			remedy = "restart it with --join"
+		}
 		o.Events.Add(events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: fmt.Sprintf(
 			"an indexer with %s is listed in the saved assignments (pool map), but is not a member of the pool: "+
-				"if it is still running, add it with signpost pool add find=%s ingest=URL admin=%s",
-			text.Count(len(mm.Publishers), "publisher"), mm.Find, mm.Admin)})
+				"if it is still running, %s",
+			text.Count(len(mm.Publishers), "publisher"), remedy)})
 	}
 	o.mapMerged = true
 }

@@ -55,12 +55,17 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Config holds the settings and dependencies of Operators.
 type Config struct {
+	// Setup and AdvertiseURL say how the assigner was started, for the commands that it suggests.
+	Setup        advice.Setup
+	AdvertiseURL string
+
 	Pool     *pool.Pool
 	Roster   *roster.Roster
 	Requests *intents.Store
@@ -201,6 +206,9 @@ func (o *Operators) dispatch(handlers methods) http.HandlerFunc {
 			method = http.MethodGet
 		}
 		v, err := handlers[method](r)
+		if r.URL.Query().Get("by") == pageCaller {
+			v, err = o.completeForPage(v, err)
+		}
 		if err == nil {
 			api.JSON(w, http.StatusOK, v)
 			return

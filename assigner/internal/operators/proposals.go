@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // ProposalAge is how long a proposal waits for confirmation before it expires.
@@ -55,7 +56,8 @@ func (o *Operators) propose(r *request, description string) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	return Done{Text: "waiting for a second operator; confirm with signpost pool confirm " + p.ID, Note: p.Text, Proposal: p.ID}, nil
+	waiting := "waiting for a second operator; confirm with " + advice.PoolConfirm.With(p.ID)
+	return Done{Text: waiting, Note: p.Text, Proposal: p.ID}, nil
 }
 
 // confirm executes another operator's proposal. Operators can confirm their own proposal only if they set the

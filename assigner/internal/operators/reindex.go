@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -109,7 +110,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		return s.withState(StepDone, now, "%s", skippedNote)
 	case skippedNote != "":
 		return s.withState(StepFailed, now, "%s, so the index is not marked as complete; "+
-			"to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
+			"to mark it anyway, run %s", skippedNote, m.Direct(advice.StoreForceWhole.With()))
 	}
 	// Tell the indexer to mark its index as complete. Use force, so that running syncs do not prevent this. The
 	// re-index has finished, so those syncs have nothing to do with the lost index entries.

@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -85,8 +86,8 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
 	m, ok := r.o.Pool.Find(adminURL(indexer), id)
 	if !ok {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",
-			admin.ErrNotFound, indexer))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from %s",
+			admin.ErrNotFound, indexer, advice.PoolList))
 	}
 	return m
 }

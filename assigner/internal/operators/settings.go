@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -57,8 +58,8 @@ func drain(r *request) setting {
 	}}
 	s.summary = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
-		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained",
-			m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeDrain(m.ID()))
+		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; %s shows when it is drained",
+			m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeDrain(m.ID()), advice.PoolList)
 	}
 	return s
 }

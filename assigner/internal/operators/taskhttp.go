@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // TasksPage is the response to GET /signpost/v1/pool/tasks.
@@ -103,8 +104,8 @@ func (o *Operators) changeTask(r *request) (Done, error) {
 func pauseDrain(r *request, indexer, do string) setting {
 	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run signpost pool undrain",
-			admin.ErrRefused))
+		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run %s",
+			admin.ErrRefused, advice.PoolUndrain.With(indexer)))
 	}
 	r.event.Indexer = id
 	return setting{

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
@@ -151,8 +152,8 @@ func firstUnfinished(tasks []Task) (Task, bool) {
 func (s *taskStore) Begin(t Task) (Task, error) {
 	err := s.change(func(tasks []Task) ([]Task, error) {
 		if a, ok := firstUnfinished(tasks); ok {
-			return nil, fmt.Errorf("%w: %s is %s: finish it first, or end it (signpost pool tasks end %s)",
-				admin.ErrRefused, a.ID, a.State, a.ID)
+			return nil, fmt.Errorf("%w: %s is %s: finish it first, or end it (%s)",
+				admin.ErrRefused, a.ID, a.State, advice.TaskEnd.With(a.ID))
 		}
 		last := 0
 		if len(tasks) > 0 {

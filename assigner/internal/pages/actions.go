@@ -94,13 +94,16 @@ func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) 
 		Ask: "Accept announces from this publisher?"})
 }
 
-func poolActions(noRebalance bool) []page.Action {
+func (ps *Pages) poolActions(noRebalance bool) []page.Action {
 	as := []page.Action{
 		{Label: "Add an indexer", Do: http.MethodPost + " " + operators.MembersPath,
 			Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
 			Ask: "Add an indexer to the pool. Enter a line in the format of the pool file."},
 		{Label: "Delete surplus replicas", Do: http.MethodPut + " " + operators.CleanPath,
 			Ask: "Delete replicas beyond the configured number?"},
+	}
+	if ps.Setup.Joined() {
+		as[0] = page.Action{Label: "Add a machine", Ask: "To " + ps.AddIndexer()}
 	}
 	if noRebalance {
 		return append(as, page.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, operators.RebalancePath, "on", "true"),

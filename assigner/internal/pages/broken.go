@@ -3,6 +3,7 @@ package pages
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -42,7 +44,7 @@ func isBroken(p page.Publisher) bool {
 }
 
 // publisherRemedy replaces the remedy of a condition that only dead and broken publishers cause.
-const publisherRemedy = "no action is needed, because the publishers are at fault; signpost pool list shows them"
+var publisherRemedy = "no action is needed, because the publishers are at fault; " + advice.PoolList.With() + " shows them"
 
 // relayed returns the health conditions of a responding member. A condition that only dead and broken publishers cause gets
 // the severity Info. An indexer cannot tell that by itself, because it does not know whether its replicas fare better.
@@ -71,7 +73,10 @@ func (ps *Pages) relayed(m pool.Seen, members []pool.Seen) (all []health.Conditi
 		if excused {
 			c.Severity, c.Remedy = health.Info, publisherRemedy
 		}
-		c.From = m.Host()
+		if c.Code == health.DiskFilling && !strings.Contains(c.Remedy, "add an indexer") { // earlier releases say so themselves
+			c.Remedy += "; or " + ps.AddIndexer()
+		}
+		c.From, c.Detail, c.Remedy = m.Host(), m.Direct(c.Detail), m.Direct(c.Remedy)
 		all = append(all, c)
 	}
 	return all

@@ -176,6 +176,9 @@ func (ps *Pages) events(about string, operate bool) (shown []page.Event) {
 			shown = append(shown, eventOf(e))
 		}
 	}
+	if operate {
+		ps.completeEvents(shown)
+	}
 	return shown
 }
 
@@ -189,6 +192,8 @@ func (ps *Pages) publisher(id peer.ID, operate bool) *page.Detail {
 		d := detailOf(ps.Explain(id))
 		if d != nil {
 			d.Explained, d.Actions = true, publisherActions(id, ps.Requests.Current())
+			ps.complete(&d.Waiting)
+			ps.completeEvents(d.Events)
 		}
 		return d
 	}

@@ -77,12 +77,13 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	}
 	p.Tasks = ps.task()
 	p.Following = ps.following()
-	p.Actions = poolActions(requests.NoRebalance)
+	p.Actions = ps.poolActions(requests.NoRebalance)
 	p.Proposals = Proposals(requests.Proposals)
 	p.Problems = ps.problems(now, known, summary.Missing, true)
 	seen := publicCopy(*p)
 	seen.Events = slices.DeleteFunc(seen.Events, func(e page.Event) bool { return private(e.Kind) })
 	seen.Problems = ps.problems(now, known, summary.Missing, false)
+	ps.completePool(p)
 	return p, &seen
 }
 

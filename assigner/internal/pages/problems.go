@@ -12,16 +12,18 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // problemText holds the texts for a problem that affects indexers. If one indexer is affected, the text One is appended
-// to its name. If several are affected, the format string Many is applied to their number.
+// to its name. If several are affected, the format string Many is applied to their number. Pages.remedyFor adds the commands
+// to Remedy.
 type problemText struct{ One, Many, Remedy string }
 
 // stateProblems holds the problem texts for the states in which the pool cannot use an indexer.
 var stateProblems = map[pool.State]problemText{
-	pool.StateDown:       {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
-	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
+	pool.StateDown:       {" is down", "%d indexers are down", "restart it"},
+	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it"},
 	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
 	pool.StateCrashing:   {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
 	pool.StateUnwritable: {" cannot write to its disk", "%d indexers cannot write to their disks", "repair or replace the disk"},
@@ -33,13 +35,10 @@ var stateProblems = map[pool.State]problemText{
 var (
 	joining = problemText{" has not responded yet", "%d indexers have not responded yet",
 		"wait a minute; it may still be starting"}
-	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
-		"run signpost pool unfreeze when you want ingestion to resume"}
-	frozenFull = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content",
-		"add an indexer, or free disk space and run signpost pool unfreeze"}
-	frozenWithRoom = problemText{" is still frozen, although it has room again",
-		"%d indexers are still frozen, although they have room again",
-		"run signpost pool unfreeze"}
+	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content", ""}
+	frozenFull       = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content", ""}
+	frozenWithRoom   = problemText{" is still frozen, although it has room again",
+		"%d indexers are still frozen, although they have room again", ""}
 )
 
 // unresponsive reports whether a member does not respond to lookups.
@@ -69,6 +68,9 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 	cards = make(map[health.Condition]card)
 	ps.networks.keepOnly(known)
 	for _, k := range known {
+		if !operator {
+			k.TokenFile = "" // keep the path out of suggested commands
+		}
 		if k.Up {
 			for _, c := range ps.relayed(k, known) {
 				if c.Code != health.Frozen {
@@ -77,11 +79,33 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 			}
 		}
 		if c, texts := conditionOf(k, urgent); c.Code != "" {
+			texts.Remedy = ps.remedyFor(k, texts.problemText)
 			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k)
 			all, cards[c] = append(all, c), texts
 		}
 	}
 	return all, cards
+}
+
+// remedyFor returns the remedy for a member to which conditionOf has given these texts.
+func (ps *Pages) remedyFor(k pool.Seen, texts problemText) string {
+	unfreeze, remove := advice.PoolUnfreeze.With(k.Host()), advice.PoolRemove.With(k.Host())
+	switch {
+	case texts == joining:
+	case texts == frozenFull:
+		return advice.MakeRoom(string(k.Facts.Node.FrozenBy)) + ", and then run " + unfreeze + "; or " + ps.AddIndexer()
+	case texts == frozenByOperator, texts == frozenWithRoom:
+		return "to resume ingestion, run " + unfreeze
+	case k.State == pool.StateDown:
+		return texts.Remedy + "; if it is permanently gone, wait until its publishers have moved, and run " + remove
+	case k.State == pool.StateLost:
+		return texts.Remedy + ", or remove it with " + remove
+	case k.State == pool.StateUnknown && ps.Setup.Joined():
+		return "start it, and check that its pool port is reachable; if it is permanently gone, run " + remove
+	case k.State == pool.StateRefusing && ps.Setup.Joined():
+		return "check that it reaches the other machines, from which it learns who is a member"
+	}
+	return texts.Remedy
 }
 
 // conditionOf returns the health condition of a member that is unusable or frozen. For any other member, the
@@ -164,8 +188,9 @@ func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map
 	}
 	shown.Text, shown.Effects = capitalize(p.Meaning), effectsOf(p, details)
 	n, texts := len(shown.Places), cards[p.At[0]].problemText
+	differs := func(c health.Condition) bool { return c.Code == p.Code && cards[c].One != texts.One }
 	switch {
-	case texts.Remedy == p.Remedy:
+	case !slices.ContainsFunc(p.At, differs):
 	case p.Code == health.Frozen: // the indexers are frozen for different reasons
 		texts = frozenByOperator
 	default:

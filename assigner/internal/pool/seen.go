@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -70,7 +71,10 @@ func (s Seen) Publishers() int {
 }
 
 // PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
-const PinnedNote = "publishers that are pinned to it stay assigned until you unpin them with signpost pool assign"
+var PinnedNote = "publishers that are pinned to it stay assigned until you unpin them with " + advice.PoolUnpin.With()
+
+// Direct directs the commands in a message from or about the member at that member.
+func (s Seen) Direct(message string) string { return advice.AtIndexer(message, s.Admin, s.TokenFile) }
 
 // Trouble describes the member's problem: the cause, the remedy if one is known, and when the member's publishers will
 // be reassigned.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -17,18 +18,18 @@ func (s Seen) UnassignedContent() string {
 		return ""
 	}
 	if s.Facts.Unassigned.Unreadable {
-		return "its store cannot be read; run signpost store check at the indexer, or stop the indexer to abandon its content"
+		return "its store cannot be read; run " + s.Direct(advice.StoreCheck.With()) + ", or stop the indexer to abandon its content"
 	}
 	var causes []string
 	if ids := s.Facts.Unassigned.Publishers; len(ids) > 0 {
 		causes = append(causes, fmt.Sprintf("it stores content of publishers that are not assigned to it (%s); "+
 			"if those publishers were just released, wait until their content is deleted; otherwise undrain the indexer, "+
-			"and assign the publishers to it with signpost pool assign", text.Some(ids, unassignedNamed, ", ")))
+			"and assign the publishers to it with %s", text.Some(ids, unassignedNamed, ", "), advice.PoolPin.With(ids[0], s.Host())))
 	}
 	if ids := s.Facts.Unassigned.Relayed; len(ids) > 0 {
 		causes = append(causes, fmt.Sprintf("it stores the index of a storetheindex daemon (providers %s); "+
 			"retire that daemon, then restart the indexer without the relay", text.Some(ids, unassignedNamed, ", ")))
 	}
-	causes = append(causes, "to delete that content, run signpost store remove-provider at the indexer")
+	causes = append(causes, "to delete that content, run "+s.Direct(advice.StoreRemoveProvider.With()))
 	return strings.Join(causes, "; ")
 }

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/durable"
@@ -175,9 +176,9 @@ func (r *Record) Detail() string {
 		detail = fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 	case len(s.Accepted) > 0:
 		detail = "the store was marked as complete, but other replicas may have index entries that it has lost " +
-			"(a second signpost store mark-whole --force gives them up)"
+			"(a second " + advice.StoreForceWhole.With() + " gives them up)"
 	case *r.checked.Load() != "":
-		return "a check has found damage, which signpost store repair drops: " + *r.checked.Load()
+		return "a check has found damage, which " + advice.StoreRepair.With() + " drops: " + *r.checked.Load()
 	default:
 		return ""
 	}

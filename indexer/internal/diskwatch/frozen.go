@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/advice"
 )
 
 // State describes why and since when the indexer is frozen. It is zero if the indexer is not frozen.
@@ -17,6 +18,10 @@ type State struct {
 	By     admin.FrozenBy // empty, like Why, if an old release froze the indexer
 	Why    string
 	Held   time.Duration // time left in the maintenance hold, which prevents unfreezing
+}
+
+func (s State) bySpace() bool {
+	return s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota
 }
 
 // Frozen returns the frozen state.
@@ -31,8 +36,9 @@ func (w *Watch) Frozen() (s State) {
 	if by, text, ok := strings.Cut(s.Reason, ": "); ok {
 		s.By, s.Why = admin.FrozenBy(by), text
 	}
-	if s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota {
-		s.Why = cmp.Or(w.last.Load().frozenWhy(), s.Why) // prefer current disk figures to those stored at the freeze
+	if s.bySpace() { // prefer the current limit and disk figures to those stored at the freeze
+		r := w.last.Load()
+		s.By, s.Why = cmp.Or(r.reachedLimit(), s.By), cmp.Or(r.frozenWhy(), s.Why)
 	}
 	return s
 }
@@ -73,9 +79,9 @@ func (w *Watch) Unfreeze() error {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
 	if why := w.freezeReason(); why != "" {
-		_, text, _ := strings.Cut(why, ": ")
-		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; free disk space (signpost store compact, "+
-			"store remove-provider, a larger disk), or raise its limit", admin.ErrDiskFull, text)
+		by, text, _ := strings.Cut(why, ": ")
+		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s; to reclaim the space of removed content, run %s",
+			admin.ErrDiskFull, text, advice.MakeRoom(by), advice.StoreCompact)
 	}
 	if err := w.store.Unfreeze(); err != nil {
 		return err

@@ -7,19 +7,21 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
 // report is the immutable result of one check of the disk usage.
 type report struct {
-	percent float64 // usage of the fullest volume
-	volumes []volume
-	limit   float64 // configured usage limit, in percent
-	near    bool
-	nearest string        // describes a volume that is near its limit
-	left    time.Duration // estimated time until the limit is reached
-	growing bool          // usage is growing, so the estimated time is valid
-	trouble error         // a measurement failed, or the freeze could not be stored
+	percent   float64 // usage of the fullest volume
+	volumes   []volume
+	limit     float64 // configured usage limit, in percent
+	near      bool
+	nearest   string         // describes a volume that is near its limit
+	nearestBy admin.FrozenBy // the kind of that limit
+	left      time.Duration  // estimated time until the limit is reached
+	growing   bool           // usage is growing, so the estimated time is valid
+	trouble   error          // a measurement failed, or the freeze could not be stored
 }
 
 // effectiveLimit returns the usage, in percent, at which the fullest volume freezes the indexer. It is negative if the
@@ -45,6 +47,16 @@ func (r *report) tightest() *volume {
 		}
 	}
 	return tightest
+}
+
+// reachedLimit returns the kind of limit that the tightest volume has reached, or "" if all volumes have room.
+func (r *report) reachedLimit() admin.FrozenBy {
+	v := r.tightest()
+	if v == nil || v.bytesUntilLimit(r.limit) > 0 {
+		return ""
+	}
+	by, _ := v.describe(r.limit)
+	return by
 }
 
 // frozenWhy describes the current disk usage, for an indexer that froze because a volume was full. It returns "" if no
@@ -119,6 +131,21 @@ func (w *Watch) checkFrozen(time.Time) string {
 		return ""
 	}
 	return fmt.Sprintf("since %s: %s", s.Since.UTC().Format(time.RFC3339), cmp.Or(s.Why, s.Reason))
+}
+
+// FillingRemedy returns the remedy for health.DiskFilling.
+func (w *Watch) FillingRemedy() string { return advice.MakeRoom(string(w.last.Load().nearestBy)) }
+
+// FrozenRemedy returns the remedy for health.Frozen.
+func (w *Watch) FrozenRemedy() string {
+	r := w.last.Load()
+	if by := r.reachedLimit(); by != "" {
+		return advice.MakeRoom(string(by)) + ", and then run " + advice.Unfreeze.With()
+	}
+	if w.Frozen().bySpace() && r.near {
+		return advice.MakeRoom(string(r.nearestBy)) + ", and then run " + advice.Unfreeze.With()
+	}
+	return "to resume ingestion, run " + advice.Unfreeze.With()
 }
 
 func (w *Watch) checkMeasured(time.Time) string {

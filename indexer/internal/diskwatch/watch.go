@@ -222,7 +222,7 @@ func (w *Watch) publish(trouble error) {
 		r.volumes = append(r.volumes, *v)
 		if v.isNearLimit(w.limit, w.last.Load().near) {
 			r.near = true
-			_, r.nearest = v.describe(w.limit)
+			r.nearestBy, r.nearest = v.describe(w.limit)
 		}
 		if left, ok := v.growth.Until(v.bytesUntilLimit(w.limit)); ok && w.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true

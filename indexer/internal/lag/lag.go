@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
@@ -164,4 +165,23 @@ func (v lagReport) describeGaps() string {
 		}
 	}
 	return ""
+}
+
+// GapRemedy returns the remedy for the gap that the health condition names, or "" if there is none.
+func (w *Watch) GapRemedy() string {
+	for _, b := range w.result().behind {
+		if b.gap.Defined() {
+			return "ask the publisher to serve the advertisement, or skip it with " + advice.AdSkip.With(b.publisher, b.gap)
+		}
+	}
+	return ""
+}
+
+// LaggingRemedy returns the remedy for the publisher with the longest lag, or "" if there is none.
+func (w *Watch) LaggingRemedy() string {
+	behind := w.result().behind
+	if len(behind) == 0 {
+		return ""
+	}
+	return "to see the response of the publisher's server, run " + advice.PublisherStatus.With(behind[0].publisher)
 }

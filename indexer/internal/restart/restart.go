@@ -19,6 +19,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -77,7 +78,7 @@ func (p Pool) CatchUp(ctx context.Context) {
 			progress, progressedAt = current, time.Now()
 		}
 		if time.Since(progressedAt) >= stalledAfter || time.Since(start) >= catchUpWithin {
-			p.Log.Warn("this indexer is still behind other replicas; check signpost health before you restart another one",
+			p.Log.Warn("this indexer is still behind other replicas; check "+advice.Health.With()+" before you restart another one",
 				"publishers", describe(targets))
 			return
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -197,8 +198,8 @@ func (r *Tracker) Detail() string {
 	if waiting == nil {
 		return ""
 	}
-	return fmt.Sprintf("restored from a snapshot, and not caught up yet with %s: %s; signpost store mark-whole ends the wait",
-		text.Count(len(*waiting), "publisher"), text.Some(*waiting, namedWaiting, ", "))
+	return fmt.Sprintf("restored from a snapshot, and not caught up yet with %s: %s; %s ends the wait",
+		text.Count(len(*waiting), "publisher"), text.Some(*waiting, namedWaiting, ", "), advice.StoreMarkWhole)
 }
 
 // Waiting reports whether the indexer has yet to catch up with a publisher.

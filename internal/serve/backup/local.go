@@ -38,7 +38,7 @@ func Local(ctx context.Context, indexer admin.Snapshotter, cfg Config) (taken sn
 	}
 	defer l.release()
 	if _, err := os.Stat(filepath.Join(l.Dir, "FORMAT")); err != nil {
-		return taken, fmt.Errorf("read the indexer's checkpoint: %w; run signpost snapshot on the indexer's machine, as its user", err)
+		return taken, fmt.Errorf("read the indexer's checkpoint: %w; run this command on the indexer's machine, as its user", err)
 	}
 	take, err := cfg.withKeys(l.Checkpoint)
 	if err != nil {

@@ -24,7 +24,7 @@ const (
 )
 
 // ErrOldRelease means that a machine does not serve its checkpoints.
-var ErrOldRelease = errors.New("its release cannot send a snapshot to another machine; upgrade it, or run signpost snapshot there")
+var ErrOldRelease = errors.New("its release cannot send a snapshot to another machine; upgrade it, or take its snapshot there")
 
 // Client reads one checkpoint of another machine.
 type Client struct {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
@@ -38,7 +39,7 @@ const (
 )
 
 // errNotRestored is the result of dialing an awaited machine.
-var errNotRestored = errors.New("it has not been restored yet; restore it into this pool, or give it up with signpost pool remove")
+var errNotRestored = errors.New("it has not been restored yet; restore it into this pool, or give it up by removing it")
 
 // Roster is what a snapshot records of a pool's directory.
 type Roster struct {
@@ -182,7 +183,7 @@ func (m *Member) adoptBackup() error {
 	}
 	if len(others) > 0 {
 		m.cfg.Log.Warn("lookups that find nothing return 503 until the other machines of the backup have joined, "+
-			"or you have given them up with signpost pool remove", "machines", others)
+			"or you have given them up with "+m.cfg.setup().Complete(advice.PoolRemove.With()), "machines", others)
 	}
 	return m.cfg.markPoolRestored(wholePool)
 }

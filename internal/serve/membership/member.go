@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/host"
@@ -169,7 +171,17 @@ func (m *Member) Host() host.Host {
 	h := m.cfg.Host
 	h.DialPool = m.DialPool
 	h.Detour = m.detour
+	h.Advice = m.cfg.setup()
 	return h
+}
+
+// setup says how commands on this machine reach the pool. It is zero for a frontend, which has no data directory.
+func (cfg Config) setup() advice.Setup {
+	dir, err := filepath.Abs(cfg.Dir)
+	if err != nil || cfg.Dir == "" {
+		dir = cfg.Dir
+	}
+	return advice.Setup{DataDir: dir}
 }
 
 // DialPool connects to a pool port as this member. If the directory lists a machine at the address, no other may respond there.

@@ -12,6 +12,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -82,7 +83,7 @@ func parseToken(text string) (t token, err error) {
 // CreateToken writes the token of a pool that does not exist yet to a new file.
 func CreateToken(path string) error {
 	if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s already exists; to replace the token of a pool, use signpost pool rotate-token", path)
+		return fmt.Errorf("%s already exists; to replace the token of a pool, use %s", path, advice.RotateToken)
 	}
 	_, err := secretfile.ReadOrCreate(path, []byte(newToken().text()+"\n"))
 	return err

@@ -5,6 +5,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -32,7 +33,7 @@ func (n *Node) ready(isolated func(localURL string) bool) (ready bool, reason st
 	case <-n.caughtUp:
 	default:
 		if n.Indexer() == nil {
-			return false, "this machine's indexer does not start; signpost health gives the cause"
+			return false, "this machine's indexer does not start; " + advice.Health.With() + " gives the cause"
 		}
 		return false, "this machine is catching up with the other replicas"
 	}

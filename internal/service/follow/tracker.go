@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -332,7 +333,7 @@ func (t *tracker) publish(s admin.Followed, now time.Time) {
 	switch {
 	case before.InitialSync == nil && s.InitialSync != nil:
 		t.logged = now
-		t.log.Info("initial sync started; signpost status --admin URL or signpost pool list shows its progress", "publishers", s.Behind)
+		t.log.Info("initial sync started; "+advice.States.With()+" shows its progress", "publishers", s.Behind)
 	case s.InitialSync != nil && now.Sub(t.logged) >= logProgressEvery:
 		t.logged = now
 		t.log.Info("initial sync", "progress", ProgressBar(*s.InitialSync, s.AdsPerSecond),

@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -322,7 +323,7 @@ func (conv *Conversion) replication() {
 	}
 	if hasPresets && a.PresetReplication != replication {
 		conv.note("Assignment.PresetReplication", "%s applies to preset publishers too; "+
-			"run signpost pool replication PEERID %d for each of them", cliflag.Replication, a.PresetReplication)
+			"run %s for each of them", cliflag.Replication, advice.PoolReplication.With("PEERID", a.PresetReplication))
 	}
 }
 
@@ -353,13 +354,13 @@ func (conv *Conversion) forwarding() {
 func (conv *Conversion) assignerPolicy() {
 	policy := conv.from.Assignment.Policy
 	var commands []string
-	exception := "signpost pool deny "
+	exception := advice.PoolDeny
 	if !policy.Allow {
-		commands = append(commands, "signpost pool deny all")
-		exception = "signpost pool allow "
+		commands = append(commands, advice.PoolDenyAll.With())
+		exception = advice.PoolAllow
 	}
 	for _, id := range policy.Except {
-		commands = append(commands, exception+id.String())
+		commands = append(commands, exception.With(id))
 	}
 	if len(commands) > 0 {
 		conv.AddToDo("Assignment.Policy", "start the assigner, and before any announces arrive run: %s", strings.Join(commands, "; "))

@@ -16,19 +16,20 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
 // DefaultCode is the exit code for an error that does not specify one.
 const DefaultCode = 1
 
-// Report prints err, if any, and returns the corresponding exit code.
-func Report(err error, stderr io.Writer) int {
+// Report prints err, if any, and returns the corresponding exit code. setup completes the commands that err suggests.
+func Report(err error, setup advice.Setup, stderr io.Writer) int {
 	if err == nil {
 		return 0
 	}
 	if said := Text(err); said != "" {
-		fmt.Fprintf(stderr, "signpost: %s\n", said)
+		fmt.Fprintf(stderr, "signpost: %s\n", setup.Complete(said))
 	}
 	if exit, ok := errors.AsType[cli.ExitCoder](err); ok {
 		return exit.ExitCode()

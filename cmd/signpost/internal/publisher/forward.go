@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -206,5 +207,5 @@ func (s *Server) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	if err == nil && !o.List {
 		say.event("ended", nil, "the change was applied by the running publisher, process %d", os.Getpid())
 	}
-	_, _ = conn.Write([]byte{byte(failure.Report(err, say.err))})
+	_, _ = conn.Write([]byte{byte(failure.Report(err, advice.Setup{}, say.err))})
 }

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -50,12 +51,14 @@ func IsTerminal(w io.Writer) bool {
 	return ok
 }
 
-// Lines formats free-form text. On a terminal, it replaces peer IDs with their names or abbreviations.
+// Lines formats free-form text. On a terminal, it replaces peer IDs with their names or abbreviations, except in commands.
 func (s Layout) Lines(all string) string {
 	if s.Width == 0 {
 		return all
 	}
-	return text.ReplaceIDs(all, func(id string) string { return cmp.Or(s.Names[id], text.Short(id)) })
+	return advice.MapProse(all, func(prose string) string {
+		return text.ReplaceIDs(prose, func(id string) string { return cmp.Or(s.Names[id], text.Short(id)) })
+	})
 }
 
 // Cut sanitizes untrusted text. On a terminal, it also truncates the text to the given number of characters.
@@ -166,10 +169,10 @@ func (t *Text) Line(format string, args ...any) {
 	t.WriteString(plain(fmt.Sprintf(format, args...)) + "\n")
 }
 
-// foldTo wraps line at spaces to fit width, and indents the continuation lines. It never splits a word.
+// foldTo wraps line at spaces to fit width, and indents the continuation lines. It never splits a word or a command.
 func foldTo(line string, indent, width int) string {
 	all, last := "", ""
-	for word := range strings.SplitAfterSeq(line, " ") {
+	for _, word := range words(line) {
 		long := utf8.RuneCountInString(strings.TrimRight(word, " "))
 		if at := utf8.RuneCountInString(last); at > indent && at+long > width && indent+long <= width {
 			all, last = all+strings.TrimRight(last, " ")+"\n", strings.Repeat(" ", indent)
@@ -177,4 +180,18 @@ func foldTo(line string, indent, width int) string {
 		last += word
 	}
 	return all + strings.TrimRight(last, " ")
+}
+
+// words splits a line after each space. A suggested command counts as one word, because it could not be copied with a line break.
+func words(line string) []string {
+	all := []string{""}
+	for _, part := range advice.Split(line) {
+		pieces := []string{part.Text}
+		if !part.IsCommand {
+			pieces = strings.SplitAfter(part.Text, " ")
+		}
+		all[len(all)-1] += pieces[0]
+		all = append(all, pieces[1:]...)
+	}
+	return all
 }

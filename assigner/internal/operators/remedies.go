@@ -1,0 +1,83 @@
+package operators
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/advice"
+)
+
+// Remedies returns the remedies for those of the pool's health conditions that a command can end.
+func (o *Operators) Remedies() map[health.Code]func() string {
+	return map[health.Code]func() string{
+		health.AssignerNoRoom: o.noRoomRemedy,
+		health.DrainStuck:     o.stuckDrainRemedy,
+	}
+}
+
+// AddIndexer says how to add an indexer to this pool.
+func (o *Operators) AddIndexer() string {
+	member := "MEMBER"
+	if u, err := url.Parse(o.AdvertiseURL); err == nil && u.Host != "" {
+		member = u.Host
+	}
+	return o.Setup.AddIndexer(member)
+}
+
+// noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.
+func (o *Operators) noRoomRemedy() string {
+	var remedies []string
+	members := o.Pool.Members(time.Now())
+	for _, id := range o.Pool.Outcome().Homeless {
+		remedy := cmp.Or(o.unpinRemedy(id, members), o.AddIndexer())
+		if !slices.Contains(remedies, remedy) {
+			remedies = append(remedies, remedy)
+		}
+	}
+	return strings.Join(remedies, "; ")
+}
+
+// unpinRemedy says how to undo what has pinned a publisher, or returns "" if it is not pinned.
+func (o *Operators) unpinRemedy(publisher peer.ID, members []pool.Seen) string {
+	var steps []string
+	if slices.ContainsFunc(members, func(m pool.Seen) bool { return slices.Contains(m.Preset, publisher) }) {
+		steps = append(steps, "delete the publisher from preset= in the pool file")
+	}
+	if len(o.Requests.Current().PinnedTo(publisher)) > 0 {
+		steps = append(steps, "unpin the publisher with "+advice.PoolUnpin.With(publisher))
+	}
+	return strings.Join(steps, ", and ")
+}
+
+func (o *Operators) stuckDrainRemedy() string {
+	var remedies []string
+	for _, m := range o.Pool.Members(time.Now()) {
+		if o.stuckDrain(m) != "" {
+			remedies = append(remedies, "fix the cause in the detail, or cancel the drain with "+advice.PoolUndrain.With(m.Host()))
+		}
+	}
+	if len(remedies) == 0 {
+		return ""
+	}
+	return advice.Merge(remedies)
+}
+
+// pageCaller is the parameter "by" of the pool page's requests.
+const pageCaller = "the pool page"
+
+// completeForPage completes the commands in the result of a request, which the pool page shows as it is.
+func (o *Operators) completeForPage(result any, err error) (any, error) {
+	complete := o.Setup.ForPage().Complete
+	if done, ok := result.(Done); ok {
+		done.Text, done.Note = complete(done.Text), complete(done.Note)
+		result = done
+	}
+	return result, advice.Reword(err, complete)
+}

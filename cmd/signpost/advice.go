@@ -1,0 +1,154 @@
+package main
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/json"
+	"html"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// This file derives an advice.Setup from the flags of a command or a daemon, so that the commands which they suggest work as printed.
+
+// metaSetup is the key of the command's advice.Setup in an app's Metadata.
+const metaSetup = "setup"
+
+// setupOf returns the Setup of the running command. It is zero for a command that calls no daemon.
+func setupOf(app *cli.App) advice.Setup {
+	setup, _ := app.Metadata[metaSetup].(advice.Setup)
+	return setup
+}
+
+// clientSetup returns the Setup of a command with the flag --admin, after useMember. chosen reports whether the user set that flag.
+func clientSetup(c *cli.Context, chosen bool) advice.Setup {
+	at := c.String(flagAdmin)
+	if member, ok := c.App.Metadata[metaMember].(memberTransport); ok {
+		setup := advice.Setup{DataDir: absolute(c.String(flagData))}
+		if chosen {
+			setup.Indexer = member.address
+		}
+		return setup
+	}
+	setup := credentials(c)
+	switch strings.Fields(c.Command.HelpName)[1] {
+	case "pool":
+		setup.Assigner = at
+	case "policy", "health": // the daemon is of either kind, and suggests only commands that it serves
+		setup.Assigner, setup.Indexer = at, at
+	default:
+		setup.Indexer = at
+	}
+	return setup
+}
+
+// directorySetup returns the Setup for the daemon of a data directory. It is zero unless that daemon has joined a pool.
+func directorySetup(dir string) advice.Setup {
+	if _, err := membership.NewClient(dir); err != nil {
+		return advice.Setup{}
+	}
+	return advice.Setup{DataDir: absolute(dir)}
+}
+
+// credentials returns a Setup with the files that the flags name, but without addresses.
+func credentials(c *cli.Context) advice.Setup {
+	path := func(flag string) string { return absolute(c.String(flag)) }
+	return advice.Setup{TokenFile: path(flagAdminToken), TLSRoots: path(flagTLSRoots), TLSCert: path(flagTLSCert), TLSKey: path(flagTLSKey)}
+}
+
+// absolute makes a path independent of the working directory, unless it is empty.
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}
+
+// daemonSetup returns the Setup of a separate indexer or assigner, given its admin listener. The other listener is nil.
+func daemonSetup(c *cli.Context, indexer, assigner net.Listener) advice.Setup {
+	setup := credentials(c)
+	setup.Indexer, setup.Assigner = verifiableURL(c, indexer), verifiableURL(c, assigner)
+	setup.TLSCert, setup.TLSKey = "", "" // they identify the daemon, not an operator
+	if _, err := admin.ReadTokenFile(setup.TokenFile); err != nil && setup.TokenFile != "" {
+		setup.TokenFile = advice.UnknownFile // the file lists several callers, and each has a file of their own
+	}
+	return setup
+}
+
+// verifiableURL is like baseURL, but uses a name from the daemon's certificate if that is not valid for the listener's address.
+func verifiableURL(c *cli.Context, ln net.Listener) string {
+	url := baseURL(ln)
+	address, isTLS := strings.CutPrefix(url, "https://")
+	if !isTLS {
+		return url
+	}
+	host, port, _ := net.SplitHostPort(address)
+	pair, err := tls.LoadX509KeyPair(c.String(flagTLSCert), c.String(flagTLSKey))
+	if err != nil || pair.Leaf == nil || pair.Leaf.VerifyHostname(host) == nil {
+		return url
+	}
+	for _, name := range slices.Concat(pair.Leaf.DNSNames, text.All(pair.Leaf.IPAddresses)) {
+		if !strings.HasPrefix(name, "*") {
+			return "https://" + net.JoinHostPort(name, port)
+		}
+	}
+	return url
+}
+
+// completeReport completes the commands in the health report of the daemon at a URL, which may be of any kind.
+func completeReport(setup advice.Setup, url string, r health.Report) {
+	if !setup.Joined() {
+		setup.Indexer, setup.Assigner = url, url
+	}
+	for i := range r.Conditions {
+		c := &r.Conditions[i]
+		c.Detail, c.Remedy = setup.Complete(c.Detail), setup.Complete(c.Remedy)
+	}
+}
+
+// maxRelayedPage limits the size of a response in which fillPage completes commands. A larger one passes unchanged.
+const maxRelayedPage = 16 << 20
+
+// fillPage puts this machine's data directory into the commands of a response that signpost pool page relays.
+func fillPage(setup advice.Setup, resp *http.Response) error {
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxRelayedPage))
+	if err != nil {
+		return err
+	}
+	if len(body) > 0 && len(body) < maxRelayedPage {
+		body = []byte(setup.FillPage(string(body), escaperFor(resp.Header.Get("Content-Type"))))
+		resp.ContentLength = int64(len(body))
+		resp.Header.Set("Content-Length", strconv.Itoa(len(body)))
+	}
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(bytes.NewReader(body), resp.Body), resp.Body}
+	return nil
+}
+
+func escaperFor(contentType string) func(string) string {
+	switch {
+	case strings.HasPrefix(contentType, "text/html"):
+		return html.EscapeString
+	case strings.HasPrefix(contentType, "application/json"):
+		return func(s string) string {
+			quoted, _ := json.Marshal(s) // a string can always be encoded
+			return string(quoted[1 : len(quoted)-1])
+		}
+	}
+	return strings.Clone
+}
