@@ -180,7 +180,9 @@ func (ix *Indexer) newIntake() *intake.Receiver {
 }
 
 func (ix *Indexer) newReader() *reading.Reader {
-	return &reading.Reader{Self: ix.id, Store: ix.store, Policy: ix.policy, Liveness: ix.liveness, Ingester: ix.ingester}
+	return &reading.Reader{
+		Self: ix.id, Store: ix.store, Policy: ix.policy, Liveness: ix.liveness, Ingester: ix.ingester, Denylist: ix.cfg.Denylist,
+	}
 }
 
 // newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.

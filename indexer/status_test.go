@@ -344,4 +344,9 @@ func TestStatusDoesNotPromiseDeletedContent(t *testing.T) {
 	p.index(s...)
 	succeed(t, s[0].ix.Operator().RemoveProvider(t.Context(), p.info.ID))
 	s.awaitText(p.info.ID, "were deleted")
+	s.awaitText(p.head, "may have been withdrawn, deleted")
+
+	p.publish("later", "metadata")
+	p.index(s...)
+	s.awaitText(p.info.ID, "has deleted earlier content")
 }

@@ -33,7 +33,7 @@ const (
 type Ad struct {
 	Ad string // the advertisement's CID; in a batch, the requested text if it is not a valid CID
 	// Indexed is true if the advertisement has been processed. Lookups then find its content, unless a newer
-	// advertisement has removed that content.
+	// advertisement has removed that content, or the operator has deleted, blocked or denied it.
 	Indexed     bool
 	State       State     `json:",omitempty"`
 	IndexedTime time.Time `json:",omitzero"`

@@ -136,6 +136,10 @@ func (r *Report) notePartial(err error) (missing int, ok bool) {
 	return 0, err == nil
 }
 
+// mayBeGone qualifies the outcome of an advertisement. Indexers do not store which record an advertisement has changed, so they cannot tell
+// what has become of its content.
+const mayBeGone = "Its content may have been withdrawn, deleted or taken down since. To check, look up a CID of the content."
+
 func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	r.Title = "Advertisement"
 	states, err := source.Ads(ctx, []cid.Cid{ad})
@@ -146,8 +150,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	a := states[0]
 	switch {
 	case a.Imported:
-		r.setOutcome(isIndexed, "The advertisement was processed by storetheindex, and this pool imported that index. "+
-			"Clients find the content that storetheindex had.")
+		r.setOutcome(isIndexed, "The advertisement was processed by storetheindex, and this pool imported that index.")
+		r.say(mayBeGone)
 	case a.Indexed && a.Verdict == "superseded":
 		r.setOutcome(isIndexed, "It is processed. Clients do not find its content, because a newer advertisement has removed it.")
 	case a.mayBeHidden():
@@ -160,7 +164,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 		if s := a.Stages; s != nil && !s.Announced.IsZero() && s.Indexed.After(s.Announced) {
 			line += ", " + text.Took(s.Indexed.Sub(s.Announced)) + " after its announce"
 		}
-		r.setOutcome(isIndexed, line+". Clients find its content.")
+		r.setOutcome(isIndexed, line+".")
+		r.say(mayBeGone)
 	case a.Skipped:
 		r.setOutcome(isRefused, "The pool refused it "+humanize.Time(a.SkippedTime)+": "+api.PlainText(a.SkipReason, maxText)+".")
 		r.say(refusalRemedy(a.SkipReason))

@@ -32,6 +32,7 @@ func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.answers(), true)
 	untraced := httpclients.Member(f.cfg.host)
 	indexers := states.Pool{
+		Finder:    answers,
 		Pool:      adstatus.NewPool(f.statusSources, untraced).Awaiting(f.finder.Awaits),
 		Admission: f.admission,
 	}

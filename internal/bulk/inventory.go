@@ -37,6 +37,9 @@ type Inventory interface {
 	// records, and returns true if there are more.
 	HasContent(provider peer.ID) (bool, error)
 
+	// WasDeleted reports whether Store.RemoveProvider has ever deleted content of a provider.
+	WasDeleted(provider peer.ID) (bool, error)
+
 	// Counts returns the length of Store.Publishers, and the sum of their Progress.Pending.
 	Counts() (publishers, pendingAds int)
 

@@ -158,6 +158,12 @@ func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	return f.Finder.Provider(ctx, id)
 }
 
+// Denies reports whether the list denies all content of a provider, and whether it has entries that may deny some.
+func (f *finder) Denies(provider peer.ID) (all, maybeSome bool) {
+	s := f.list.now.Load()
+	return s.matchProvider(provider) != nil, s.len() > len(s.entries[ofProvider])
+}
+
 // recordDenial counts a denied lookup. It also logs the lookup, unless the limit of maxLoggedDenials log lines per
 // minute has been reached.
 func (l *List) recordDenial(m *match) {

@@ -28,8 +28,9 @@ type providerIndex struct {
 const refreshPauseFactor = 20
 
 // ProvidersByPublisher returns the providers of each publisher. The caller must not modify the result. It notes the
-// publishers whose providers have changed in the change log.
+// publishers whose providers have changed in the change log, and all of them after a change of the denylist.
 func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
+	r.noteDenylist()
 	c, start := &r.providers, time.Now()
 	last, version := c.last.Load(), bulk.InventoryOf(r.Store).ProviderVersion()
 	if last != nil {

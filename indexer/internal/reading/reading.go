@@ -4,15 +4,18 @@ package reading
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
@@ -28,8 +31,10 @@ type Reader struct {
 	Policy   *policy.Keeper
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
+	Denylist *deny.List // may be nil
 
-	providers providerCache
+	providers      providerCache
+	denylistDigest atomic.Value // of the list that the change log reflects
 }
 
 // Of returns the indexer's report about a publisher, or nothing if the indexer has never tried to fetch its chain. If
@@ -91,7 +96,11 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 		return provider != "" && c.Provider != "" && c.Provider != provider
 	})
 	orphaned := len(providers) == 0 && st.Multihashes > 0 && st.Ad.Defined() && st.Continued == "" && !o.Inactive
-	o.Doubt = r.doubt(st, orphaned)
+	takedown, err := r.takedownDoubt(providers)
+	if err != nil {
+		return err
+	}
+	o.Doubt = cmp.Or(r.doubt(st, orphaned), takedown)
 	if brief && *o == (admin.Obstacles{Doubt: o.Doubt}) && len(counts) == 0 && !slices.ContainsFunc(providers, r.blocked) {
 		return nil
 	}
@@ -164,6 +173,31 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 		return "an indexer has restarted, and is still counting the advertisements that it had refused"
 	}
 	return ""
+}
+
+// takedownDoubt returns a value for Obstacles.Doubt if the operator may have deleted or denied content of the providers.
+func (r *Reader) takedownDoubt(providers []peer.ID) (string, error) {
+	for _, id := range providers[:min(len(providers), maxExamined)] {
+		deleted, err := bulk.InventoryOf(r.Store).WasDeleted(id)
+		if err != nil {
+			return "", err
+		}
+		if deleted {
+			return "the operator has deleted earlier content of provider " + id.String() + ", which is back only if it was resynced", nil
+		}
+	}
+	return judge.DenylistDoubt(r.Denylist.Finder(nil, true), providers...), nil
+}
+
+// noteDenylist notes all publishers in the change log if the denylist has changed.
+func (r *Reader) noteDenylist() {
+	if r.Denylist == nil {
+		return
+	}
+	digest := r.Denylist.Digest()
+	if r.denylistDigest.Swap(digest) != digest {
+		changelog.Of(r.Store).NoteAll()
+	}
 }
 
 // Hides reports whether lookups omit the stored content of any of a publisher's providers.

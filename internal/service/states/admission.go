@@ -1,6 +1,7 @@
 package states
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -19,6 +21,8 @@ type Pool struct {
 	*adstatus.Pool
 	// Admission returns the assigner's report, or the zero value if there is none.
 	Admission func(context.Context, peer.ID) judge.Admission
+	// Finder answers the lookups of clients. Its denylist may differ from those of the indexers. It may be nil.
+	Finder find.Finder
 }
 
 // Publisher implements adstatus.Source.
@@ -41,7 +45,13 @@ func (p Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error
 		// The peer is a provider in another publisher's chain, and the pool's policy applies to publishers.
 		admission = p.Admission(ctx, indexers.Readings[0].Publisher)
 	}
-	if admission == (judge.Admission{}) {
+	if doubt := judge.DenylistDoubt(p.Finder, id); doubt != "" && len(indexers.Readings) > 0 {
+		for i := range indexers.Readings {
+			obstacles := &indexers.Readings[i].Obstacles
+			obstacles.Doubt = cmp.Or(obstacles.Doubt, doubt)
+		}
+		fields["Readings"], _ = json.Marshal(indexers.Readings) // they were decoded from JSON
+	} else if admission == (judge.Admission{}) {
 		return raw, partial
 	}
 	fields["Admission"], _ = json.Marshal(judge.Merge(indexers.Admission, admission)) // cannot fail for this type

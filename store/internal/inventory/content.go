@@ -41,6 +41,15 @@ func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	return found, err
 }
 
+// WasDeleted implements bulk.Inventory.
+func (c Store) WasDeleted(provider peer.ID) (deleted bool, err error) {
+	err = c.s.ReadSnapshot("look for a deletion of", provider, func(r engine.Reader) (err error) {
+		_, deleted, err = engine.GetRow(r, rows.PeerKey(rows.PrefixRenumbered, provider), rows.Decode[rows.Number])
+		return err
+	})
+	return deleted, err
+}
+
 // Counts implements bulk.Inventory.
 func (c Store) Counts() (publishers, pendingAds int) {
 	c.s.View(func(v state.View) {

@@ -224,6 +224,7 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 		note := fmt.Sprintf("this list replaces what was published from %s before", list.Name)
 		say.event("note", map[string]any{"path": list.Name, "note": note}, "%s", note)
 	}
+	o.awaited[string(added.ContextID)] = true
 	say.added(list.Name, added, time.Since(start))
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,9 @@ type Order struct {
 
 	stays        bool // this is the serving process's own order, and the process keeps serving afterwards
 	defaultAddrs bool // Addrs are the publisher's own addresses, because --provider-addr is not set
+
+	// awaited collects the context IDs of the content that lookups must find before the order is reported as indexed.
+	awaited map[string]bool
 }
 
 // execute executes the work that one run of signpost publish has requested. A path that fails does not prevent the
@@ -57,6 +61,12 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	if o.Wait || o.stays {
 		for _, w := range watches {
 			w.warnIfIndexIsAhead(ctx, s.Publisher)
+		}
+	}
+	o.awaited = make(map[string]bool)
+	if o.Wait && len(o.Add)+len(o.Remove) == 0 && o.CIDs == nil {
+		for _, c := range s.Publisher.Contents() {
+			o.awaited[string(c.ContextID)] = true
 		}
 	}
 	failed, err := s.change(ctx, o, say)
@@ -191,6 +201,7 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 			bad = append(bad, path)
 			say.event("failed", map[string]any{"path": path, "error": r.Err.Error()}, "%v", r.Err)
 		default:
+			o.awaited[string(r.Added.ContextID)] = true
 			say.added(path, r.Added, r.Elapsed)
 		}
 		if n := r.Added.Unreadable; n > 0 {
@@ -244,9 +255,15 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 		if err != nil {
 			say.trouble(err)
 		}
+		causes := w.lookUp(ctx, s.Publisher, contents[:len(known)])
 		for n, ad := range known {
-			if ad.Indexed {
+			c := &contents[n]
+			cause := causes[string(c.ContextID)]
+			switch {
+			case ad.Indexed && cause == nil:
 				indexed[n] = append(indexed[n], w.Client.String())
+			case ad.Indexed:
+				c.Problems = append(slices.Clip(c.Problems), fmt.Sprintf("at %s: %v", w.Client, cause))
 			}
 		}
 	}

@@ -70,7 +70,8 @@ func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexW
 	return all, nil
 }
 
-// waitIndexed waits until each index has indexed the chain up to the given head, and reports the result for each index.
+// waitIndexed waits until each index has indexed the chain up to the given head, and lookups there find the order's content. It
+// reports the result for each index.
 func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch, head cid.Cid) error {
 	if o.Limit > 0 {
 		var cancel context.CancelFunc
@@ -81,6 +82,9 @@ func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch
 	for _, w := range watches {
 		start, id := time.Now(), s.Publisher.ProviderID()
 		err := w.AwaitHead(ctx, id, head, func(ctx context.Context) error { return s.diagnose(ctx, o.Announce, head) })
+		if err == nil {
+			err = w.awaitFound(ctx, s.Publisher, o.awaited)
+		}
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			errs = append(errs, fmt.Errorf("not indexed at %s within --%s %v: %s", w.Client, cliflag.WaitLimit, o.Limit, w.Status))
@@ -105,6 +109,9 @@ func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch
 // provider returns the index's record of the provider, or nil if it has none.
 func (w *IndexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	info, err := w.Client.Provider(ctx, id)
+	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
+		return nil, fmt.Errorf("clients do not find this provider at %s: %w", w.Client, denied)
+	}
 	if info == nil && !errors.Is(err, find.ErrNotFound) {
 		return nil, fmt.Errorf("--%s %s did not report the status: %s", cliflag.Find, w.Client, text.Cause(err.Error()))
 	}
@@ -143,6 +150,9 @@ func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.C
 	for ctx.Err() == nil {
 		began := time.Now()
 		done, answers, err := w.checkHead(ctx, provider, head)
+		if errors.As(err, new(*find.DeniedError)) {
+			return err
+		}
 		if !done && !longPolls && began.Sub(askedUncached) >= longPollFor {
 			askedUncached = began
 			if w.isCompleteUncached(ctx, head) {
