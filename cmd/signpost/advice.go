@@ -36,10 +36,10 @@ func setupOf(app *cli.App) advice.Setup {
 // clientSetup returns the Setup of a command with the flag --admin, after useMember. chosen reports whether the user set that flag.
 func clientSetup(c *cli.Context, chosen bool) advice.Setup {
 	at := c.String(flagAdmin)
-	if member, ok := c.App.Metadata[metaMember].(memberTransport); ok {
+	if member := memberOf(c); member != nil {
 		setup := advice.Setup{DataDir: absolute(c.String(flagData))}
 		if chosen {
-			setup.Indexer = member.address
+			setup.Indexer = member.called.Address
 		}
 		return setup
 	}

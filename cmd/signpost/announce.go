@@ -38,6 +38,7 @@ func announceCommand() *cli.Command {
 			settings.ListFlag(flagAddr, "`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (required)"),
 			stringFlag(flagHead, "", "`CID` of the advertisement to announce (default: the publisher's head)"),
 			settings.ListFlag(flagTo, "`URL` of an assigner or indexer to announce to; repeatable (default: "+defaultAnnounceURL+")"),
+			memberFlag(),
 			boolFlag(flagProbe, "make the receiver test the publisher immediately, and print any problems"),
 			boolFlag(flagJSON, "print JSON, and send the announce as JSON instead of CBOR"),
 		},
@@ -48,6 +49,9 @@ func announceCommand() *cli.Command {
 func runAnnounce(c *cli.Context) error {
 	info, err := publisherFlags(c)
 	if err != nil {
+		return err
+	}
+	if err := usePublicPort(c, flagTo); err != nil {
 		return err
 	}
 	client, done, err := publisherClient()
@@ -69,7 +73,7 @@ func runAnnounce(c *cli.Context) error {
 	if c.Bool(flagProbe) {
 		return announceAndProbe(c, client, message.Announce{Head: head, Publisher: info}, urls)
 	}
-	sender := message.NewSender(httpclients.Outside())
+	sender := message.NewSender(withMember(c, httpclients.Outside()))
 	send := sender.Send
 	if c.Bool(flagJSON) {
 		send = sender.SendJSON
@@ -139,7 +143,7 @@ var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 // announceAndProbe sends an announce to each URL and prints the receiver's probe result. If a receiver does not support
 // probes, it probes the publisher locally.
 func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
-	sender := message.NewSender(httpclients.Outside())
+	sender := message.NewSender(withMember(c, httpclients.Outside()))
 	for _, from := range urls {
 		v, err := publisher.SendProbe(c.Context, sender, from, a)
 		if err != nil {

@@ -186,7 +186,9 @@ const slowNoticeDelay = 3 * time.Second
 func askingClient(c *cli.Context) *http.Client { return withSlowNotice(c, poolClient(c)) }
 
 // outsideClient is like askingClient, but for commands that may call servers outside the pool.
-func outsideClient(c *cli.Context) *http.Client { return withSlowNotice(c, httpclients.Outside()) }
+func outsideClient(c *cli.Context) *http.Client {
+	return withSlowNotice(c, withMember(c, httpclients.Outside()))
+}
 
 // withSlowNotice modifies hc to print a notice to stderr the first time that a server is slow to respond.
 func withSlowNotice(c *cli.Context, hc *http.Client) *http.Client {

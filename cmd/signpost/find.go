@@ -48,6 +48,7 @@ func findCommand() *cli.Command {
 			"denied, or is inconclusive because an indexer did not respond.",
 		Flags: []cli.Flag{
 			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer to query"),
+			memberFlag(),
 			wideFlag(),
 			stringFlag(flagFindProvider, "", "show only the records of the provider with this peer `ID`"),
 			&cli.IntFlag{Name: flagLimit, Value: selection.MaxLimit, Usage: "show at most `N` records of each CID, the most useful first"},
@@ -69,6 +70,9 @@ func runFind(c *cli.Context) error {
 	}
 	q, err := findQuery(c)
 	if err != nil {
+		return err
+	}
+	if err := usePublicPort(c, flagFind); err != nil {
 		return err
 	}
 	stdout := c.App.Writer
@@ -147,6 +151,9 @@ func findQuery(c *cli.Context) (q selection.Query, err error) {
 func explainLookupError(c *cli.Context, err error) error {
 	if errors.Is(err, find.ErrNoLookups) {
 		return fmt.Errorf("--%s: %w", flagFind, err)
+	}
+	if member := memberOf(c); member != nil && member.PublicURL == c.String(flagFind) {
+		return fmt.Errorf("ask %s: %w; is signpost serve running on this machine?", member.PublicURL, err)
 	}
 	return fmt.Errorf("ask %s: %w; is a frontend or indexer running at --%s?", c.String(flagFind), err, flagFind)
 }

@@ -100,6 +100,9 @@ func runHealth(c *cli.Context) error {
 		daemons = withAssignersVerdicts(daemons)
 		return showHealth(c, daemons, daemons)
 	}
+	if member := memberOf(c); member != nil && !c.Args().Present() {
+		return runMemberHealth(c, hc, member)
+	}
 	if _, err := api.ParseBaseURL(at); err != nil {
 		return misused("health: %v", err)
 	}

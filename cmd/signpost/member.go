@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -23,35 +25,83 @@ import (
 
 // This file lets commands call a pool with the credentials in the data directory of one of its members.
 
-// metaMember is the key of the *memberTransport in an app's Metadata.
+// metaMember is the key of the *memberAccess in an app's Metadata.
 const metaMember = "member"
 
 func memberFlag() cli.Flag {
 	return stringFlag(flagData, "", "data `DIR` of signpost serve on this machine, which has the address and the credentials to use")
 }
 
-// memberTransport sends the requests for one pool port with a member's credentials, and all others as usual.
+// memberAccess is what --data tells a command.
+type memberAccess struct {
+	*membership.Client
+	called membership.Machine // the machine in --admin, or this one
+	named  bool               // the operator has given --admin
+}
+
+// memberOf returns nil unless the command uses a member's data directory.
+func memberOf(c *cli.Context) *memberAccess {
+	member, _ := c.App.Metadata[metaMember].(*memberAccess)
+	return member
+}
+
+// unnamedMember is like memberOf, but also returns nil if the operator has named a machine.
+func unnamedMember(c *cli.Context) *memberAccess {
+	if member := memberOf(c); member != nil && !member.named {
+		return member
+	}
+	return nil
+}
+
+// memberTransport sends the requests for the pool ports with a member's credentials.
 type memberTransport struct {
-	address string
-	member  http.RoundTripper
-	other   http.RoundTripper
+	member *memberAccess
+	public http.RoundTripper // for this machine's public port
+	other  http.RoundTripper
 }
 
 func (t memberTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Host == t.address {
-		return t.member.RoundTrip(r)
+	isHost := func(m membership.Machine) bool { return m.Address == r.URL.Host }
+	switch {
+	case isHost(t.member.called) || slices.ContainsFunc(t.member.Machines, isHost):
+		return t.member.HTTP.Transport.RoundTrip(r)
+	case r.URL.Scheme+"://"+r.URL.Host == t.member.PublicURL:
+		return t.public.RoundTrip(r)
 	}
 	return t.other.RoundTrip(r)
 }
 
-// poolClient returns an HTTP client for the daemons of a pool.
-func poolClient(c *cli.Context) *http.Client {
-	hc := api.NewHTTPClient()
-	if t, ok := c.App.Metadata[metaMember].(memberTransport); ok {
-		t.other = hc.Transport
-		hc.Transport = t
+// withMember modifies hc to reach the ports that --data implies, if the command has that flag.
+func withMember(c *cli.Context, hc *http.Client) *http.Client {
+	if member := memberOf(c); member != nil {
+		// The certificate of the public port is not valid for the listener's local address. The connection does not leave the machine,
+		// and carries only public requests.
+		public := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+		hc.Transport = memberTransport{member: member, public: public, other: hc.Transport}
 	}
 	return hc
+}
+
+// poolClient returns an HTTP client for the daemons of a pool.
+func poolClient(c *cli.Context) *http.Client { return withMember(c, api.NewHTTPClient()) }
+
+// usePublicPort applies --data to a command that calls a public port. It makes this machine's port the default of the given flag.
+func usePublicPort(c *cli.Context, flag string) error {
+	dir := c.String(flagData)
+	if dir == "" || c.IsSet(flag) {
+		return nil
+	}
+	client, err := membership.NewClient(dir)
+	switch {
+	case err == nil && client.PublicURL != "":
+		c.App.Metadata[metaMember] = &memberAccess{Client: client, called: client.Local}
+		return c.Set(flag, client.PublicURL)
+	case isFromEnvironment(c, flagData):
+		return nil // the variable is meant for another command
+	case err != nil:
+		return misused("--%s %s: %v", flagData, dir, err)
+	}
+	return misused("--%s %s: this daemon is not signpost serve; give --%s URL", flagData, dir, flag)
 }
 
 // useMember applies --data to a command with the flag --admin. That flag then names the pool port of a member, by default of this
@@ -76,14 +126,14 @@ func useMember(c *cli.Context) error {
 			return misused("--%s %q: with --%s, it names the pool port of a member; %v", flagAdmin, at, flagData, err)
 		}
 	}
-	c.App.Metadata[metaMember] = memberTransport{address: machine.Address, member: client.HTTP.Transport}
+	c.App.Metadata[metaMember] = &memberAccess{Client: client, called: machine, named: at != ""}
 	service := membership.Admin
 	switch name := c.Command.HelpName; {
 	case strings.HasPrefix(name, "signpost pool "), name == "signpost health", name == "signpost status" && c.IsSet(flagState):
 		service = membership.Pool
-	case name == "signpost status" && at == "" && !c.Bool(flagWatch) && strings.HasPrefix(client.PublicURL, "http://"):
-		// Each indexer has only some of the publishers, so the frontend knows more. Its certificate would not be valid for loopback.
-		if c.IsSet(flagFind) {
+	case name == "signpost status" && at == "" && !c.Bool(flagWatch) && (client.PublicURL != "" || c.Args().Present()):
+		// Each indexer has only some of the publishers, so the frontend knows more.
+		if c.IsSet(flagFind) || client.PublicURL == "" {
 			return nil
 		}
 		return c.Set(flagFind, client.PublicURL)

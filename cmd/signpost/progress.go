@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/text"
@@ -38,7 +40,8 @@ func adCommand() *cli.Command {
 		Description: forIndexer + "status --admin http://localhost:3002 --publisher 12D3KooW...\n" +
 			"  signpost ad requeue baguqeera...\n\n" +
 			"The first command lists the advertisements that are waiting, and why.\n" +
-			"doc/manual/troubleshooting.md says what you can do about them.",
+			"doc/manual/troubleshooting.md says what you can do about them.\n\n" +
+			"With --data, these commands find the publisher's indexers, unless --admin names one.",
 		Subcommands: []*cli.Command{
 			nodeCommand("requeue", "retry a rejected advertisement", "CID",
 				"ad requeue baguqeera...\n\n"+
@@ -62,7 +65,12 @@ func runRequeue(c *cli.Context, client *admin.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return ad.String() + " will be retried", client.Requeue(c.Context, ad)
+	targets, err := allTargets(c, client)
+	if err != nil {
+		return "", err
+	}
+	where, err := changeAt(targets, func(t target) error { return t.Requeue(c.Context, ad) })
+	return ad.String() + " will be retried" + where, err
 }
 
 func runSkip(c *cli.Context, client *admin.Client) (string, error) {
@@ -73,58 +81,132 @@ func runSkip(c *cli.Context, client *admin.Client) (string, error) {
 	if c.String(flagPublisher) == "" {
 		return "", misused("--%s is required: give the peer ID of the publisher", flagPublisher)
 	}
-	publisher, err := peerOf(c.String(flagPublisher), nodePeers(c.Context, client))
+	publisher, targets, err := publisherTargets(c, client, c.String(flagPublisher))
 	if err != nil {
 		return "", err
 	}
-	return ad.String() + " is skipped", client.Skip(c.Context, publisher, ad, cmp.Or(c.String(flagReason), "skipped by an operator"))
+	reason := cmp.Or(c.String(flagReason), "skipped by an operator")
+	where, err := changeAt(targets, func(t target) error { return t.Skip(c.Context, publisher, ad, reason) })
+	return ad.String() + " is skipped" + where, err
 }
 
 func runResync(c *cli.Context, client *admin.Client) (string, error) {
-	ids, err := peerArgs(c, client)
-	if err != nil {
-		return "", err
-	}
 	depth := c.Int(flagDepth)
 	if depth < 0 {
 		return "", misused("--%s %d: give a number of advertisements, or 0 for all", flagDepth, depth)
 	}
-	return fmt.Sprintf("resync of %s started; %s shows the progress", ids[0], advice.PublisherStatus.With(ids[0])),
-		client.Sync(c.Context, ids[0], admin.SyncOptions{Depth: depth, Resync: true})
+	publisher, targets, err := publisherTargets(c, client, c.Args().First())
+	if err != nil {
+		return "", err
+	}
+	where, err := changeAt(ownersAmong(targets), func(t target) error {
+		return t.Sync(c.Context, publisher, admin.SyncOptions{Depth: depth, Resync: true})
+	})
+	return fmt.Sprintf("resync of %s started%s; %s shows the progress", publisher, where, advice.PublisherStatus.With(publisher)), err
 }
 
-// runProgress prints a publisher's progress at one indexer. With --watch, it prints every change.
-func runProgress(c *cli.Context, client *admin.Client, standings statesClient, publisher peer.ID) error {
-	shown, begin := "", time.Now()
-	return showOrWatch(c, func() error {
-		p, err := client.Progress(c.Context, publisher)
-		var content screen.Text
-		entries, _ := standings.list(c.Context, states.All, publisher) // earlier releases do not have this route
-		if len(entries) == 1 && entries[0].Standing.Finds != judge.All {
-			if errors.Is(err, admin.ErrNotFound) {
-				p, err = admin.Progress{Publisher: publisher, NeverFetched: true}, nil
-			}
-			content.Line("  content     %s", entries[0].Standing.Sentence())
-		}
+// indexerProgress is a publisher's progress at one indexer.
+type indexerProgress struct {
+	admin.Progress
+	Indexer string `json:",omitempty"` // the indexer's address, unless the operator has named it
+	Error   string `json:",omitempty"` // why the progress is not known
+	content string // what clients find, if that is not everything
+}
+
+func (p indexerProgress) text(now time.Time) string {
+	var t screen.Text
+	if p.Error != "" {
+		t.Line("at %s, the progress is not known: %s", p.Indexer, p.Error)
+		return t.String()
+	}
+	if p.Indexer != "" {
+		t.Line("at %s:", p.Indexer)
+	}
+	t.WriteString(progressStory(p.Progress, now))
+	if p.content != "" {
+		t.Line("  content     %s", p.content)
+	}
+	return t.String()
+}
+
+func fetchProgress(ctx context.Context, client *admin.Client, standings statesClient, publisher peer.ID) (p indexerProgress, err error) {
+	p.Progress, err = client.Progress(ctx, publisher)
+	entries, _ := standings.list(ctx, states.All, publisher) // earlier releases do not have this route
+	if len(entries) == 1 && entries[0].Standing.Finds != judge.All {
 		if errors.Is(err, admin.ErrNotFound) {
-			return fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it",
-				publisher, advice.PoolExplain.With(publisher))
+			p.Progress, err = admin.Progress{Publisher: publisher, NeverFetched: true}, nil
 		}
+		p.content = entries[0].Standing.Sentence()
+	}
+	return p, err
+}
+
+// progressAtOwners resolves a publisher's ID or name, and returns its progress at each owner. The command must have only --data.
+func progressAtOwners(c *cli.Context, given string) (peer.ID, []indexerProgress, error) {
+	publisher, targets, err := publisherTargets(c, nil, given)
+	if err != nil {
+		return publisher, nil, err
+	}
+	ctx, cancel := context.WithTimeout(c.Context, surveyTimeout)
+	defer cancel()
+	hc := poolClient(c)
+	all, errs := fetch.All(ownersAmong(targets), surveyAtOnce, func(t target) (indexerProgress, error) {
+		standings, err := newStatesClient(t.String(), hc, "")
 		if err != nil {
-			return explainAdminError(c, "indexer", err)
+			return indexerProgress{}, err
 		}
-		story := progressStory(p, begin) + content.String() // use a fixed time, so that the text changes only if the progress does
-		if story == shown {
-			return nil
+		p, err := fetchProgress(ctx, t.Client, standings, publisher)
+		p.Indexer, p.Publisher = t.address, publisher
+		if err != nil {
+			p.Error = text.Cause(err.Error())
 		}
-		shown = story
-		if c.Bool(flagJSON) {
-			return show(c, p, nil)
-		}
-		// Write the text directly, so that CIDs are not abbreviated: signpost ad needs complete CIDs.
-		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now())+content.String())
-		return err
+		return p, nil
 	})
+	return publisher, all, errors.Join(errs...)
+}
+
+// runProgress prints the progress of the publisher in --publisher, at the named indexer or at its owners. With --watch, it prints every
+// change.
+func runProgress(c *cli.Context, from statusSource) error {
+	shown, begin := make(map[string]string), time.Now()
+	return showOrWatch(c, func() error {
+		all, err := from.progress(c)
+		if err != nil {
+			return err
+		}
+		for _, p := range all {
+			story := p.text(begin) // use a fixed time, so that the text changes only if the progress does
+			if story == shown[p.Indexer] {
+				continue
+			}
+			shown[p.Indexer] = story
+			if err := printProgress(c, p); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func (s statusSource) progress(c *cli.Context) ([]indexerProgress, error) {
+	if unnamedMember(c) != nil {
+		_, all, err := progressAtOwners(c, c.String(flagPublisher))
+		return all, explainAdminError(c, "assigner", err)
+	}
+	p, err := fetchProgress(c.Context, s.node, s.states, s.only)
+	if errors.Is(err, admin.ErrNotFound) {
+		return nil, fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it", s.only, advice.PoolExplain.With(s.only))
+	}
+	return []indexerProgress{p}, explainAdminError(c, "indexer", err)
+}
+
+func printProgress(c *cli.Context, p indexerProgress) error {
+	if c.Bool(flagJSON) {
+		return show(c, p, nil)
+	}
+	// Write the text directly, so that CIDs are not abbreviated: signpost ad needs complete CIDs.
+	_, err := io.WriteString(c.App.Writer, p.text(time.Now()))
+	return err
 }
 
 // progressStory formats the progress of a publisher's chain.

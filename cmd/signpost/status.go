@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
@@ -37,7 +38,8 @@ func statusCommand() *cli.Command {
 			"The first command describes the state of a provider in the pool; given a CID, it describes that\n" +
 			"advertisement or content. The second lists the providers that a frontend knows. The third lists\n" +
 			"the publishers of one indexer; add --find for the providers too. The last shows what is left to\n" +
-			"do for one publisher, and what went wrong.\n\n" +
+			"do for one publisher, and what went wrong. With --data instead of --admin, it asks the\n" +
+			"publisher's owners.\n\n" +
 			"With --state, it lists the publishers of an indexer or of a whole pool by what clients find:\n" +
 			"  signpost status --admin http://ASSIGNER:3004 --state excluded",
 		Flags: []cli.Flag{
@@ -65,6 +67,8 @@ type statusReport struct {
 	// ProviderStates has the state of each provider, by peer ID. Standings counts the indexer's publishers by state.
 	ProviderStates map[string]judge.State `json:",omitempty"`
 	Standings      map[judge.State]int    `json:",omitempty"`
+	// Progress has an entry for each owner of the publisher in --publisher, if the command has only --data.
+	Progress []indexerProgress `json:",omitempty"`
 }
 
 func runStatus(c *cli.Context) error {
@@ -88,13 +92,16 @@ func runStatus(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if c.String(flagPublisher) != "" && unnamedMember(c) != nil {
+		return runPublisherInPool(c, from)
+	}
 	if c.String(flagPublisher) != "" {
 		if from.only, err = peerOf(c.String(flagPublisher), from.peers(c)); err != nil {
 			return misused("--%s %v", flagPublisher, err)
 		}
 	}
 	if from.only != "" && from.node != nil {
-		return runProgress(c, from.node, from.states, from.only)
+		return runProgress(c, from)
 	}
 	var shown statusReport // the last report, without time-dependent fields
 	return showOrWatch(c, func() error {
@@ -106,11 +113,48 @@ func runStatus(c *cli.Context) error {
 			return nil
 		}
 		shown = report.timeless()
-		if len(report.Missing) > 0 {
-			fmt.Fprintf(c.App.ErrWriter, "the list may be incomplete: no answer from %s\n", api.PlainText(fmt.Sprint(report.Missing), 0))
-		}
-		return show(c, report, func(s screen.Layout) string { return statusText(s, report) })
+		return showStatus(c, report)
 	})
+}
+
+func showStatus(c *cli.Context, report statusReport) error {
+	if len(report.Missing) > 0 {
+		fmt.Fprintf(c.App.ErrWriter, "the list may be incomplete: no answer from %s\n", api.PlainText(fmt.Sprint(report.Missing), 0))
+	}
+	return show(c, report, func(s screen.Layout) string { return statusText(s, report) })
+}
+
+// runPublisherInPool prints the providers of the peer in --publisher, and its progress at each of its owners.
+func runPublisherInPool(c *cli.Context, from statusSource) error {
+	if from.node != nil {
+		return runProgress(c, from)
+	}
+	// The frontend can list the providers even if no assigner responds, or the peer is not a publisher.
+	id, progress, progressErr := progressAtOwners(c, c.String(flagPublisher))
+	if id == "" {
+		var err error
+		if id, err = peerOf(c.String(flagPublisher), from.peers(c)); err != nil {
+			return progressErr
+		}
+	}
+	from.only = id
+	report, err := from.collect(c)
+	if err != nil {
+		return err
+	}
+	if progressErr != nil {
+		fmt.Fprintf(c.App.ErrWriter, "no progress to show: %s\n", failure.Text(progressErr))
+	}
+	report.Progress = progress
+	if err := showStatus(c, report); err != nil || c.Bool(flagJSON) {
+		return err
+	}
+	for _, p := range progress {
+		if err := printProgress(c, p); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // showOrWatch calls the given function once. With --watch, it calls the function repeatedly.

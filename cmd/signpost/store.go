@@ -35,28 +35,30 @@ func storeCommand() *cli.Command {
 			"doc/manual/recovery.md says how to repair a store and how to free disk space.",
 		Subcommands: []*cli.Command{
 			nodeCommand("status", "show the store's size, its garbage and its last job", "",
-				"store status", askIndexer(showAction((*admin.Client).Store, storeText)), wideFlag()),
+				"store status", onThisMachine(askIndexer(showAction((*admin.Client).Store, storeText))), wideFlag()),
 			nodeCommand("compact", "reclaim the disk space of removed content now", "",
 				"store compact\n\n"+
-					"The indexer reclaims it automatically once a fifth of the index is garbage.", storeJob(admin.JobCompact), detach),
+					"The indexer reclaims it automatically once a fifth of the index is garbage.",
+				onThisMachine(storeJob(admin.JobCompact)), detach),
 			nodeCommand("check", "read the entire store and list any damage", "",
 				"store check\n\n"+
 					"The exit code is 1 if anything is damaged. doc/manual/recovery.md says what to do then.",
-				storeJob(admin.JobCheck), detach),
+				onThisMachine(storeJob(admin.JobCheck)), detach),
 			nodeCommand("repair", "remove the damaged parts of the index", "",
 				"store repair\n\n"+
-					"Afterwards, restore the lost postings: doc/manual/recovery.md has the steps.", storeJob(admin.JobRepair), detach),
+					"Afterwards, restore the lost postings: doc/manual/recovery.md has the steps.",
+				damageProblem().remedy(storeJob(admin.JobRepair)), detach),
 			nodeCommand("reindex", "reprocess all advertisements, to restore lost postings", "",
 				"store reindex\n\n"+
 					"In a pool, use signpost pool reindex, which waits for the work to finish. Otherwise, run\n"+
-					"signpost store mark-whole when signpost status shows no lag.", tellIndexer(runReindex)),
+					"signpost store mark-whole when signpost status shows no lag.", damageProblem().remedy(tellIndexer(runReindex))),
 			nodeCommand("mark-whole", "declare the index complete again after a re-index", "",
 				"store mark-whole\n\n"+
 					"As long as postings may be missing, some lookups that find nothing return an error. After this\n"+
 					"command, they report a normal miss again. Run it when no publisher is lagging.",
-				tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
+				damageProblem().remedy(tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
 					return "the index is marked as complete again", client.MarkWhole(c.Context, c.Bool(flagForce))
-				}), boolFlag(flagForce, "proceed even if publishers are still syncing")),
+				})), boolFlag(flagForce, "proceed even if publishers are still syncing")),
 			nodeCommand("remove-provider", "remove a provider and all its content", "PEERID",
 				"store remove-provider 12D3KooW...\n\n"+
 					"The indexer still ingests what the provider publishes later. To prevent that, block the\n"+

@@ -172,7 +172,8 @@ func (k *Keeper) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions)
 		return admin.ErrNotAllowed
 	}
 	if errors.Is(err, ingest.ErrUnknownPublisher) {
-		return fmt.Errorf("%w: publisher %s has no known address; give one as the body", admin.ErrNotFound, publisher)
+		return fmt.Errorf("%w: this indexer has never reached publisher %s, and the request has no address for it",
+			admin.ErrNotFound, publisher)
 	}
 	return err
 }

@@ -23,6 +23,8 @@ type Client struct {
 	Local Machine
 	// PublicURL is where this machine serves lookups. It may be empty.
 	PublicURL string
+	// Machines lists the members when the client was created, and Assigners those of them that ran an assigner.
+	Machines, Assigners []Machine
 }
 
 // NewClient returns a Client for a data directory.
@@ -57,7 +59,10 @@ func NewClientOn(h host.Host, dir string) (*Client, error) {
 		}
 		return (&credentials{key: c.key, directory: func() *Directory { return current }}).dial(ctx, h, network, addr)
 	}
-	return &Client{HTTP: httpclients.Member(h), Local: Machine{ID: id, Address: saved.Pool}, PublicURL: saved.Public}, nil
+	return &Client{
+		HTTP: httpclients.Member(h), Local: Machine{ID: id, Address: saved.Pool}, PublicURL: saved.Public,
+		Machines: d.Machines, Assigners: d.AssignerMachines(),
+	}, nil
 }
 
 // RotateToken replaces the pool's join token.

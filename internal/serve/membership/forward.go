@@ -54,6 +54,9 @@ func (f forwarder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 			continue
 		}
+		if f.service == Operator && f.isSilent(r.Context(), a) {
+			continue
+		}
 		err := f.proxy(w, attempt, a, i < len(assigners)-1)
 		if err == nil {
 			return
@@ -64,7 +67,26 @@ func (f forwarder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.Header().Set("Retry-After", "5")
-	api.Error(w, http.StatusServiceUnavailable, "no assigner responds; another machine takes over that role within a minute")
+	api.Error(w, http.StatusServiceUnavailable,
+		"no assigner responds: this machine is cut off, or the assigners are down; a machine takes over that role within a minute")
+}
+
+// The timeouts of isSilent, for a machine that has responded to the last exchange and for one that has not.
+const (
+	probeTimeout        = 3 * time.Second
+	failingProbeTimeout = time.Second
+)
+
+// isSilent reports whether an exchange with a machine times out. An operator's request cannot have a short timeout itself, because it may
+// take long, and must not be repeated once it is sent.
+func (f forwarder) isSilent(ctx context.Context, to Machine) bool {
+	timeout := probeTimeout
+	if f.m.contacts.isFailing(to.ID) {
+		timeout = failingProbeTimeout
+	}
+	_, err := f.m.exchangeWithin(ctx, timeout, to.Address, request{})
+	failure, ok := errors.AsType[net.Error](err)
+	return ok && failure.Timeout()
 }
 
 // proxy passes a request to another machine. If it returns an error, it has written nothing.

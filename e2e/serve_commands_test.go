@@ -1,0 +1,296 @@
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+// commandHelp returns the help text of each command, by a name such as "pool list".
+func commandHelp(t *testing.T) map[string]string {
+	t.Helper()
+	page, err := os.ReadFile("../doc/reference/commands.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	help := make(map[string]string)
+	for _, section := range strings.Split(string(page), "\n## signpost ")[1:] {
+		name, text, _ := strings.Cut(section, "\n")
+		help[name] = text
+	}
+	return help
+}
+
+// callsMember reports whether a command's --data names a running member.
+func callsMember(help string) bool { return strings.Contains(help, "data DIR of signpost serve") }
+
+// expect runs a command with the machine's --data, and checks its exit code and that its output contains the texts.
+func (s *served) expect(t *testing.T, line string, code int, texts ...string) {
+	t.Helper()
+	r := s.run(t, strings.Fields(line)...)
+	out := r.stdout + r.stderr
+	if r.code != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) }) {
+		t.Errorf("%s on %s: got exit code %d, want %d and %q in:\n%s", line, s.name, r.code, code, texts, out)
+	}
+}
+
+// splitByOwnership waits until two of three machines have indexed a chain, and returns them and the third.
+func splitByOwnership(t *testing.T, machines []*served, c *chain) (owners []*served, other *served) {
+	t.Helper()
+	eventually(t, "two machines have the chain", func() error {
+		owners = nil
+		for _, m := range machines {
+			if strings.Contains(m.run(t, "status", "--publisher", c.id.String(), "--admin", m.Pool).stdout, c.head.String()) {
+				owners = append(owners, m)
+			} else {
+				other = m
+			}
+		}
+		if len(owners) != 2 {
+			return fmt.Errorf("%d have it", len(owners))
+		}
+		return nil
+	})
+	return owners, other
+}
+
+func TestEveryCommandWorksOnEveryMember(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	machines := startServePool(t, dir)
+	b := publishAndFind(t, machines[0].HTTP, "every command")
+	owners, _ := splitByOwnership(t, machines, b.chain)
+	tests := []struct {
+		line string
+		code int
+		want string
+	}{
+		{"find CID", 0, "PUB"},
+		{"announce --publisher PUB --addr ADDR --probe", 0, "seen from"},
+		{"status", 0, "PUB"},
+		{"status PUB", 0, "HEAD"},
+		{"status HEAD", 0, "indexed"},
+		{"status CID", 0, "Clients find it."},
+		{"status --state all", 0, "PUB"},
+		{"status --publisher PUB", 0, "at OWNER:"},
+		{"store status", 0, "only to the indexer of this machine"},
+		{"store compact", 0, "compact done"},
+		{"store check", 0, "0 damages"},
+		{"store repair", 0, "0 damages"},
+		{"store mark-whole", 0, "complete"},
+		{"snapshot DEST/one", 0, ""},
+		{"unfreeze", 0, "was not frozen"},
+		{"policy block STRANGER", 0, "STRANGER"},
+		{"policy show", 0, "STRANGER"},
+		{"policy allow STRANGER", 0, "STRANGER"},
+		{"policy publish STRANGER PUB", 0, "STRANGER"},
+		{"pool deny STRANGER", 0, "STRANGER"},
+		{"pool allow STRANGER", 0, "STRANGER"},
+		{"pool list", 0, "OWNER"},
+		{"pool events", 0, "PUB"},
+		{"pool history OWNER", 0, "active"},
+		{"pool plan", 0, ""},
+		{"pool explain PUB", 0, "owner"},
+		{"pool tasks", 0, ""},
+		{"pool advice", 0, ""},
+		{"pool advice exempt SELF", 0, ""},
+		{"pool advice include SELF", 0, ""},
+		{"pool name PUB example", 0, "example"},
+		{"pool replication PUB 2", 0, ""},
+		{"pool assign PUB", 0, ""},
+		{"pool rebalance off", 0, ""},
+		{"pool clean", 0, ""},
+		{"pool snapshot DEST/all", 0, "OWNER"},
+		{"pool rotate-token", 0, "OWNER"},
+		{"pool add find=http://OWNER ingest=http://OWNER admin=http://OWNER", 1, "--join"},
+		{"pool remove OWNER --dry-run", 1, "too few replicas"},
+		{"pool confirm absent", 1, "absent"},
+		{"pool tasks pause absent", 1, "absent"},
+		{"pool tasks resume absent", 1, "absent"},
+		{"pool tasks retry absent", 1, "absent"},
+		{"pool tasks skip absent --reason test", 1, "absent"},
+		{"pool tasks end absent", 1, "absent"},
+		{"pool withdraw absent", 1, "absent"},
+		{"ad resync STRANGER", 1, "no indexer of the pool has this publisher"},
+		{"ad requeue HEAD", 1, "HEAD"},
+		{"ad skip --publisher PUB HEAD", 1, "HEAD"},
+		// These come last, because they change the state of the pool.
+		{"ad resync example", 0, "OWNER"},
+		{"store reindex", 0, "reprocessing"},
+		{"pool move PUB OWNER OWNER", 1, ""},
+		{"pool drain SELF", 0, ""},
+		{"pool undrain SELF", 0, ""},
+		{"freeze", 0, "is frozen"},
+		{"pool unfreeze SELF", 0, ""},
+		{"pool freeze SELF", 0, "is frozen"},
+		{"unfreeze", 0, "ingests new content again"},
+	}
+	// TestManualUnderServe runs these, which take long or can be run only once.
+	covered := []string{"health", "pool page", "pool upgrade", "pool reindex", "store remove-provider"}
+	stranger := newChain(t, "stranger").id
+	for _, test := range tests {
+		covered = append(covered, test.line)
+		for _, m := range machines {
+			fill := strings.NewReplacer("PUB", b.id.String(), "HEAD", b.head.String(), "CID", raw(b.ads[0].mhs[0]).String(),
+				"ADDR", b.addr.String(), "OWNER", owners[0].Pool, "SELF", m.Pool, "STRANGER", stranger.String(), "DEST", m.dir+"-backup")
+			m.expect(t, fill.Replace(test.line), test.code, fill.Replace(test.want))
+			if test.line == "ad resync example" {
+				m.awaitIdle(t, b.chain)
+			}
+		}
+	}
+	for name, help := range commandHelp(t) {
+		if callsMember(help) && !slices.ContainsFunc(covered, func(line string) bool { return strings.HasPrefix(line+" ", name+" ") }) {
+			t.Errorf("signpost %s has --data, but this test does not run it", name)
+		}
+	}
+}
+
+// awaitIdle waits until no owner is syncing a chain.
+func (s *served) awaitIdle(t *testing.T, c *chain) {
+	t.Helper()
+	eventually(t, "the syncs have ended", func() error {
+		if out := s.run(t, "status", "--publisher", c.id.String()).stdout; strings.Contains(out, "working") {
+			return fmt.Errorf("got:\n%s", out)
+		}
+		return nil
+	})
+}
+
+func TestCommandsFindTheRightMember(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	machines := startServePool(t, dir)
+	b := publishAndFind(t, machines[0].HTTP, "right member")
+	id := b.id.String()
+	owners, other := splitByOwnership(t, machines, b.chain)
+
+	// The publisher does not serve the entries of its next advertisement yet.
+	mhs := multihashes("late", 3)
+	stuck := b.push(b.ad("late", newChain(t, "elsewhere").entries(mhs, 10)[0])).String()
+	b.announce(other.HTTP)
+	for _, owner := range owners {
+		other.awaitOutput(t, "status --publisher "+id+" --admin "+owner.Pool, "delayed     ad "+stuck)
+	}
+	other.expect(t, "status --publisher "+id, 0, owners[0].Pool, owners[1].Pool, "delayed     ad "+stuck)
+	watch := spawn(t, dir, "watch", "status", "--publisher", id, "--watch", "--json", "--data", other.dir)
+	watch.await(0, "progress of an owner", func(line []byte) bool {
+		var p struct{ Indexer string }
+		return json.Unmarshal(line, &p) == nil && p.Indexer == owners[1].Pool
+	})
+	watch.stop()
+	other.expect(t, "ad skip --publisher "+id+" "+stuck, 0, owners[0].Pool, owners[1].Pool)
+	b.entries(mhs, 10)
+	other.expect(t, "ad requeue "+stuck, 0, "will be retried at")
+	other.awaitOutput(t, "find "+raw(mhs[0]).String(), id)
+
+	// A command that names an indexer applies only to that one.
+	owners[0].expect(t, "ad resync "+id+" --admin "+other.Pool, 1, "never reached")
+
+	other.expect(t, "freeze", 0)
+	owners[0].expect(t, "unfreeze", 1, other.Pool+" is frozen", "--admin "+other.Pool, "--data "+owners[0].dir)
+	owners[0].expect(t, "unfreeze --admin "+owners[0].Pool, 0, "was not frozen")
+	owners[0].expect(t, "unfreeze --admin "+other.Pool, 0, "ingests new content again")
+
+	owners[0].kill()
+	eventually(t, "an assigner knows the owners", func() error {
+		if out := other.run(t, "status", "--publisher", id).stdout; !strings.Contains(out, "at "+owners[1].Pool+":") {
+			return fmt.Errorf("got:\n%s", out)
+		}
+		return nil
+	})
+	other.expect(t, "ad resync "+id, 1, "done at "+owners[1].Pool, "failed at "+owners[0].Pool)
+}
+
+func TestCommandsOnAMemberThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	machines := startServePool(t, workDir(t))
+	var primary, standby, last *served
+	eventually(t, "the machines agree on two assigners", func() error {
+		primary, standby, last = nil, nil, nil
+		for _, m := range machines {
+			d, err := membership.ReadDirectory(m.dir)
+			switch {
+			case err != nil:
+				return err
+			case d.Assigners.Primary.String() == m.ID:
+				primary = m
+			case d.Assigners.Standby.String() == m.ID:
+				standby = m
+			case d.Assigners.Standby != "":
+				last = m
+			}
+		}
+		if primary == nil || standby == nil || last == nil {
+			return errors.New("a role is vacant")
+		}
+		return nil
+	})
+	primary.signal(syscall.SIGSTOP)
+	last.awaitOutput(t, "pool list", last.Pool)
+	standby.signal(syscall.SIGSTOP)
+	last.expect(t, "health", 3, "cut off", primary.Pool, "this machine's indexer reports")
+	last.expect(t, "pool rebalance off", 1, "cut off")
+	last.expect(t, "store status", 0, "postings")
+	last.kill()
+	last.expect(t, "health", 3, "is signpost serve running")
+}
+
+func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []string{"deleted", "blocked", "denied provider", "denied content"} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			dir := workDir(t)
+			write := func(name, text string) string {
+				path := filepath.Join(dir, name)
+				if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				return path
+			}
+			s := startServed(t, dir, "index", "--allow-private", "--denylist", write("denylist", ""))
+			publisher := []string{"publish", "--data", filepath.Join(dir, "publisher"), "--listen", freeAddr(t), "--listen-p2p", "none",
+				"--announce", s.HTTP, "--find", s.HTTP}
+			publish := slices.Concat(publisher, []string{"--wait", write("file", cause)})
+			first := commandOK(t, publish...)
+			printed := func(pattern *regexp.Regexp) string { return pattern.FindStringSubmatch(first.stdout + first.stderr)[1] }
+			id, root := printed(serving), printed(published)
+			s.awaitOutput(t, "status --state all --json", `"Finds":"all"`)
+			switch cause {
+			case "deleted":
+				s.expect(t, "store remove-provider "+id, 0)
+			case "blocked":
+				s.expect(t, "policy block "+id, 0)
+			case "denied provider":
+				write("denylist", "provider "+id+" a reason\n")
+			case "denied content":
+				write("denylist", "multihash "+root+" a reason\n")
+			}
+			claim := regexp.MustCompile(`Clients find (it|all)|"Finds":"all"`)
+			for _, subject := range []string{root, id, printed(announced), "--state=all"} {
+				eventually(t, "status "+subject+" makes no claim", func() error {
+					if out := s.run(t, "status", subject, "--json").stdout; out == "" || claim.MatchString(out) {
+						return fmt.Errorf("got %q", out)
+					}
+					return nil
+				})
+			}
+			if r := command(t, publish...); r.code != 1 || strings.Contains(r.stdout+r.stderr, "indexed head") {
+				t.Errorf("publish --wait: got %+v, want exit code 1", r)
+			}
+			if r := commandOK(t, append(publisher, "--list", "--json")...); !strings.Contains(r.stdout, `"indexed":[]`) {
+				t.Errorf("publish --list: got %s, want no index", r.stdout)
+			}
+		})
+	}
+}
