@@ -1,14 +1,9 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -29,7 +24,7 @@ type troubledPool struct {
 	*pool
 	filling, hung *indexer
 	chains        []*chain
-	prometheus    string // the URL of the Prometheus server
+	prometheus    prometheusServer
 }
 
 func startTroubledPool(t *testing.T) *troubledPool {
@@ -105,70 +100,6 @@ func (p *troubledPool) trouble(t *testing.T) {
 	slow.announce(p.announce)
 }
 
-// startPrometheus starts a real Prometheus that scrapes the daemons every second, and returns its URL.
-func startPrometheus(t *testing.T, dir string, daemons ...string) string {
-	var targets []string
-	for _, d := range daemons {
-		targets = append(targets, hostport(d))
-	}
-	file, at := filepath.Join(dir, "prometheus.yml"), freeAddr(t)
-	config := fmt.Sprintf("scrape_configs: [{job_name: signpost, scrape_interval: 1s, static_configs: [{targets: ['%s']}]}]", strings.Join(targets, "', '"))
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), filepath.Join(filepath.Dir(promtool(t)), "prometheus"),
-		"--config.file", file, "--storage.tsdb.path", filepath.Join(dir, "prometheus"), "--web.listen-address", at)
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // Prometheus is killed when the test's context is canceled
-	return "http://" + at
-}
-
-// dashboard evaluates each query of the dashboard, and returns a line for each series, as
-// "title | legend | value".
-func (p *troubledPool) dashboard() (string, error) {
-	var board struct {
-		Panels []struct {
-			Title   string
-			Targets []struct{ Expr, LegendFormat string }
-		}
-	}
-	b, err := os.ReadFile("../doc/reference/dashboard.json")
-	if err = errors.Join(err, json.Unmarshal(b, &board)); err != nil {
-		return "", err
-	}
-	var lines strings.Builder
-	for _, panel := range board.Panels {
-		for _, q := range panel.Targets {
-			expr := strings.NewReplacer("$instance", ".*", "$__rate_interval", "20s").Replace(q.Expr)
-			a, err := get(p.prometheus+"/api/v1/query?query="+url.QueryEscape(expr), "")
-			var answer struct {
-				Data struct {
-					Result []struct {
-						Metric map[string]string
-						Value  [2]any
-					}
-				}
-			}
-			if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &answer) != nil {
-				return "", fmt.Errorf("%s: %s: %v", expr, a.body, err)
-			}
-			for _, series := range answer.Data.Result {
-				legend := q.LegendFormat
-				if legend == "" {
-					legend = fmt.Sprint(series.Metric)
-				}
-				for label, value := range series.Metric {
-					legend = strings.ReplaceAll(legend, "{{"+label+"}}", value)
-				}
-				fmt.Fprintf(&lines, "%s | %s | %s\n", panel.Title, legend, series.Value[1])
-			}
-		}
-	}
-	return lines.String(), nil
-}
-
 // TestScreensAnswerTheFourQuestions checks that the pool page, the terminal and the dashboard give the same answers to four
 // questions: Is the pool healthy? When will it be full? Which publisher is the slowest? Why are lookups slow? It also checks the
 // layout of the page in each state of the pool.
@@ -210,7 +141,7 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 			hung+` is down`, `backend-down`, `% of lookups fail`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
 			`slowest publisher is `+p.chains[3].id.String()+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
-		panels, err := p.dashboard()
+		panels, err := p.prometheus.dashboard()
 		says("the dashboard", panels, `Problems \| critical \| 1\n`, `Problems \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
 			`Time until full \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Lookup latency by indexer \| `+p.hung.Find+` does not answer \| [0-9]`,
 			`Publishers that lag for more than half an hour \| `+filling+` \| 0\n`)

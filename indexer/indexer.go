@@ -309,6 +309,10 @@ func (ix *Indexer) Run(ctx context.Context) error {
 			g.Go(func() error { return api.Serve(ctx, ln, h, ix.log) })
 		}
 	}
+	if share := ix.cfg.hooks.ShareMetrics; share != nil {
+		withdraw := share(ix.registry)
+		defer withdraw()
+	}
 	scrape := promhttp.HandlerFor(metrics.WithRuntime(ix.registry), promhttp.HandlerOpts{})
 	if ix.cfg.Find != nil {
 		g.Go(func() error {

@@ -279,6 +279,10 @@ func (f *Frontend) Run(ctx context.Context) error {
 		f.finder.AwaitHoldings(ctx) // connections wait in the listener's queue
 		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)
 	})
+	if share := f.cfg.hooks.ShareMetrics; share != nil {
+		withdraw := share(f.registry)
+		defer withdraw()
+	}
 	if f.cfg.Metrics != nil {
 		handler := f.board.Beside(promhttp.HandlerFor(metrics.WithRuntime(f.registry), promhttp.HandlerOpts{}))
 		g.Go(func() error { return api.Serve(ctx, f.cfg.Metrics, handler, f.log) })

@@ -1,5 +1,6 @@
 # Prometheus alert rules for Signpost. Add this file to rule_files in prometheus.yml.
-# The job name of every daemon must begin with signpost:
+# Each machine of signpost serve, and each separate daemon, is one target.
+# The job name must begin with signpost:
 #
 #   scrape_configs:
 #     - job_name: signpost

@@ -4,12 +4,17 @@ package hooks
 
 import (
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/admin"
 )
 
+// ShareMetrics passes a daemon's metrics to the process. The daemon calls withdraw when it stops.
+type ShareMetrics func(prometheus.Gatherer) (withdraw func())
+
 // Indexer has the hooks of an indexer.
 type Indexer struct {
+	ShareMetrics ShareMetrics
 	// CaughtUp is called once the indexer has caught up with the other replicas, or has given up waiting for that.
 	CaughtUp func()
 	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. The
@@ -22,6 +27,7 @@ type Indexer struct {
 
 // Frontend has the hooks of a frontend.
 type Frontend struct {
+	ShareMetrics ShareMetrics
 	// Members is called about every second. Lookups query the indexers that it returns, even if no assigner lists them.
 	Members func() []admin.PoolMember
 	// Ready makes /health fail with the given reason while it returns false. Lookups are still answered. Its argument is

@@ -17,7 +17,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/errgroup"
 
@@ -25,6 +24,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -44,8 +45,10 @@ type assignerRole struct {
 	member   *membership.Member
 	template assigner.Config
 	gossip   *gossip.Config // may be nil
-	metrics  net.Listener   // may be nil
 	log      *slog.Logger
+	// metrics and shareMetrics are nil if the machine serves no metrics.
+	metrics      net.Listener
+	shareMetrics hooks.ShareMetrics
 	// shared is true if the process runs other daemons, which a failure of the assigner must not stop.
 	shared bool
 
@@ -138,7 +141,6 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 		return err
 	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	cfg := r.config(current)
 	cfg.Registerer = registry
 	var gossipErr error
@@ -173,8 +175,10 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	}
 	g.Go(func() error { return r.transferIntents(ctx, list.assigner) })
 	if r.metrics != nil {
-		metrics := list.assigner.Health().Beside(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-		g.Go(func() error { return api.Serve(ctx, r.metrics, metrics, r.log) })
+		withdraw := r.shareMetrics(registry)
+		defer withdraw()
+		handler := list.assigner.Health().Beside(promhttp.HandlerFor(metrics.WithRuntime(registry), promhttp.HandlerOpts{}))
+		g.Go(func() error { return api.Serve(ctx, r.metrics, handler, r.log) })
 	}
 	g.Go(func() error {
 		defer stop()

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"log/slog"
 	"net"
-	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -45,18 +42,18 @@ type Config struct {
 	StoreFS   vfs.FS         // for the indexer; nil means the real file system
 	Gossip    *gossip.Config // for the assigner; may be nil
 	Announces net.Listener   // the public port of a machine without a frontend; may be nil
-	// Metrics may be nil. It serves the first daemon of the machine, and the others below /frontend and /assigner.
-	Metrics net.Listener
-	Audit   *admin.Audit
-	Log     *slog.Logger
+	Metrics   net.Listener   // for all daemons; may be nil
+	Audit     *admin.Audit
+	Log       *slog.Logger
 }
 
 // Node is the daemons of one machine.
 type Node struct {
-	cfg     Config
-	metrics http.Handler
-	tasks   []Task        // everything except the frontend
-	wait    time.Duration // for an assigner
+	cfg   Config
+	tasks []Task        // everything except the frontend
+	wait  time.Duration // for an assigner
+
+	shareFrontendMetrics hooks.ShareMetrics
 
 	indexer  indexerRole
 	caughtUp chan struct{} // see CaughtUp
@@ -82,12 +79,13 @@ func Open(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	metrics := &metricsPort{listener: cfg.Metrics}
 	access := cfg.Member.AdminAccess(cfg.Audit)
 	role := &assignerRole{member: cfg.Member, gossip: cfg.Gossip, log: cfg.Log, shared: cfg.Indexer != nil}
 	if ix := cfg.Indexer; ix != nil {
 		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
-		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
+		ix.Admin, ix.Access = cfg.Member.Listener(membership.Admin), access
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
 		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
 		n.indexer.hooks = hooks.Indexer{
@@ -95,6 +93,7 @@ func Open(cfg Config) (*Node, error) {
 			Members:          n.otherIndexers,
 			ComponentFailure: role.recentFailure,
 		}
+		n.indexer.cfg.Metrics, n.indexer.hooks.ShareMetrics = metrics.add("indexer")
 		if err := n.indexer.start(); err != nil {
 			return nil, err
 		}
@@ -102,12 +101,13 @@ func Open(cfg Config) (*Node, error) {
 	}
 	if f := cfg.Frontend; f != nil {
 		n.configureFrontend(f)
+		f.Metrics, n.shareFrontendMetrics = metrics.add("frontend")
 		f.AllowPrivate = f.AllowPrivate || cfg.Indexer != nil && settings.AllowPrivate
 	}
 	if cfg.Assigner != nil {
 		cfg.Assigner.Operating.Access = access
 		role.template = *cfg.Assigner
-		role.metrics = n.metricsListener("/assigner")
+		role.metrics, role.shareMetrics = metrics.add("assigner")
 		n.tasks = append(n.tasks, func(ctx context.Context) error {
 			n.awaitIndexer(ctx)
 			return role.run(ctx)
@@ -119,7 +119,7 @@ func Open(cfg Config) (*Node, error) {
 		})
 	}
 	if cfg.Metrics != nil {
-		n.tasks = append(n.tasks, func(ctx context.Context) error { return api.Serve(ctx, cfg.Metrics, n.metrics, cfg.Log) })
+		n.tasks = append(n.tasks, func(ctx context.Context) error { return api.Serve(ctx, cfg.Metrics, metrics.handler(), cfg.Log) })
 	}
 	return n, nil
 }
@@ -135,23 +135,8 @@ func (n *Node) hasContent(ctx context.Context) bool {
 	return len(assigned)+len(unassigned) > 0 || assignedErr != nil || err != nil
 }
 
-// metricsListener returns the listener for the metrics of one daemon, or nil.
-func (n *Node) metricsListener(prefix string) net.Listener {
-	if n.cfg.Metrics == nil {
-		return nil
-	}
-	point := mount.NewPoint(n.cfg.Metrics.Addr(), "no "+strings.TrimPrefix(prefix, "/")+" is running on this machine")
-	if n.metrics == nil {
-		n.metrics = point
-	} else {
-		n.metrics = api.Below(prefix+"/", http.StripPrefix(prefix, point), n.metrics)
-	}
-	return point
-}
-
 func (n *Node) configureFrontend(f *frontend.Config) {
 	member := n.cfg.Member
-	f.Metrics = n.metricsListener("/frontend")
 	f.IndexSecret, f.Announces = member.IndexSecret(), member.Announces()
 	f.CurrentAssigners = func() (urls []string) {
 		for _, machine := range member.Directory().AssignerMachines() {
@@ -225,6 +210,7 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 		AwaitMembers(ctx, client, n.cfg.Member.FindURL(), n.wait)
 	}
 	callbacks := hooks.Frontend{Members: func() []admin.PoolMember { return n.cfg.Member.Directory().Indexers() }}
+	callbacks.ShareMetrics = n.shareFrontendMetrics
 	if n.cfg.Indexer != nil {
 		callbacks.Ready = n.ready
 	}

@@ -1,0 +1,83 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+)
+
+// emptyWhileHealthy matches the dashboard's queries that have no result in a new and healthy pool of signpost serve. They show
+// problems, forecasts, and the filters of separate frontends.
+var emptyWhileHealthy = regexp.MustCompile(`state="unknown"|health_condition.* == 1|and on \(backend\)|_publisher_lag_seconds|` +
+	`freeze_forecast|pool_full|signpost_filter_`)
+
+func TestPrometheusWatchesServePool(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	var machines []*served
+	var disks, targets []string
+	for _, name := range []string{"first", "second", "third"} {
+		disk := smallDisk(t, filepath.Join(dir, name+"-disk"), 256<<20)
+		flags := []string{"--allow-private", "--listen-metrics", anyPort, "--freeze-at", "80", "--disk-reserve", "8MiB", "--away-for", "0"}
+		if len(machines) > 0 {
+			flags = append(flags, machines[0].joinFlags()...)
+		}
+		s := &served{dir: filepath.Join(disk, "data")}
+		s.process = spawn(t, dir, name, serveArgs(t, s.dir, flags...)...)
+		s.readyLine = s.ready()
+		machines, disks, targets = append(machines, s), append(disks, disk), append(targets, s.Metrics)
+	}
+	first, second, third := machines[0], machines[1], machines[2]
+	prometheus := startPrometheus(t, dir, targets...)
+	prometheus.await(t, "sum(up) == 3")
+	for n, s := range machines {
+		publishAndFind(t, s.HTTP, fmt.Sprint("watched ", n))
+		if a := mustGet(t, s.Metrics+"/assigner/metrics", ""); a.status != http.StatusOK {
+			t.Errorf("/assigner/metrics of %s has status %d, want 200", s.name, a.status)
+		}
+	}
+	repeat(t, 500*time.Millisecond, func(n int) {
+		_, _ = get(second.HTTP+"/cid/"+raw(multihashes(fmt.Sprint("absent ", n), 1)[0]).String(), "") // it only creates traffic
+	})
+
+	prometheus.await(t, `sum(signpost_assigner_survives_indexer_loss) == 2 unless on () count_over_time(ALERTS[5s])`)
+	queries, err := dashboardQueries()
+	if err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the dashboard has data", func() error {
+		var errs []error
+		for _, q := range queries {
+			result, err := prometheus.query(q.expr)
+			if err == nil && len(result) == 0 && !emptyWhileHealthy.MatchString(q.expr) {
+				err = fmt.Errorf("%s: no result for %s", q.title, q.expr)
+			}
+			errs = append(errs, err)
+		}
+		return errors.Join(errs...)
+	})
+
+	fires := func(alert string, at *served) {
+		t.Helper()
+		prometheus.await(t, fmt.Sprintf(`ALERTS{alertstate="firing", alertname=%q, instance=%q}`, alert, hostport(at.Metrics)))
+	}
+	// With one machine dead and one full, every publisher lacks a replica.
+	third.kill()
+	_, free := fileSystem(t, disks[1])
+	if err := os.WriteFile(filepath.Join(disks[1], "unrelated"), make([]byte, free-4<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	fires("SignpostDown", third)
+	fires("SignpostPoolNodeSilent", first)
+	fires("SignpostBackendDown", second)
+	fires("SignpostFrozen", second)
+	fires("SignpostNoSpace", second)
+	fires("SignpostUnderReplicated", first)
+	fires("SignpostWouldNotSurvive", first)
+	prometheus.await(t, "signpost_indexer_freeze_forecast_seconds == 0")
+}
