@@ -385,7 +385,7 @@ func TestTimeUntilFull(t *testing.T) {
 	plain := node
 	plain.Plain = true
 	for want, p := range map[string]*Pool{
-		"No growth":                {Nodes: []Node{node}},
+		"No forecast":              {Nodes: []Node{node}},
 		"Unknown":                  {Nodes: []Node{plain}},
 		"Full now 1 of 2 indexers": {Nodes: []Node{node, node}, Vitals: Vitals{FullNow: 1, FirstFullIn: time.Hour}},
 		"Full now no indexer can":  {Nodes: []Node{node}, Vitals: Vitals{FullNow: 1, PoolFull: true}},

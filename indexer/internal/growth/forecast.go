@@ -21,6 +21,10 @@ const (
 	forecastSoon = 20 * time.Minute
 	// forecastMin is how long a value must have been sampled before a forecast is made.
 	forecastMin = 5 * time.Second
+	// Until a value has been sampled for fullHistory, a forecast reaches at most earlyReach times as far ahead as the
+	// samples reach back. The files that a start creates thus predict nothing, but a disk that fills within minutes does.
+	fullHistory = 10 * time.Minute
+	earlyReach  = 30
 	// forecastMax is the longest time that a forecast may predict.
 	forecastMax = 365 * 24 * time.Hour
 )
@@ -83,7 +87,7 @@ func (f *Forecast) Rate() float64 { return f.minute.value() }
 
 // Until estimates the time until the value has grown by the given amount. It uses the short-term rate if that rate
 // gives a time below forecastSoon, and the long-term rate otherwise. It returns false if the estimate exceeds
-// forecastMax, or if there are too few samples.
+// forecastMax, or if the history is too short for it.
 func (f *Forecast) Until(amount float64) (time.Duration, bool) {
 	if amount <= 0 {
 		return 0, true
@@ -95,7 +99,11 @@ func (f *Forecast) Until(amount float64) (time.Duration, bool) {
 	if f.Rate()*forecastSoon.Seconds() > amount {
 		rate = f.Rate()
 	}
-	if rate > 0 && amount/rate < forecastMax.Seconds() {
+	reach := forecastMax
+	if f.Observed() < fullHistory {
+		reach = earlyReach * f.Observed()
+	}
+	if rate > 0 && amount/rate < reach.Seconds() {
 		return time.Duration(amount / rate * float64(time.Second)), true
 	}
 	return 0, false

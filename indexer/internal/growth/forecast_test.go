@@ -21,7 +21,9 @@ func TestForecast(t *testing.T) {
 		{"steady, just begun", 3, func(s float64) float64 { return 10 * s }, 10, 0},
 		{"steady", 6, func(s float64) float64 { return 10 * s }, 10, 100 * time.Second},
 		{"steady for long", 600, func(s float64) float64 { return 10 * s }, 10, 100 * time.Second},
-		{"so slow that it takes years", 60, func(s float64) float64 { return s * 1e-5 }, 1e-5, 0},
+		{"slow, just begun", 60, func(s float64) float64 { return s / 100 }, 0.01, 0},
+		{"slow for long", 600, func(s float64) float64 { return s / 100 }, 0.01, 100_000 * time.Second},
+		{"so slow that it takes years", 600, func(s float64) float64 { return s * 1e-5 }, 1e-5, 0},
 		{"up and down by compactions", 600, func(s float64) float64 { return 10*s + 50*math.Sin(s) }, 10, 100 * time.Second},
 		{"stopped half a day ago", 43200, func(s float64) float64 { return min(s, 60) }, 0, 0},
 	} {
