@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/redact"
 )
 
 var (
@@ -77,7 +79,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	a, err := readAnnounce(w, r)
 	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
+		http.Error(w, redact.ReadError(err), http.StatusBadRequest)
 		return
 	}
 	switch err := h.fn(r.Context(), a); {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/redact"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -194,7 +195,7 @@ func (p *Pool) ServeProvider(w http.ResponseWriter, r *http.Request) {
 	case info != nil:
 		api.JSONBytes(w, http.StatusOK, info)
 	case partial != nil:
-		api.Error(w, http.StatusServiceUnavailable, partial.Error())
+		api.Error(w, http.StatusServiceUnavailable, "no answer from "+redact.Indexers(partial.Missing))
 	default:
 		api.Error(w, http.StatusNotFound, "provider not found")
 	}

@@ -49,7 +49,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/process"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/redact"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -239,7 +239,7 @@ func (f *Finder) Ready() (ready bool, why string) {
 	case len(silent) < all:
 		return true, ""
 	}
-	return false, "no answer from " + text.Some(silent, maxNamed, ", ")
+	return false, "no answer from " + redact.Indexers(silent)
 }
 
 // Silent returns the names of the backends that have not responded within the last 10 s, and the total number of
@@ -256,9 +256,6 @@ func (f *Finder) silent(withJoining bool) (silent []string, all int) {
 	}
 	return silent, len(links)
 }
-
-// maxNamed is the maximum number of unresponsive backends that Ready names.
-const maxNamed = 10
 
 // observe records one request to a backend in the metrics. It ignores a request that was cancelled because the client
 // disconnected, which says nothing about the backend. It records no latency for a request that the circuit breaker

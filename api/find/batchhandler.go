@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/redact"
 )
 
 // maxBatchBody is the maximum size of a batch request. It allows MaxBatch keys of the maximum length.
@@ -79,7 +80,7 @@ func (h *handler) readBatch(w http.ResponseWriter, r *http.Request, q any) bool 
 		api.Error(w, http.StatusRequestEntityTooLarge, fmt.Sprintf(
 			"the request exceeds %d bytes: send at most %d keys in one batch", maxBatchBody, MaxBatch))
 	case err != nil:
-		api.Error(w, http.StatusBadRequest, "cannot read the request body: "+err.Error())
+		api.Error(w, http.StatusBadRequest, "cannot read the request body: "+redact.ReadError(err))
 	default:
 		if err = json.Unmarshal(body, q); err != nil {
 			api.Error(w, http.StatusBadRequest,

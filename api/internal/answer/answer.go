@@ -13,8 +13,10 @@ package answer
 import (
 	"errors"
 	"net/http"
+	"strings"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/redact"
 )
 
 // These headers are re-exported and documented by package find.
@@ -74,7 +76,7 @@ func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome s
 	if partial, ok := errors.AsType[isPartial](err); ok {
 		names := partial.Header()
 		header.Set(HeaderPartial, names)
-		text += ": no answer from " + names
+		text += ": no answer from " + redact.Indexers(strings.Split(names, ", "))
 	}
 	api.Error(w, http.StatusServiceUnavailable, text)
 	return "undecided"

@@ -34,7 +34,15 @@ func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
 		return nil, err
 	}
 	result, err := t.cfg.Links.Probe(ctx, URL(owner), an)
-	return json.RawMessage(result), err
+	if err == nil {
+		return json.RawMessage(result), nil
+	}
+	// The sender of the announce gets the error, which must not name the indexer's address.
+	t.log.Debug("probe failed", "publisher", an.Publisher.ID, "err", err)
+	if refusal, ok := errors.AsType[*message.StatusError](err); ok && refusal.Body != "" {
+		return nil, errors.New("the indexer that has this publisher did not test it: " + refusal.Body)
+	}
+	return nil, errors.New("the indexer that has this publisher did not respond: try again later")
 }
 
 // awaitOwner waits until the publisher has an owner, and returns the owner's ingest URL. It fails if the owner is down.

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/redact"
 )
 
 // announceTimeout is how long an announce waits for one assigner before it is sent to the other.
@@ -38,7 +39,7 @@ func (f forwarder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 			status = http.StatusRequestEntityTooLarge
 		}
-		api.Error(w, status, err.Error())
+		api.Error(w, status, redact.ReadError(err))
 		return
 	}
 	assigners := f.m.Directory().AssignerMachines()
