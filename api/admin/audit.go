@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/felixge/httpsnoop"
@@ -39,7 +40,8 @@ func OpenAudit(file string, log *slog.Logger) (*Audit, error) {
 	if _, err := w.Write(nil); err != nil { // check that the file can be opened
 		return nil, err
 	}
-	a.log, a.closer = slog.New(slog.NewMultiHandler(a.log.Handler(), slog.NewJSONHandler(w, nil))), w
+	everything := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: slog.LevelDebug})
+	a.log, a.closer = slog.New(slog.NewMultiHandler(a.log.Handler(), everything)), w
 	return a, nil
 }
 
@@ -69,11 +71,20 @@ func (a *Audit) logChanges(h http.Handler, caller Caller) http.Handler {
 		}
 		start, m := time.Now(), httpsnoop.Metrics{Code: http.StatusOK}
 		defer func() { // deferred, so that the request is logged even if h panics
-			a.write(slog.LevelInfo, r, "admin action", "caller", caller.Name, "role", caller.Right.String(),
+			a.write(actionLevel(r), r, "admin action", "caller", caller.Name, "role", caller.Right.String(),
 				"status", m.Code, "elapsed", time.Since(start))
 		}()
 		m.CaptureMetrics(w, func(w http.ResponseWriter) { h.ServeHTTP(w, r) })
 	})
+}
+
+// actionLevel returns the log level of an action. The requests that assigners send periodically, or for every publisher, would bury
+// everything else in the daemon's log. The assigner reports those that fail.
+func actionLevel(r *http.Request) slog.Level {
+	if path := r.URL.Path; strings.HasPrefix(path, PoolMapPath) || path == PoolStatePath || path == openPath {
+		return slog.LevelDebug
+	}
+	return slog.LevelInfo
 }
 
 func (a *Audit) refused(r *http.Request, caller string, err error) {

@@ -26,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/loglimit"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -118,7 +119,7 @@ func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
 	if err := level.UnmarshalText([]byte(c.String(flagLogLevel))); err != nil {
 		return nil, nil, misused("--%s %q: use debug, info, warn or error", flagLogLevel, c.String(flagLogLevel))
 	}
-	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: level})), level, nil
+	return slog.New(loglimit.Handler(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: level}))), level, nil
 }
 
 // isRequiredListener reports whether a listener flag is mandatory, and so cannot be "none".

@@ -2,9 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"net"
-	"path/filepath"
 	"slices"
 
 	"github.com/urfave/cli/v2"
@@ -85,22 +82,9 @@ func runServe(s *service) error {
 		daemons.Gossip.Key = member.Key()
 	}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
-		printNextSteps(c, member, public)
+		printBanner(c, member, public, cfg.indexer.DiskQuotaBytes, n.Follows())
 		live := frontendLive(n.Frontend, *daemons.Frontend)
 		live[flagFreezeAt] = func(c *cli.Context) { n.SetFreezePercent(c.Float64(flagFreezeAt)) }
 		return live
 	})
-}
-
-// printNextSteps tells the operator of a pool's only machine how to use it, and how to add another.
-func printNextSteps(c *cli.Context, member *membership.Member, public net.Listener) {
-	if d := member.Directory(); len(d.Machines) > 1 || d.Assigners.Primary != member.Self().ID {
-		return
-	}
-	dir := c.String(flagData)
-	fmt.Fprintf(c.App.ErrWriter, "\nsignpost serve: an index on one machine, data in %s\n", dir)
-	fmt.Fprintf(c.App.ErrWriter, "  lookups and announces  %s\n", baseURL(public))
-	fmt.Fprintf(c.App.ErrWriter, "  state                  signpost pool list --data %s\n", dir)
-	fmt.Fprintf(c.App.ErrWriter, "To add a machine, copy %s to it, and run this there:\n", filepath.Join(dir, membership.TokenFile))
-	fmt.Fprintf(c.App.ErrWriter, "  signpost serve --data DIR --join %s --token-file %s\n\n", member.Self().Address, membership.TokenFile)
 }

@@ -34,7 +34,7 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 			return
 		}
 	}
-	t.log.Info("asking an indexer to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
+	t.log.Debug("asking an indexer to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
 	for _, publisher := range owned {
 		t.poll(ix, publisher, nil)
 		if !wait.For(ctx, pollSpread/time.Duration(len(owned))) {

@@ -123,8 +123,11 @@ func (l *Log) write(e Event) {
 
 // logFields returns the log level and attributes for the event.
 func (e Event) logFields() (level slog.Level, attrs []slog.Attr) {
-	if e.Error != "" {
+	switch {
+	case e.Error != "":
 		level = slog.LevelWarn
+	case e.Kind == "assign": // a new follower assigns thousands of publishers in its first seconds
+		level = slog.LevelDebug
 	}
 	return level, slices.DeleteFunc([]slog.Attr{
 		slog.String("what", e.Text), slog.String("publisher", e.Publisher.String()), slog.String("indexer", e.Indexer.String()),

@@ -117,7 +117,7 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 		if errs[id] = err; err == nil {
 			k.cfg.Liveness.Assigned(id)
 			k.cfg.Liveness.Sync(peer.AddrInfo{ID: id})
-			k.cfg.Log.Info("publisher owned", "publisher", id)
+			k.cfg.Log.Debug("publisher owned", "publisher", id)
 		}
 	}
 	return errs

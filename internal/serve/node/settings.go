@@ -49,3 +49,9 @@ func settingsOf(d *membership.Directory) (Settings, error) {
 	s.Replication = max(min(s.Replication, len(d.Indexers())), 1)
 	return s, nil
 }
+
+// Follows returns the URLs of the indexes that the pool follows, whichever machine they were given to.
+func (n *Node) Follows() []string {
+	s, _ := settingsOf(n.cfg.Member.Directory()) // Open and the assigner report invalid settings
+	return s.Follow
+}

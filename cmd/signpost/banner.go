@@ -1,0 +1,58 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/service/follow"
+)
+
+const bannerWidth = 80
+
+// printBanner tells the operator of signpost serve what has started, and how to use it. quota is 0 if there is none.
+func printBanner(c *cli.Context, member *membership.Member, public net.Listener, quota int64, follows []string) {
+	dir, d := c.String(flagData), member.Directory()
+	alone := len(d.Machines) == 1
+	title := "an index on one machine"
+	if !alone {
+		title = fmt.Sprintf("one of the %d machines of an index", len(d.Machines))
+	}
+	limit := "none; --" + flagDiskQuota + " sets one"
+	if quota > 0 {
+		limit = humanize.IBytes(uint64(quota))
+	}
+
+	var b strings.Builder
+	fmt.Fprintf(&b, "signpost serve: %s, data in %s\n", title, dir)
+	fmt.Fprintf(&b, "  lookups and announces  %s\n", describeListener(public, member.Address()))
+	fmt.Fprintf(&b, "  pool port              %s\n", member.Address())
+	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(follows), ", "), "no other index"))
+	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
+	fmt.Fprintf(&b, "  state                  signpost pool list --data %s\n", dir)
+	if alone {
+		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", filepath.Join(dir, membership.TokenFile))
+		fmt.Fprintf(&b, "  signpost serve --data DIR --join %s --token-file %s\n", member.Address(), membership.TokenFile)
+	}
+	rule := strings.Repeat("=", bannerWidth)
+	fmt.Fprintf(c.App.ErrWriter, "\n%s\n%s%s\n\n", rule, &b, rule) // a single write, so that no log line interrupts it
+}
+
+// describeListener returns the URL of a listener. For one that is bound to all interfaces, it says so, and takes the host from the
+// address at which other machines reach this one.
+func describeListener(ln net.Listener, machineAddress string) string {
+	u, err := url.Parse(baseURL(ln))
+	if err != nil || !ln.Addr().(*net.TCPAddr).IP.IsUnspecified() {
+		return baseURL(ln)
+	}
+	host, _, _ := net.SplitHostPort(machineAddress) // the member has validated it
+	u.Host = net.JoinHostPort(host, u.Port())
+	return fmt.Sprintf("%s, on all interfaces (%s)", u, ln.Addr())
+}
