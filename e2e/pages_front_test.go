@@ -497,7 +497,7 @@ func (s *pageStory) seesProviders(tb *tab) {
 // not get in time, so seesSize reloads it until they appear.
 func (s *pageStory) seesSize(tb *tab) {
 	tb.t.Helper()
-	size := regexp.MustCompile(`(?s)multihashes in the index, including replicas\s+[0-9]+\s+providers\s+14\s+newest advertisement\s+(now|[0-9]+ (second|minute)s? ago)\s+from announce to indexed\s+[0-9.]+ m?s`)
+	size := regexp.MustCompile(`(?s)multihashes in the index\s+[0-9]+\s+providers\s+14\s+newest advertisement\s+(now|[0-9]+ (second|minute)s? ago)\s+from announce to indexed\s+[0-9.]+ m?s`)
 	eventually(tb.t, "the page tells of the pool", func() error {
 		text := read(tb, "text", chromedp.Text(pageBody))
 		if size.MatchString(text) {

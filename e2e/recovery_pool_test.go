@@ -85,7 +85,7 @@ func TestPoolIsRestored(t *testing.T) {
 	dir := workDir(t)
 	first := startServed(t, dir, "first", "--allow-private", "--replication", "1")
 	live := []*served{first, startServed(t, dir, "second", first.joinFlags()...), startServed(t, dir, "third", first.joinFlags()...)}
-	first.awaitOutput(t, "pool list", live[1].Pool, live[2].Pool, "standby assigner")
+	first.awaitOutput(t, "pool list", live[1].Pool, live[2].Pool, "  standby")
 	dead, lostEntries, gap := newLedger(t, "dead"), newLedger(t, "loses entries"), newLedger(t, "has a gap")
 	ledgers := []*ledger{dead, lostEntries, gap}
 	for n, b := range ledgers {
@@ -178,7 +178,7 @@ func TestMachineIsRestoredIntoItsPool(t *testing.T) {
 	dir := workDir(t)
 	first := startServed(t, dir, "first", "--allow-private")
 	second := startServed(t, dir, "second", first.joinFlags()...)
-	second.awaitOutput(t, "pool list", second.Pool, "standby assigner")
+	second.awaitOutput(t, "pool list", second.Pool, "  standby")
 	publisher := newLedger(t, "allowed again").id.String()
 	commandOK(t, "pool", "deny", publisher, "--data", first.dir)
 	backup := filepath.Join(dir, "backup")

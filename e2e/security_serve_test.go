@@ -30,7 +30,7 @@ func TestServePool(t *testing.T) {
 	p := &threatPool{dir: workDir(t)}
 	p.primary = p.start(t, "primary", "--allow-private")
 	p.standby = p.start(t, "standby", p.primary.joinFlags()...)
-	p.primary.awaitOutput(t, "pool list", "standby assigner  "+p.standby.Pool)
+	p.primary.awaitOutput(t, "pool list", p.standby.Pool, "  standby")
 	p.forward = p.start(t, "forward", p.primary.joinFlags()...)
 	p.content = publishAndFind(t, p.forward.HTTP, "content")
 	p.primary.awaitOutput(t, "health", "the pool would survive")

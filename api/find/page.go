@@ -54,6 +54,7 @@ type searchPage struct {
 	Script         template.JS
 	Answer         *pageAnswer   // nil if there is no query
 	Size           *pageSize     // nil if unknown
+	Multihashes    string        // the size of the index without replicas; empty if unknown
 	Overview       template.HTML // describes a complete index; empty if there is a query
 	Browsing       bool          // the visitor has sorted or paged the overview, so the search box must not take the focus
 	CID, Multihash string        // used in the examples; taken from the query if it is a CID
@@ -96,14 +97,18 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	if p.Complete {
 		p.Top = webui.Top("/", webui.Frontend...)
 	}
+	index := webui.IndexOf(r)
 	status := http.StatusOK
 	if p.Query != "" {
 		p.Answer, status = h.search(r.Context(), p.Query, p.Size)
 		if p.Answer.CID.Defined() {
 			p.CID = p.Answer.CID.String()
 		}
-	} else {
-		p.Overview = webui.Section(r)
+	} else if index != nil {
+		p.Overview = index.Overview(r)
+		if n, known := index.Multihashes(); known {
+			p.Multihashes = humanize.Comma(n)
+		}
 		p.Browsing = r.URL.Query().Has("sort")
 	}
 	p.Multihash = cid.MustParse(p.CID).Hash().B58String()

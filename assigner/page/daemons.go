@@ -2,7 +2,7 @@ package page
 
 import "time"
 
-// Daemon is an assigner or a frontend.
+// Daemon is an assigner or a frontend. If it has the name of a Node, the page shows both in one row, as a machine.
 type Daemon struct {
 	Name   string        // host and port
 	Role   string        // for an assigner: "primary" or "standby"

@@ -94,9 +94,13 @@ var (
 	pageTemplate = template.Must(template.New("page").Funcs(templateFuncs).ParseFS(files, "*.html"))
 	script       = template.JS(pageJS)
 	head         = webui.Head("Signpost pool")
-	top          = webui.Top("", webui.Link{URL: "#nodes", Text: "Indexers"}, webui.Link{URL: "#publishers", Text: "Publishers"},
-		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
 )
+
+// navigation returns the header of the page, given the title of the table of indexers.
+func navigation(nodes string) template.HTML {
+	return webui.Top("", webui.Link{URL: "#nodes", Text: nodes}, webui.Link{URL: "#publishers", Text: "Publishers"},
+		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
+}
 
 // pageData holds the data that is passed to the templates.
 type pageData struct {
@@ -107,6 +111,9 @@ type pageData struct {
 	Shown  []Node // the indexers on this page
 	Page   int    // starts at 1
 	Pages  int
+
+	Daemons  daemonLayout
+	RowTitle string // what a row of the table of indexers stands for
 
 	Publisher string // the publisher search term
 	Problem   string // why the search failed
@@ -170,7 +177,12 @@ func Handler(cfg Config) http.Handler {
 
 // templateData returns the template data and the HTTP status for the query q.
 func templateData(cfg Config, q url.Values) (*pageData, int) {
-	s := &pageData{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, Top: top, JS: script}
+	s := &pageData{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, JS: script, RowTitle: "Indexer"}
+	s.Daemons = layOutDaemons(s.Pool)
+	if s.Daemons.HasMachines() {
+		s.RowTitle = "Machine"
+	}
+	s.Top = navigation(s.RowTitle + "s")
 	s.Nodes = byUrgency(s.Pool.Nodes)
 	s.Pages = max(1, (len(s.Nodes)+NodesShown-1)/NodesShown)
 	s.Page, _ = strconv.Atoi(q.Get("page"))

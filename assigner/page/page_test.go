@@ -19,6 +19,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 func newID(t testing.TB) peer.ID {
@@ -465,11 +466,18 @@ func TestEventsAreFoundByAPeerIDInCIDForm(t *testing.T) {
 	}
 }
 
-func TestFirstLineSaysWhetherThePoolWouldSurvive(t *testing.T) {
-	p := &Pool{Vitals: Vitals{Survival: "the pool would not survive"}, Problems: []Problem{{Severity: "critical"}}}
-	body := textOf(t, get(t, ReadOnly, p, nil, "part=live"))
-	shown := strings.TrimSpace(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(body, ""))
-	if want := "The pool would not survive.\n1 critical"; !strings.HasPrefix(shown, want) {
-		t.Errorf("got %.100q, want it to start with %q", shown, want)
+func TestPageHasOneHeadline(t *testing.T) {
+	one, two := []Node{{Name: "a"}}, []Node{{Name: "a"}, {Name: "b"}}
+	atRisk := Vitals{Survival: "the pool would not survive"}
+	for want, p := range map[string]*Pool{
+		"1 critical The pool would not survive.":          {Nodes: two, Vitals: atRisk, Problems: []Problem{{Severity: "critical"}}},
+		"Not fully redundant The pool would not survive.": {Nodes: two, Vitals: atRisk},
+		"All is well The pool would survive.":             {Nodes: two, Vitals: Vitals{Survives: true, Survival: "the pool would survive"}},
+		"All is well The index is on one machine":         {Nodes: one, Vitals: Vitals{Survival: judge.OneReplica}},
+		"All is well The pool is set to keep one replica": {Nodes: two, Vitals: Vitals{Survival: judge.OneReplica}},
+	} {
+		if got := visibleText(t, p); !strings.HasPrefix(got, want) {
+			t.Errorf("got %.100q, want it to start with %q", got, want)
+		}
 	}
 }

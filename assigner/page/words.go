@@ -44,6 +44,7 @@ var templateFuncs = template.FuncMap{
 	"state":       stateOf,
 	"daemonClass": daemonClass,
 	"percent":     frontends.Percent,
+	"redundancy":  redundancy,
 	"headline":    headline,
 	"next":        func(n int) int { return n + 1 },
 	"before":      func(n int) int { return n - 1 },
@@ -144,7 +145,22 @@ func headline(p *Pool) severityStyle {
 	if said := p.Doubt(); said != "" {
 		return severityStyle{"warn", said}
 	}
+	zoned := slices.ContainsFunc(p.Nodes, func(n Node) bool { return n.Zone != "" })
+	if p.Survival != "" && p.Survival != judge.OneReplica && (!p.Survives || zoned && !p.SurvivesZone) {
+		return severityStyle{"warn", "Not fully redundant"}
+	}
 	return severityStyle{"ok", "All is well"}
+}
+
+// redundancy returns the sentence below the headline, which says what the loss of an indexer would mean.
+func redundancy(p *Pool) string {
+	switch {
+	case p.Survival != judge.OneReplica:
+		return p.SurvivalSentence()
+	case len(p.Nodes) == 1:
+		return "The index is on one machine, so it has one replica."
+	}
+	return "The pool is set to keep one replica, so an indexer's content is not found while it is down."
 }
 
 // cut reduces a string from an untrusted source to one line of at most maxText characters.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/assigner"
@@ -11,18 +12,61 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// daemonTable formats a table of the pool's assigners and frontends. It returns "" if the only such daemon is the
-// assigner that was queried.
+// machineColumns are the additional columns of the table of indexers in a pool of signpost serve.
+var machineColumns = []string{"assigner", screen.WideOnly + "lookups/s", screen.WideOnly + "p99", screen.WideOnly + "failed"}
+
+// runsFrontend reports whether a frontend is in the same process as an indexer.
+func runsFrontend(m assigner.Member, f frontends.Frontend) bool {
+	return f.Machine != "" && f.Machine == text.Host(m.Admin)
+}
+
+// separateDaemons returns the assigners and frontends that are not in the process of an indexer.
+func separateDaemons(p assigner.PoolPage) ([]assigners.Assigner, []frontends.Frontend) {
+	otherAssigners, otherFrontends := slices.Clone(p.Assigners), slices.Clone(p.Frontends)
+	for _, m := range p.Members {
+		otherAssigners = slices.DeleteFunc(otherAssigners, func(a assigners.Assigner) bool { return a.SharesPortWith(m.Admin) })
+		otherFrontends = slices.DeleteFunc(otherFrontends, func(f frontends.Frontend) bool { return runsFrontend(m, f) })
+	}
+	return otherAssigners, otherFrontends
+}
+
+// hasMachines reports whether any indexer shares its process with another daemon.
+func hasMachines(p assigner.PoolPage) bool {
+	otherAssigners, otherFrontends := separateDaemons(p)
+	return len(otherAssigners) < len(p.Assigners) || len(otherFrontends) < len(p.Frontends)
+}
+
+// machineCells returns the values of machineColumns for an indexer. It gives the state of an assigner only if that is unusual for its role.
+func machineCells(p assigner.PoolPage, m assigner.Member) []any {
+	var role, rate, p99, failed string
+	if i := slices.IndexFunc(p.Assigners, func(a assigners.Assigner) bool { return a.SharesPortWith(m.Admin) }); i >= 0 {
+		a := p.Assigners[i]
+		role = api.PlainText(a.Role, maxStateShown)
+		if !a.Running() || (a.Role == assigners.Primary) != (a.State == assigners.Active) {
+			role += ", " + api.PlainText(a.State, maxStateShown)
+		}
+	}
+	for _, f := range p.Frontends {
+		if runsFrontend(m, f) && f.State == frontends.Up {
+			rate, p99, failed = text.Rate(f.PerSecond), latency(f.Seconds99), frontends.Percent(f.FailedShare)
+		}
+	}
+	return []any{role, rate, p99, failed}
+}
+
+// daemonTable formats a table of the pool's separate assigners and frontends. It returns "" if there are none, or if the only such
+// daemon is the assigner that was queried.
 func daemonTable(s screen.Layout, p assigner.PoolPage) string {
-	if len(p.Assigners)+len(p.Frontends) <= 1 {
+	otherAssigners, otherFrontends := separateDaemons(p)
+	if len(p.Assigners)+len(p.Frontends) <= 1 || len(otherAssigners)+len(otherFrontends) == 0 {
 		return ""
 	}
 	var rows [][]any
-	for _, a := range p.Assigners {
+	for _, a := range otherAssigners {
 		state := daemonState(a.State, a.State == assigners.Down, a.SilentSeconds)
 		rows = append(rows, []any{api.PlainText(a.Role, maxStateShown) + " assigner", text.Host(a.URL), state, "", "", "", ""})
 	}
-	for _, f := range p.Frontends {
+	for _, f := range otherFrontends {
 		row := []any{"frontend", f.Address, daemonState(f.State, f.State == frontends.Down, f.SilentSeconds), "", "", "", ""}
 		if f.State == frontends.Up {
 			failed, partial := frontends.Percent(f.FailedShare), frontends.Percent(f.PartialShare)
@@ -48,7 +92,8 @@ func latency(seconds float64) string {
 }
 
 // measuredTable formats a table of lookup latency and failures for each indexer, as frontends measure them. For each
-// indexer it shows the worst measurement. It returns "" if there are no measurements.
+// indexer it shows the worst measurement. It returns "" if there are no measurements, and for a pool of machines, each of which
+// has only one row.
 func measuredTable(s screen.Layout, p assigner.PoolPage) string {
 	var rows [][]any
 	for _, m := range p.Members {
@@ -58,7 +103,7 @@ func measuredTable(s screen.Layout, p assigner.PoolPage) string {
 			rows = append(rows, []any{name, state, latency(ix.Seconds99), frontends.Percent(ix.FailedShare), frontend})
 		}
 	}
-	if len(rows) == 0 {
+	if len(rows) == 0 || hasMachines(p) {
 		return ""
 	}
 	return "\n" + s.Table([]string{"lookups at", "result", "p99", "failed", "worst at frontend"}, rows)

@@ -66,6 +66,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	var rows [][]any
 	copies := ""
+	machines := hasMachines(p)
 	zoned := slices.ContainsFunc(p.Members, func(m assigner.Member) bool { return m.Zone != "" })
 	for _, m := range p.Members {
 		copies += copyLines(m.Copies) + waitingLine(m)
@@ -85,6 +86,9 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		owned, held := humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers-m.Owned))
 		name := indexerName(s, m.ID, m.Admin)
 		row := []any{name, addressOf(m.Admin), state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)}
+		if machines {
+			row = slices.Insert(row, len(row)-1, machineCells(p, m)...)
+		}
 		if zoned {
 			row = slices.Insert(row, zoneColumn, any(api.PlainText(m.Zone, maxZoneShown)))
 		}
@@ -101,11 +105,15 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",
 		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
 	}
+	if machines {
+		head = slices.Insert(head, len(head)-1, machineColumns...)
+	}
 	if zoned {
 		head = slices.Insert(head, zoneColumn, "zone")
 	}
 	var survival screen.Text
-	if p.Vitals.Survival != "" { // an older assigner does not send it
+	singleMachine := len(p.Members) == 1 && p.Vitals.Survival == judge.OneReplica
+	if p.Vitals.Survival != "" && !singleMachine { // an older assigner does not send it
 		survival.Line("%s", p.Vitals.Survival)
 	}
 	return survival.String() +

@@ -69,6 +69,8 @@ type statusReport struct {
 	Standings      map[judge.State]int    `json:",omitempty"`
 	// Progress has an entry for each owner of the publisher in --publisher, if the command has only --data.
 	Progress []indexerProgress `json:",omitempty"`
+
+	size string // see describeSize
 }
 
 func runStatus(c *cli.Context) error {
@@ -232,6 +234,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 		r.ProviderStates = providerStates(c, s.find, r.Providers)
 		if st, err := s.find.Stats(c.Context); err == nil {
 			r.Stats = &st
+			r.size = describeSize(c, st)
 		}
 	}
 	if s.node == nil {
@@ -289,9 +292,7 @@ func statusText(s screen.Layout, r statusReport) (all string) {
 		all += fmt.Sprintf("content: %s; --%s %s lists them\n", judge.Count(r.Standings), flagState, states.All)
 	}
 	all += followingText(s, r.Following)
-	if r.Stats != nil {
-		all += fmt.Sprintf("about %s index entries\n", humanize.Comma(r.Stats.EntriesEstimate))
-	}
+	all += r.size
 	if r.Providers != nil {
 		all += providerTable(s, r.Providers, r.ProviderStates)
 	}

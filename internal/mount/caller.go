@@ -14,3 +14,16 @@ func Caller(ctx context.Context) string {
 	name, _ := ctx.Value(callerKey{}).(string)
 	return name
 }
+
+type machineKey struct{}
+
+// WithMachine returns the context for a request from a member of the pool, which others reach at the given host:port.
+func WithMachine(ctx context.Context, address string) context.Context {
+	return context.WithValue(ctx, machineKey{}, address)
+}
+
+// Machine returns the address from WithMachine, or "" if there is none.
+func Machine(ctx context.Context) string {
+	address, _ := ctx.Value(machineKey{}).(string)
+	return address
+}

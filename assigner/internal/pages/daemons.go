@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -128,11 +129,14 @@ func (ps *Pages) addDaemons(p *page.Pool, known []pool.Seen) {
 	}
 	for n, a := range ps.Assigners() {
 		d := page.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
+		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return a.SharesPortWith(m.Admin) }); i >= 0 {
+			d.Name = known[i].Host()
+		}
 		p.Assigners = append(p.Assigners, d)
 	}
 	for _, f := range v.all {
 		p.Frontends = append(p.Frontends, page.Daemon{
-			Name: f.Address, State: f.State, Silent: seconds(f.SilentSeconds),
+			Name: cmp.Or(f.Machine, f.Address), State: f.State, Silent: seconds(f.SilentSeconds),
 			Lookups: f.PerSecond, LookupSeconds: f.Seconds99, FailedShare: f.FailedShare, PartialShare: f.PartialShare,
 			Cause: frontends.Cause(f.Indexers, v.name),
 		})

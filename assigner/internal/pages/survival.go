@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -73,7 +74,7 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 	}
 	const no = "the pool would not survive the loss of one indexer: "
 	if replication < 2 {
-		s.text = no + "it keeps one replica"
+		s.text = judge.OneReplica
 		return s
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(m pool.Seen) bool { return m.Facts == nil && m.Awaited }) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -43,6 +44,8 @@ type Frontend struct {
 	Address       string  // host and port at which it serves lookups
 	State         string  // "up", "stopped" or "down"
 	SilentSeconds float64 // time since its last report
+	// Machine is the address of the pool port of the machine that runs it. It is empty for a separate frontend.
+	Machine string `json:",omitempty"`
 	// PerSecond and Seconds99 are the rate and the p99 latency of its lookups in the last minute.
 	PerSecond, Seconds99 float64
 	// FailedShare and PartialShare are the fractions, from 0 to 1, of the frontend's lookups in the last 15 seconds
@@ -58,13 +61,14 @@ type Frontend struct {
 // for concurrent use.
 type Reports struct {
 	mu    sync.Mutex
-	known map[string]entry // by host:port
+	known map[string]entry // by host:port of the machine, or else of the frontend
 }
 
 type entry struct {
 	Report
-	first, last time.Time                 // when the first report was sent, and when the last one arrived
-	since       map[health.Code]time.Time // when each health code in the report appeared
+	address, machine string                    // see Frontend
+	first, last      time.Time                 // when the first report was sent, and when the last one arrived
+	since            map[health.Code]time.Time // when each health code in the report appeared
 }
 
 func (e entry) state(now time.Time) string {
@@ -80,15 +84,17 @@ func (e entry) state(now time.Time) string {
 // Add stores the frontend report in the request's header, if there is one.
 func (rs *Reports) Add(r *http.Request, now time.Time) {
 	report, ok := parseReport(r.Header.Get(Header))
-	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	machine := mount.Machine(r.Context())
+	host, _, err := net.SplitHostPort(cmp.Or(machine, r.RemoteAddr))
 	if err != nil || !ok {
 		return
 	}
 	address := net.JoinHostPort(host, report.Port)
+	key := cmp.Or(machine, address)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.prune(now)
-	old, was := rs.known[address]
+	old, was := rs.known[key]
 	for other, e := range rs.known {
 		if e.ID != "" && e.ID == report.ID { // the same process, possibly at another of its addresses
 			if e.Stopped { // this report was sent before the shutdown but arrived after it
@@ -102,16 +108,17 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 		return
 	}
 	e := entry{Report: report, first: cmp.Or(old.first, now.Add(-report.Age)), last: now, since: make(map[health.Code]time.Time)}
+	e.address, e.machine = address, machine
 	for _, code := range report.Codes {
 		e.since[code] = cmp.Or(old.since[code], now)
 	}
 	if rs.known == nil {
 		rs.known = make(map[string]entry)
 	}
-	rs.known[address] = e
+	rs.known[key] = e
 }
 
-// Forget drops the reports from an IP address. A frontend that still runs there is listed again with its next report.
+// Forget drops the reports from a host. A frontend that still runs there is listed again with its next report.
 func (rs *Reports) Forget(host string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -172,9 +179,10 @@ func (rs *Reports) List(now time.Time, memberURLs []string) []Frontend {
 	defer rs.mu.Unlock()
 	rs.prune(now)
 	var all []Frontend
-	for _, address := range slices.Sorted(maps.Keys(rs.known)) {
-		e := rs.known[address]
-		f := Frontend{Address: address, State: e.state(now), SilentSeconds: max(now.Sub(e.last), 0).Round(time.Millisecond).Seconds()}
+	for _, key := range slices.Sorted(maps.Keys(rs.known)) {
+		e := rs.known[key]
+		silent := max(now.Sub(e.last), 0).Round(time.Millisecond)
+		f := Frontend{Address: e.address, Machine: e.machine, State: e.state(now), SilentSeconds: silent.Seconds()}
 		if f.State == Up {
 			e.fill(&f, byHash)
 		}

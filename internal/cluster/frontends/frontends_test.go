@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/mount"
 )
 
 func send(rs *Reports, host, report string, at time.Time) {
@@ -108,5 +109,17 @@ func TestReportOfLargePoolIsSmallAndKeepsWorst(t *testing.T) {
 	send(&rs, "a", r.String(), time.Now())
 	if f := rs.List(time.Now(), finds)[0]; !slices.Contains(f.Indexers, bad) || f.FailedShare != 0.25 || len(f.Conditions) != 1 {
 		t.Errorf("got %+v, want it to include %+v", f, bad)
+	}
+}
+
+func TestMachinesBehindOneAddressAreDistinct(t *testing.T) {
+	var rs Reports
+	for _, host := range []string{"a", "b"} {
+		r := httptest.NewRequestWithContext(mount.WithMachine(t.Context(), host+":3002"), http.MethodGet, "/", nil)
+		r.Header.Set(Header, "3000 id="+host)
+		rs.Add(r, time.Now())
+	}
+	if all := rs.List(time.Now(), nil); len(all) != 2 || all[0].Address != "a:3000" || all[1].Machine != "b:3002" {
+		t.Errorf("got %+v, want a frontend for each machine, under that machine's host", all)
 	}
 }

@@ -103,3 +103,6 @@ func (j Judgement) explanation() string {
 	}
 	return strings.Replace(j.State.wording().explanation, "MISSING", missing, 1)
 }
+
+// OneReplica is an assigner's statement about the survival of a pool that is meant to keep one replica. That is not a fault.
+const OneReplica = "the pool would not survive the loss of one indexer: it keeps one replica"

@@ -51,7 +51,7 @@ func (m *Member) serve(ctx context.Context) {
 	mux.HandleFunc("PUT "+detourPath+"{machine}"+announcePath, m.serveDetour)
 	h = api.Below(detourPath, mux, h)
 	for service, handler := range map[Service]http.Handler{
-		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.points[Assigner],
+		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.withMachine(m.points[Assigner]),
 		Operator: m.withAdminToken(m.points[Operator]), Pool: m.withAdminToken(forwarder{m, Operator}),
 	} {
 		h = api.Below(string(service)+"/", http.StripPrefix(string(service), handler), h)
@@ -87,5 +87,15 @@ func (m *Member) membersOnly(h http.Handler) http.Handler {
 		w.Header().Set(mount.VacantHeader, "true") // a machine that forwards the request must not pass the refusal on
 		w.Header().Set("Connection", "close")      // the client's next connection may have a new certificate
 		api.Error(w, status, "the pool refuses the caller: "+err.Error())
+	})
+}
+
+// withMachine tells h which machine of the directory has sent a request. The source address of the connection does not identify a machine
+// that has several addresses or is behind NAT.
+func (m *Member) withMachine(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller, _ := identityOf(r.TLS)
+		machine, _ := m.Directory().Machine(caller) // a separate frontend is not listed
+		h.ServeHTTP(w, r.WithContext(mount.WithMachine(r.Context(), machine.Address)))
 	})
 }

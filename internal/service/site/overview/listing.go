@@ -58,10 +58,11 @@ const defaultColumn = 1
 
 // listing is an immutable list of all providers.
 type listing struct {
-	sorted    [][]*row // for each column, all rows in ascending order
-	asOf      time.Time
-	partial   bool // an indexer did not respond, so providers may be missing and sizes too low
-	uncounted bool // no sizes were available
+	sorted      [][]*row // for each column, all rows in ascending order
+	multihashes int64    // in the whole index, without replicas
+	asOf        time.Time
+	partial     bool // an indexer did not respond, so providers may be missing and sizes too low
+	uncounted   bool // no sizes were available
 }
 
 // newListing joins the provider records with their counts. counts may be nil.
@@ -69,6 +70,7 @@ func newListing(infos []find.ProviderInfo, counts *metering.Report) *listing {
 	l := &listing{uncounted: counts == nil}
 	countOf := make(map[string]*metering.Provider)
 	if counts != nil {
+		l.multihashes = int64(counts.Totals.Active.Entries)
 		for n := range counts.Providers {
 			countOf[counts.Providers[n].ProviderID] = &counts.Providers[n]
 		}

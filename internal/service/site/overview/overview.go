@@ -59,14 +59,32 @@ type Config struct {
 
 // Handler adds the overview to requests for the home page, and passes all requests to next.
 func Handler(cfg Config, next http.Handler) http.Handler {
-	listings := &listingCache{cfg: cfg}
+	d := &description{cfg: cfg, listings: &listingCache{cfg: cfg}}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" && r.URL.Path != "/index.html" {
 			next.ServeHTTP(w, r)
 			return
 		}
-		next.ServeHTTP(w, webui.WithSection(r, func() template.HTML { return render(cfg, listings.current(), r) }))
+		next.ServeHTTP(w, webui.WithIndex(r, d))
 	})
+}
+
+// description implements webui.Index.
+type description struct {
+	cfg      Config
+	listings *listingCache
+}
+
+func (d *description) Overview(r *http.Request) template.HTML {
+	return render(d.cfg, d.listings.current(), r)
+}
+
+func (d *description) Multihashes() (n int64, known bool) {
+	l := d.listings.current()
+	if l == nil {
+		return 0, false
+	}
+	return l.multihashes, !l.uncounted
 }
 
 // view is the data for overviewTemplate.

@@ -65,7 +65,9 @@ func (ix *index) page(denylist *deny.List) func(string) string {
 			}
 			return report, nil
 		},
-	}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, string(webui.Section(r))) }))
+	}, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, string(webui.IndexOf(r).Overview(r)))
+	}))
 	return func(link string) string {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/"+strings.TrimSuffix(strings.TrimPrefix(link, "./"), "#providers"), nil))

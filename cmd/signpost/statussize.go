@@ -1,0 +1,38 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/service/metering"
+)
+
+// Limits of the request for the counts of an index. A large index takes longer, and has the counts ready for the next command.
+const (
+	countsTimeout  = time.Second
+	maxCountsBytes = 64 << 20
+)
+
+// describeSize returns the line of signpost status with the size of the index. It prefers the metered total, because stats counts
+// each replica.
+func describeSize(c *cli.Context, stats find.Stats) string {
+	if c.Bool(flagJSON) {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(c.Context, countsTimeout)
+	defer cancel()
+	if server, err := fetch.At(c.String(flagFind), askingClient(c), ""); err == nil {
+		var counts metering.Report
+		header, err := server.Do(ctx, fetch.Ask{Path: metering.Path, Limit: maxCountsBytes}, &counts)
+		if err == nil && !counts.MeasuredAt.IsZero() && header.Get(find.HeaderPartial) == "" {
+			return fmt.Sprintf("about %s index entries\n", humanize.Comma(int64(counts.Totals.Active.Entries)))
+		}
+	}
+	return fmt.Sprintf("about %s index entries, including any replicas\n", humanize.Comma(stats.EntriesEstimate))
+}
