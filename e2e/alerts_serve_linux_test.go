@@ -14,7 +14,7 @@ import (
 // emptyWhileHealthy matches the dashboard's queries that have no result in a new and healthy pool of signpost serve. They show
 // problems, forecasts, and the filters of separate frontends.
 var emptyWhileHealthy = regexp.MustCompile(`state="unknown"|health_condition.* == 1|and on \(backend\)|_publisher_lag_seconds|` +
-	`freeze_forecast|pool_full|signpost_filter_`)
+	`^sum.*backend_failures|freeze_forecast|pool_full|signpost_filter_`)
 
 func TestPrometheusWatchesServePool(t *testing.T) {
 	t.Parallel()
@@ -42,7 +42,10 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 		}
 	}
 	repeat(t, 500*time.Millisecond, func(n int) {
-		_, _ = get(second.HTTP+"/cid/"+raw(multihashes(fmt.Sprint("absent ", n), 1)[0]).String(), "") // it only creates traffic
+		key := raw(multihashes(fmt.Sprint("absent ", n), 1)[0]).String()
+		for _, path := range []string{"/cid/", "/routing/v1/providers/"} {
+			_, _ = get(second.HTTP+path+key, "") // it only creates traffic
+		}
 	})
 
 	prometheus.await(t, `sum(signpost_assigner_survives_indexer_loss) == 2 unless on () count_over_time(ALERTS[5s])`)
@@ -79,5 +82,6 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 	fires("SignpostNoSpace", second)
 	fires("SignpostUnderReplicated", first)
 	fires("SignpostWouldNotSurvive", first)
+	prometheus.await(t, "signpost_fanout_backend_failures_total > 0")
 	prometheus.await(t, "signpost_indexer_freeze_forecast_seconds == 0")
 }

@@ -76,7 +76,7 @@ func repeat(t *testing.T, every time.Duration, do func(n int)) {
 func (p *troubledPool) trouble(t *testing.T) {
 	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
-		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 1000))
+		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 3000))
 		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next announce compensates for a failure
 	})
 	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), "Gone Storage")

@@ -37,7 +37,8 @@ func TestServeLooksLikeOneIndex(t *testing.T) {
 	page.await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
 	eventually(t, "the pool page has one row for each machine", func() error {
 		body := string(mustGet(t, printed.Page, "text/html").body)
-		for text, want := range map[string]int{"data-node=": 2, "from clients": 2, "standby assigner, passive": 1, `id="daemons"`: 0} {
+		counts := map[string]int{`<td data-is="Disk">`: 2, "from clients": 2, "standby assigner, passive": 1, `id="daemons"`: 0}
+		for text, want := range counts {
 			if got := strings.Count(body, text); got != want {
 				return fmt.Errorf("it has %q %d times, want %d", text, got, want)
 			}
