@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/announce"
 )
 
 // emptyWhileHealthy matches the dashboard's queries that have no result in a new and healthy pool of signpost serve. They show
@@ -41,6 +43,12 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 			t.Errorf("/assigner/metrics of %s has status %d, want 200", s.name, a.status)
 		}
 	}
+	// Rates need activity between two scrapes.
+	busy := newChain(t, "busy")
+	repeat(t, time.Second, func(n int) {
+		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("busy ", n), 1))
+		_ = announce.NewSender(client).Send(t.Context(), first.HTTP, busy.announced()) // the next announce compensates for a failure
+	})
 	repeat(t, 500*time.Millisecond, func(n int) {
 		key := raw(multihashes(fmt.Sprint("absent ", n), 1)[0]).String()
 		for _, path := range []string{"/cid/", "/routing/v1/providers/"} {

@@ -127,7 +127,7 @@ func (p *servedPool) awaitRedundancy(at *netDaemon) {
 	p.t.Helper()
 	within(p.t, 2*patience, "the pool is redundant", func() error {
 		out, err := p.run(at, p.inspect, at.netMachine)
-		if err == nil && (!strings.HasPrefix(out, "ok; the pool would survive") || !strings.Contains(out, "standby assigner")) {
+		if err == nil && (!strings.HasPrefix(out, "ok; the pool would survive") || !strings.Contains(out, "  standby")) {
 			return errors.New(out)
 		}
 		return err

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
@@ -36,10 +37,10 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 	fmt.Fprintf(&b, "  pool port              %s\n", member.Address())
 	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(follows), ", "), "no other index"))
 	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
-	fmt.Fprintf(&b, "  state                  signpost pool list --data %s\n", dir)
+	fmt.Fprintf(&b, "  state                  %s\n", member.Host().Advice.Complete(advice.PoolList.With()))
 	if alone {
 		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", filepath.Join(dir, membership.TokenFile))
-		fmt.Fprintf(&b, "  signpost serve --data DIR --join %s --token-file %s\n", member.Address(), membership.TokenFile)
+		fmt.Fprintf(&b, "  %s\n", advice.Join.With("DIR", member.Address()))
 	}
 	rule := strings.Repeat("=", bannerWidth)
 	fmt.Fprintf(c.App.ErrWriter, "\n%s\n%s%s\n\n", rule, &b, rule) // a single write, so that no log line interrupts it
