@@ -188,10 +188,12 @@ func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, e
 			if err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
-			id := string(c.ContextID)
+			id := string(c.id())
 			contexts[n] = id
 			switch {
 			case ads[id].Defined(): // an earlier element of names has already removed this content
+			case c.List != nil:
+				ads[id], err = d.removeList(c.List)
 			case src != nil:
 				ads[id], err = d.drop(d.next.contents[id], src)
 			default:

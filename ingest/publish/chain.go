@@ -61,6 +61,29 @@ func (c chain) block(k cid.Cid) ([]byte, error) {
 	return b, nil
 }
 
+// forEachEntry calls fn for each multihash in the linked lists of entry chunks that start at heads. fn may retain the multihash.
+func (c chain) forEachEntry(heads []cid.Cid, fn func(multihash.Multihash) error) error {
+	for _, k := range heads {
+		for k.Defined() {
+			block, err := c.block(k)
+			if err != nil {
+				return fmt.Errorf("read %s: %w; restore the file, or remove the content and publish it again", c.path(k), err)
+			}
+			chunk, err := schema.DecodeEntryChunk(k, block)
+			if err != nil {
+				return fmt.Errorf("decode entry chunk %s: %w", k, err)
+			}
+			for _, mh := range chunk.Entries {
+				if err := fn(mh); err != nil {
+					return err
+				}
+			}
+			k = chunk.Next
+		}
+	}
+	return nil
+}
+
 // write writes a block, unless an intact copy exists, and returns its CID. The block becomes durable in draft.commit.
 func (d *draft) write(block []byte) (cid.Cid, error) {
 	k := schema.LinkOf(d.p.cfg.Codec, block)

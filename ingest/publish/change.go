@@ -308,19 +308,23 @@ func (p *Publisher) UpdateMetadata(ctx context.Context, md []byte) (ads []cid.Ci
 			if bytes.Equal(c.Metadata, md) {
 				continue
 			}
-			entries := c.Entries[len(c.Entries)-1]
-			ad, err := d.ad(schema.Advertisement{Entries: entries, ContextID: c.ContextID, Metadata: md})
+			ad, err := d.setMetadata(c, md)
 			if err != nil {
 				return err
 			}
 			ads = append(ads, ad)
-			updated := *c
-			updated.Metadata = md
-			d.set(&updated)
 		}
 		return nil
 	})
 	return ads, err
+}
+
+// setMetadata appends an advertisement that changes the metadata of c.
+func (d *draft) setMetadata(c *content, md []byte) (cid.Cid, error) {
+	updated := *c
+	updated.Metadata = md
+	d.set(&updated)
+	return d.ad(schema.Advertisement{Entries: c.Entries[len(c.Entries)-1], ContextID: c.ContextID, Metadata: md})
 }
 
 // SetAddrs sets the provider addresses for future advertisements. If the addresses differ from those in the newest

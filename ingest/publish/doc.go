@@ -17,9 +17,10 @@
 //     manifest, so a crash at any time leaves the state of the last committed change. [Publisher.AddAll] and
 //     [Publisher.RemoveAll] combine many paths into one change.
 //  5. Only one process at a time can open a state directory (see [ErrLocked]).
-//  6. Memory use is bounded. Multihashes are sorted on disk, and blocks are written as they are created. Only two
+//  6. Memory use is bounded. Multihashes are sorted on disk, and blocks are written as they are created. Only three
 //     things grow with the content: Bloom filters of ten to twenty bits per multihash, which locate the CAR that has a
-//     block, and the names and links of a directory while it is being imported.
+//     block, the names and links of a directory while it is being imported, and two bytes per multihash of a list while
+//     [Publisher.UpdateList] compares it with the previous one.
 //
 // # The state directory
 //
@@ -33,7 +34,7 @@
 //
 // A CAR file that the user provides is read in place, not copied. Because blocks are verified when they are served,
 // changing, moving or deleting the file results in errors, never in wrong data. [Publisher.Contents] reports such
-// problems. For [Publisher.AddMultihashes] and [Publisher.AddList], only the advertisements and their entries are
+// problems. For [Publisher.AddMultihashes] and for lists, only the advertisements and their entries are
 // stored, and the calling program or another node serves the blocks.
 //
 // Chain blocks are never deleted, even for removed contexts, so an indexer that syncs the entire chain finds every

@@ -50,19 +50,18 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 	}
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+	contents := s.joined()
 	fmt.Fprintf(w, "signpost publisher %s\nprovider %s\nhead %s, %d advertisements\n"+
 		"chain /ipni/v1/ad/head\nblocks /ipfs/{cid}?format=raw and ?format=car\n\n%d contents\n",
-		p.id, p.provider, head, s.ads, len(s.contents))
-	keys := s.keys()
-	for _, k := range keys[:min(len(keys), maxListedContents)] {
-		d := s.contents[k]
+		p.id, p.provider, head, s.ads, len(contents))
+	for _, d := range contents[:min(len(contents), maxListedContents)] {
 		fmt.Fprintf(w, "%d multihashes, %d bytes", d.Multihashes, d.Bytes)
 		for _, root := range d.Sources[0].Roots {
 			fmt.Fprintf(w, " /ipfs/%s", root)
 		}
 		fmt.Fprintln(w)
 	}
-	if more := len(keys) - maxListedContents; more > 0 {
+	if more := len(contents) - maxListedContents; more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
 }

@@ -31,22 +31,30 @@ func (p *Publisher) AddMultihashes(
 // AddList is like [Publisher.AddMultihashes] for multihashes that the caller has read from the file at path. The path
 // identifies the list: the multihashes replace whatever was published from it before, [Publisher.Contents] reports it,
 // and [Publisher.Remove] accepts it. The publisher never reads the file, so the file may be deleted afterwards.
+//
+// A changed list is withdrawn and advertised again in full. [Publisher.UpdateList] advertises only the difference.
 func (p *Publisher) AddList(ctx context.Context, path string, metadata []byte, list iter.Seq2[multihash.Multihash, error]) (Added, error) {
+	src, contextID, err := listSource(path)
+	if err != nil {
+		return Added{}, fmt.Errorf("publish %s: %w", path, err)
+	}
+	return p.addMultihashes(ctx, path, src, contextID, metadata, list)
+}
+
+// listSource returns the source and the context ID of the list at path.
+func listSource(path string) (*source, []byte, error) {
 	abs, err := filepath.Abs(path)
 	if err == nil && !utf8.ValidString(abs) {
 		err = errPathNotUTF8
 	}
 	if err != nil {
-		return Added{}, fmt.Errorf("publish %s: %w", path, err)
+		return nil, nil, err
 	}
 	src := sourceAt(abs)
 	src.List = true
 	// Context IDs are public and short, so the path is hashed.
 	contextID, err := multihash.Sum([]byte("list "+src.place), multihash.SHA2_256, -1)
-	if err != nil {
-		return Added{}, err
-	}
-	return p.addMultihashes(ctx, path, src, contextID, metadata, list)
+	return src, contextID, err
 }
 
 var errPathNotUTF8 = errors.New("the path is not in UTF-8: rename the file, or publish a symbolic link to it")
@@ -77,8 +85,12 @@ func (p *Publisher) addMultihashes(
 			if err == nil && len(c.Entries) == 0 {
 				err = ErrEmpty
 			}
-			removed, known := cid.Undef, d.next.contents[string(contextID)]
-			if err == nil && src.List {
+			var removed cid.Cid
+			if err == nil {
+				removed, err = d.removeList(contextID)
+			}
+			known := d.next.contents[string(contextID)]
+			if err == nil && src.List && !removed.Defined() {
 				removed, err = d.dropOthers(src, known)
 			}
 			if err == nil && known != nil {

@@ -125,7 +125,7 @@ func (x *catalog) resolveName(dir, name string) (names []string, err error) {
 		return nil, err
 	}
 	slices.Sort(names)
-	return names, nil
+	return slices.Compact(names), nil // the parts of a list have the same path
 }
 
 // absolute returns path as an absolute path. A relative path is resolved against dir, or against the working directory
@@ -179,15 +179,26 @@ func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	return c, src, err
 }
 
-// byName finds published content by context ID or root CID.
+// byName finds published content by context ID or root CID. For the ID of a list, it returns one of the parts.
 func (s *state) byName(name string) (*content, error) {
+	var ids [][]byte
 	asIs := func(name string) ([]byte, error) { return []byte(name), nil }
 	for _, decode := range []func(string) ([]byte, error){
 		asIs, hex.DecodeString, base64.StdEncoding.DecodeString, base64.RawStdEncoding.DecodeString,
 		base64.URLEncoding.DecodeString, base64.RawURLEncoding.DecodeString,
 	} {
-		if id, err := decode(strings.TrimPrefix(name, lostPrefix)); err == nil && s.contents[string(id)] != nil {
-			return s.contents[string(id)], nil
+		id, err := decode(strings.TrimPrefix(name, lostPrefix))
+		if err != nil {
+			continue
+		}
+		if c := s.contents[string(id)]; c != nil {
+			return c, nil
+		}
+		ids = append(ids, id)
+	}
+	for _, id := range ids {
+		if parts := s.parts(id); len(parts) > 0 {
+			return parts[0], nil
 		}
 	}
 	root, err := cid.Decode(name)

@@ -365,8 +365,8 @@ func (p *Publisher) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 func (p *Publisher) Contents() []Content {
 	s := p.current.Load()
 	out := make([]Content, 0, len(s.contents))
-	for _, k := range s.keys() {
-		out = append(out, s.contents[k].describe())
+	for _, c := range s.joined() {
+		out = append(out, c.describe())
 	}
 	slices.SortFunc(out, func(a, b Content) int { return slices.Compare(a.Paths, b.Paths) })
 	return out

@@ -70,3 +70,24 @@ func (s *sorter) forEach(fn func(code uint64, digest []byte, offset uint64) erro
 	}
 	return <-s.failed // the channel is closed on success, which yields nil
 }
+
+// forEachGroup calls fn once for every distinct multihash, with all its offsets in ascending order. The slice is valid only during
+// the call. The sorter cannot be used afterwards.
+func (s *sorter) forEachGroup(fn func(offsets []int)) error {
+	close(s.keys)
+	var last string
+	var offsets []int
+	for key := range s.sorted {
+		end := len(key) - 8
+		if key[:end] != last && len(offsets) > 0 {
+			fn(offsets)
+			offsets = offsets[:0]
+		}
+		last = key[:end]
+		offsets = append(offsets, int(binary.BigEndian.Uint64([]byte(key[end:]))))
+	}
+	if len(offsets) > 0 {
+		fn(offsets)
+	}
+	return <-s.failed
+}

@@ -20,7 +20,7 @@ import (
 // opened, it is immutable and safe for concurrent use. It keeps no file open between reads.
 type source struct {
 	Path string `json:"path"` // absolute, with symbolic links unresolved; empty for AddMultihashes
-	// List is set by AddList. Such a source has no CAR and no index, and serves no blocks.
+	// List is set by AddList and UpdateList. Such a source has no CAR and no index, and serves no blocks.
 	List bool `json:"list,omitempty"`
 	car
 	CAR     string    `json:"car,omitempty"`   // file name in cars/; empty if the CAR is at Path

@@ -85,6 +85,19 @@ type content struct {
 	Bytes       int64     `json:"bytes"`
 	Since       time.Time `json:"since,omitzero"`
 	Sources     []*source `json:"sources"` // sorted by path
+
+	// The remaining fields are set only for a part of a list (list.go).
+	List       []byte `json:"list,omitempty"`       // the ID of the list
+	Height     int    `json:"height,omitempty"`     // the length of the chain up to the last of Ads; 0 if unknown
+	Superseded bool   `json:"superseded,omitempty"` // other parts have all its multihashes that are still listed
+}
+
+// id returns the context ID that Publisher.Contents reports for c. All parts of a list have the same one.
+func (c *content) id() []byte {
+	if c.List != nil {
+		return c.List
+	}
+	return c.ContextID
 }
 
 // source returns the source of c that refers to the same file or directory as o, or nil.
@@ -114,7 +127,7 @@ func (c *content) withoutSource(src *source) *content {
 // Content describes the content that is published under one context ID.
 type Content struct {
 	// ContextID is the sha2-256 multihash of the content's sorted multihashes, or the ID passed to AddMultihashes.
-	// For AddList, it is derived from the path.
+	// For AddList and UpdateList, it is derived from the path.
 	ContextID []byte
 	// Since is the time at which the content was published.
 	Since time.Time
@@ -124,7 +137,7 @@ type Content struct {
 	// Roots are the roots of the content's CARs, excluding any whose block is missing.
 	Roots []cid.Cid
 	// Ads are the advertisements that carry the entries, oldest first. Later advertisements may have updated the
-	// metadata.
+	// metadata. For UpdateList, they are grouped by context, and the last one is the newest.
 	Ads []cid.Cid
 	// Metadata is the current metadata of the context.
 	Metadata []byte
