@@ -35,7 +35,7 @@ var flagGroups = []helpGroup{
 		flagListen, flagListenPool, flagAdvertise, flagListenFind, flagListenIngest, flagListenAnnounce, flagListenAdmin,
 		flagAdvertiseURL, flagResolver, flagPublisherAddr, flagProviderAddr,
 	}},
-	{"CONTENT", []string{flagCIDs, flagMetadata, flagUpdateMetadata, flagHidden, flagCIDProfile, flagCodec}},
+	{"CONTENT", []string{flagCIDs, flagAllowEmpty, flagMetadata, flagUpdateMetadata, flagHidden, flagCIDProfile, flagCodec}},
 	{"POOL", []string{
 		flagZone, flagIndexSecret, flagAwayFor, flagStandbyFor, flagGrace, flagMoves, flagIdentity, flagIntents, flagEvents, flagJournal,
 	}},

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -36,6 +37,7 @@ const (
 	flagCodec          = "codec"
 	flagCIDProfile     = "cid-profile"
 	flagCIDs           = cliflag.CIDs
+	flagAllowEmpty     = cliflag.AllowEmpty
 
 	defaultAnnounceURL = "http://127.0.0.1:3001"
 	defaultFindURL     = "http://127.0.0.1:3000"
@@ -57,8 +59,9 @@ func publishCommand() *cli.Command {
 			"Each --remove takes one value: repeat it, separate names with commas, or name a directory to\n" +
 			"withdraw everything that was published from it. To publish in the same run, put PATH first.\n\n" +
 			"With --cids, the command only advertises CIDs, and the node at --provider-addr serves them. The\n" +
-			"list has one CID per line, as \"ipfs pin ls\" prints them, and at most 10 million lines. It\n" +
-			"replaces the previous list from the same file. A list from standard input is named stdin.\n\n" +
+			"list has one CID per line, as \"ipfs pin ls\", \"ipfs pin remote ls\" and \"ipfs-cluster-ctl pin ls\"\n" +
+			"print them, and at most 10 million lines. It replaces the previous list from the same file, and\n" +
+			"indexes fetch little more than the difference. A list from standard input is named stdin.\n\n" +
 			"Back up the --data directory: it contains your identity and the chain, which the next run\n" +
 			"continues. doc/manual/providers.md has more details, including for Boost and Curio.",
 		Flags: append([]cli.Flag{
@@ -66,7 +69,8 @@ func publishCommand() *cli.Command {
 				Usage: "`DIR` with the identity, the chain and the CARs"},
 			stringFlag(flagListen, ":3104", "`ADDR` that serves the chain and the content"),
 			settings.ListFlag(flagAnnounce,
-				"`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+")"),
+				"`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+
+					", or else a local \"serve\" at --find)"),
 			stringFlag(flagFind, defaultFindURL,
 				"`URL` of a frontend or indexer at which to check that everything is indexed, or none; separate several with commas"),
 			settings.ListFlag(flagPublisherAddr,
@@ -74,6 +78,7 @@ func publishCommand() *cli.Command {
 			settings.ListFlag(flagProviderAddr,
 				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
 			stringFlag(flagCIDs, "", "`FILE` that lists CIDs to advertise for the node at --provider-addr, or - for standard input"),
+			boolFlag(flagAllowEmpty, "accept an empty list from --cids, which withdraws the previous list"),
 			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, "+
 				"or metadata as base64:... (default: ipfs-gateway-http, or for --cids what --provider-addr implies)"),
 			stringFlag(flagUpdateMetadata, "", "change the advertised protocols of all published content to `NAMES` (same format "+
@@ -121,6 +126,8 @@ func runPublish(s *service) error {
 	handed := p.server.Own // the request to forward; for unset flags, the serving process uses its own values
 	if !c.IsSet(flagAnnounce) {
 		handed.Announce = nil
+		candidates := slices.Concat([]string{defaultAnnounceURL}, strings.Split(c.String(flagFind), ","), []string{defaultFindURL})
+		p.server.LocalReceivers = slices.Compact(publisher.LocalURLs(candidates))
 	}
 	if !c.IsSet(flagFind) {
 		handed.Find = ""
@@ -144,7 +151,7 @@ func runPublish(s *service) error {
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	s.tasks, s.end = append(s.tasks, p.server.KeepAnnouncing, s.logCertificateExpiry), cancel
+	s.tasks, s.end = append(s.tasks, p.server.KeepAnnouncing, p.server.KeepRemovingSuperseded, s.logCertificateExpiry), cancel
 	s.addFiniteTask(p.server.Own.Wait, p.server.Work)
 	return s.run(ctx, settings.Live{})
 }
@@ -187,7 +194,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 
 // readCIDsFlag reads the list that --cids names, and adds it to the process's own order.
 func (p *publishing) readCIDsFlag(dir string) error {
-	list, err := publisher.ReadCIDList(p.c.Context, dir, p.c.String(flagCIDs), p.c.App.Reader)
+	list, err := publisher.ReadCIDList(p.c.Context, dir, p.c.String(flagCIDs), p.c.App.Reader, p.c.Bool(flagAllowEmpty))
 	if err != nil {
 		return err
 	}

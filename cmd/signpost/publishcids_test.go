@@ -38,6 +38,7 @@ func TestCIDListsAreForwarded(t *testing.T) {
 		code int
 		says string
 	}{
+		{"--cids pins.txt --allow-empty", "", 0, "unchanged pins.txt: 0 multihashes"},
 		{"pins.txt", "$A\n", 0, "published pins.txt: root"},
 		{"--cids pins.txt", "$A\n$B\n$A\n", 0, "replaces what was published from pins.txt"},
 		{"--cids ./pins.txt", "$B\n$A\n", 0, "unchanged ./pins.txt: 2 multihashes"},
@@ -57,6 +58,9 @@ func TestCIDListsAreForwarded(t *testing.T) {
 		{"--list --json", "", 0, `"name":"stdin","problems":null`},
 		{"--list --json", "", 0, `"name":"` + filepath.Join(dir, "pins.txt") + `","problems":null`},
 		{"--remove pins.txt,stdin", "", 0, "removed stdin"},
+		{"--cids - --provider-addr /ip4/0.0.0.0/tcp/4001", "$A\n", 0, "/ip4/0.0.0.0/tcp/4001 names no machine"},
+		{"--cids - --allow-empty", "Error: no daemon\n", 1, "line 1: "},
+		{"--cids - --allow-empty", "", 0, "0 added, 1 dropped"},
 		{"--list", "", 0, "nothing is published yet"},
 	} {
 		if err := os.WriteFile("pins.txt", []byte(withCIDs(c.list)), 0o600); err != nil {

@@ -13,6 +13,7 @@ const DefaultAssignerPoll = 2 * time.Second
 // Names of flags.
 const (
 	AdminToken      = "admin-token-file"
+	AllowEmpty      = "allow-empty"
 	AllowPrivate    = "allow-private"
 	AnyPublisher    = "any-publisher"
 	AssignedOnly    = "assigned-only"

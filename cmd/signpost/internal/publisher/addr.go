@@ -1,12 +1,14 @@
 package publisher
 
 import (
+	"fmt"
 	"net"
 	"net/url"
 	"strings"
 
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -25,4 +27,35 @@ func ParseAddr(text string) (multiaddr.Multiaddr, error) {
 		u.Host = net.JoinHostPort(u.Hostname(), port)
 	}
 	return ipnisync.FromURL(u)
+}
+
+// warnOfUnusableAddrs warns about each provider address to which no client can connect.
+func warnOfUnusableAddrs(addrs []multiaddr.Multiaddr, say *Reporter) {
+	for _, addr := range addrs {
+		if missing := missingFromAddr(addr); missing != "" {
+			say.trouble(fmt.Errorf("warning: the provider address %s names no %s, so clients cannot connect to it; "+
+				"set --%s to the node's public address, not the one that it listens on", addr, missing, cliflag.ProviderAddr))
+		}
+	}
+}
+
+// missingFromAddr returns "machine" or "port" if addr does not identify one, and otherwise "". Private and loopback addresses are
+// valid, because a private index serves them.
+func missingFromAddr(addr multiaddr.Multiaddr) string {
+	for n, component := range addr {
+		switch component.Code() {
+		case multiaddr.P_IP4, multiaddr.P_IP6, multiaddr.P_DNS, multiaddr.P_DNS4, multiaddr.P_DNS6:
+			if ip := net.ParseIP(component.Value()); ip.IsUnspecified() || ip.IsMulticast() || ip.Equal(net.IPv4bcast) {
+				return "machine"
+			}
+		case multiaddr.P_TCP, multiaddr.P_UDP, multiaddr.P_UNIX, multiaddr.P_HTTP, multiaddr.P_HTTPS, multiaddr.P_CIRCUIT:
+			if n == 0 {
+				return "machine"
+			}
+			if component.Value() == "0" {
+				return "port"
+			}
+		}
+	}
+	return ""
 }

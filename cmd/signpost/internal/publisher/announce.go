@@ -93,15 +93,16 @@ func (s *Server) announce(ctx context.Context, to []string, say *Reporter, repor
 		if before == a.Head {
 			continue
 		}
+		target := s.receiverURL(ctx, u)
 		if u == toGossip {
 			err = s.announceGossip(ctx, a)
-		} else if err = sender.Send(ctx, u, a); err != nil {
+		} else if err = sender.Send(ctx, target, a); err != nil {
 			refused = refused || !isTransient(err)
-			err = ExplainAnnounceError(u, err)
+			err = ExplainAnnounceError(target, err)
 		}
 		if err == nil {
 			s.answers.Store(u, a.Head)
-			say.Announced(a.Head, u)
+			say.Announced(a.Head, target)
 			continue
 		}
 		errs = append(errs, err)
@@ -159,7 +160,7 @@ func (s *Server) diagnose(ctx context.Context, to []string, head cid.Cid) error 
 		if u == toGossip {
 			continue
 		}
-		v, err := SendProbe(ctx, sender, u, a)
+		v, err := SendProbe(ctx, sender, s.receiverURL(ctx, u), a)
 		if err != nil {
 			return err
 		}

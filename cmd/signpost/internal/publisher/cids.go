@@ -36,6 +36,8 @@ const (
 	stdinList = "stdin"
 )
 
+var errEmptyList = errors.New("the list has no CIDs to advertise (with --" + cliflag.AllowEmpty + ", it withdraws the previous list)")
+
 // CIDList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
 // anything. An invalid list therefore has no effect, and a list from a pipe can be forwarded to the serving process again
 // if the first attempt fails.
@@ -47,7 +49,7 @@ type CIDList struct {
 }
 
 // ReadCIDList reads the list in file into a spool file in dir. The file "-" stands for stdin. The caller must close the list.
-func ReadCIDList(ctx context.Context, dir, file string, stdin io.Reader) (_ *CIDList, err error) {
+func ReadCIDList(ctx context.Context, dir, file string, stdin io.Reader, allowEmpty bool) (_ *CIDList, err error) {
 	spool, err := os.CreateTemp(dir, "cids-")
 	if err != nil {
 		return nil, fmt.Errorf("--%s: %w", cliflag.CIDs, err)
@@ -75,7 +77,7 @@ func ReadCIDList(ctx context.Context, dir, file string, stdin io.Reader) (_ *CID
 	case <-ctx.Done():
 		err = errors.New("interrupted")
 	}
-	if err != nil {
+	if err != nil && !(allowEmpty && errors.Is(err, errEmptyList)) {
 		return nil, fmt.Errorf("--%s %s: %w; nothing was changed", cliflag.CIDs, file, err)
 	}
 	return list, nil
@@ -136,7 +138,7 @@ func copyCIDs(w io.Writer, r io.Reader, maxLines int) error {
 	case err != nil:
 		return err
 	case count == 0:
-		return fmt.Errorf("the list has no CIDs to advertise (--%s withdraws a list)", cliflag.Remove)
+		return errEmptyList
 	}
 	return out.Flush()
 }
@@ -153,6 +155,9 @@ func scanAnyLines(data []byte, atEOF bool) (advance int, line []byte, err error)
 // pinTypes are the words that "ipfs pin ls" prints after a CID. The pin's name or its root may follow.
 var pinTypes = []string{"recursive", "direct", "indirect"}
 
+// unpinnedStatuses are the words that "ipfs pin remote ls" prints after a CID that the service does not have.
+var unpinnedStatuses = []string{"queued", "pinning", "failed"}
+
 // parseCIDLine returns the multihashes to advertise for one line of a list. It omits identity multihashes, because they
 // contain their block.
 func parseCIDLine(line []byte) (hashes []multihash.Multihash, err error) {
@@ -163,6 +168,13 @@ func parseCIDLine(line []byte) (hashes []multihash.Multihash, err error) {
 	switch {
 	case len(words) >= 2 && slices.Contains(pinTypes, words[1]):
 		words = words[:1]
+	case len(words) >= 2 && words[1] == "pinned": // ipfs pin remote ls: CID, status, name
+		words = words[:1]
+	case len(words) >= 2 && slices.Contains(unpinnedStatuses, words[1]):
+		_, err := parseListedCID(words[0])
+		return nil, err
+	case len(words) >= 2 && words[1] == "|" && bytes.Contains(line, []byte("Repl.")):
+		words = words[:1] // ipfs-cluster-ctl pin ls: CID | name | PIN | Repl. Factor: ...
 	case len(words) == 3 && words[1] == "->": // ipfs refs --edges
 		words = []string{words[0], words[2]}
 	}
@@ -211,21 +223,22 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 	if err != nil {
 		return err
 	}
-	var added publish.Added
-	if list.Path == "" {
-		added, err = s.Publisher.AddMultihashes(ctx, []byte(stdinList), md, list.multihashes)
-	} else {
-		added, err = s.Publisher.AddList(ctx, list.Path, md, list.multihashes)
-	}
+	s.lastListOrder.Store(&o)
+	update, err := s.Publisher.UpdateList(ctx, list.Path, md, list.multihashes)
 	if err != nil {
 		return err
 	}
-	if added.Removed.Defined() {
-		note := fmt.Sprintf("this list replaces what was published from %s before", list.Name)
-		say.event("note", map[string]any{"path": list.Name, "note": note}, "%s", note)
+	hadContent := update.Removed.Defined() || update.New < update.Multihashes
+	if hadContent && update.New+update.Dropped > 0 {
+		note := fmt.Sprintf("this list replaces what was published from %s before: %d added, %d dropped",
+			list.Name, update.New, update.Dropped)
+		if !o.Wait && s.Publisher.Superseded() != nil {
+			note += "; dropped CIDs are withdrawn when the indexes confirm the rest of the list, or after an hour if none reports"
+		}
+		say.event("note", map[string]any{"path": list.Name, "note": note, "added": update.New, "dropped": update.Dropped}, "%s", note)
 	}
-	o.awaited[string(added.ContextID)] = true
-	say.added(list.Name, added, time.Since(start))
+	o.awaited[string(update.ContextID)] = true
+	say.added(list.Name, update.Added, time.Since(start))
 	return nil
 }
 

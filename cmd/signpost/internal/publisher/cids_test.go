@@ -32,9 +32,12 @@ func TestCIDListFormats(t *testing.T) {
 		"quoted":              "\"$A\",\n'$B'\n",
 		"one line":            "$A $B\n",
 		"pin ls":              "$A recursive my photos\n$B indirect through $A\n",
-		"refs --edges":        "$A -> $B\n",
-		"identity":            "$A\nbafkqaaa\n$B direct\n",
-		"longest line":        "$A" + strings.Repeat(" ", maxCIDLineBytes-len(listedV0)) + "\r\n$B\n",
+		"pin remote ls":       "$A\tpinned\t\n$A\tqueued\tx\n$A\tpinning\t\n$A\tfailed\tpinned\n$B\tpinned\tcopy of $A\n",
+		"cluster pin ls": "$A |  | PIN | Repl. Factor: -1 | Allocations: [everywhere] | Recursive | Metadata: no | Exp: ∞\n" +
+			"$B | #2 | $A | SHARD-PIN | Repl. Factor: 2--3 | Allocations: [$A $A $A] | Recursive-1\n",
+		"refs --edges": "$A -> $B\n",
+		"identity":     "$A\nbafkqaaa\n$B direct\n",
+		"longest line": "$A" + strings.Repeat(" ", maxCIDLineBytes-len(listedV0)) + "\r\n$B\n",
 	} {
 		var got bytes.Buffer
 		err := copyCIDs(&got, iotest.OneByteReader(strings.NewReader(withCIDs(list))), 5)
@@ -52,6 +55,9 @@ func TestCIDListRejectsInvalidInput(t *testing.T) {
 		{"$A\r\n\r\nError: no daemon\r\n", `line 3: "Error:" is`},
 		{"$A\n" + listedV1[:40], "line 2: "},
 		{"$A photo.jpg\n", `line 1: "photo.jpg" is`},
+		{"$A | $B\n", "line 1: "},
+		{"$A\tqueued\t\n", "no CIDs"},
+		{"$A\nrequest failed\n", "line 2: "},
 		{"$A,$B\n", "line 1: "},
 		{"/ipfs/$A/photo.jpg\n", "a path below a CID"},
 		{"12D3KooWGBQWXP5ozntxe3GfzV2Su5zhVJjWScznAcGCCYsVxwNK\n", "a peer ID"},

@@ -59,6 +59,8 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 		return s.list(ctx, say, watches)
 	}
 	if o.Wait || o.stays {
+		s.waiting.Add(1)
+		defer s.waiting.Add(-1)
 		for _, w := range watches {
 			w.warnIfIndexIsAhead(ctx, s.Publisher)
 		}
@@ -75,6 +77,8 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	}
 	head, err := s.Publisher.Head(ctx)
 	switch {
+	case errors.Is(err, ipnisync.ErrNoHead) && o.CIDs != nil: // the first list is empty
+		return failed
 	case errors.Is(err, ipnisync.ErrNoHead) && o.Wait:
 		return settings.Misused("nothing is published yet: give a PATH")
 	case errors.Is(err, ipnisync.ErrNoHead):
@@ -87,7 +91,7 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 		return err
 	}
 	if o.Wait || o.stays {
-		err = s.waitIndexed(ctx, o, watches, head.Head)
+		err = s.await(ctx, o, watches, head.Head, say)
 	}
 	if o.stays { // keep running despite errors, so that clients can fetch the content that was published
 		if err != nil && ctx.Err() == nil {
@@ -102,6 +106,19 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	return errors.Join(failed, err)
 }
 
+// await waits until head is indexed. With --wait, it then finishes the changes of lists. o.Limit applies to both steps together.
+func (s *Server) await(ctx context.Context, o Order, watches []*IndexWatch, head cid.Cid, say *Reporter) error {
+	if o.Limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, o.Limit)
+		defer cancel()
+	}
+	if err := s.waitIndexed(ctx, o, watches, head); err != nil || !o.Wait {
+		return err
+	}
+	return s.finishLists(ctx, o, watches, say)
+}
+
 // change applies the requested changes in this order, each as one batch: addresses, removals, metadata, the list of
 // CIDs, paths. The first error lists the paths and files that were skipped. The second error aborts the whole request.
 func (s *Server) change(ctx context.Context, o Order, say *Reporter) (failed, err error) {
@@ -114,6 +131,7 @@ func (s *Server) change(ctx context.Context, o Order, say *Reporter) (failed, er
 		for _, a := range o.Addrs {
 			addrs = append(addrs, multiaddr.StringCast(a))
 		}
+		warnOfUnusableAddrs(addrs, say)
 		if ad, err := s.Publisher.SetAddrs(ctx, addrs); err != nil {
 			return nil, err
 		} else if ad.Defined() {
@@ -226,7 +244,10 @@ func (t *Reporter) added(path string, added publish.Added, elapsed time.Duration
 	roots := text.All(added.Roots)
 	fields := map[string]any{
 		"path": path, "context": added.ContextID, "roots": roots, "multihashes": added.Multihashes,
-		"bytes": added.Bytes, "unchanged": added.Unchanged, "ad": added.Ad.String(), "seconds": elapsed.Seconds(),
+		"bytes": added.Bytes, "unchanged": added.Unchanged, "ad": "", "seconds": elapsed.Seconds(),
+	}
+	if added.Ad.Defined() { // an empty list has no advertisement
+		fields["ad"] = added.Ad.String()
 	}
 	verb, root := "published", ""
 	if added.Unchanged {
@@ -260,6 +281,7 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 			c := &contents[n]
 			cause := causes[string(c.ContextID)]
 			switch {
+			case len(c.Ads) > 1 && !ad.Complete: // the earlier advertisements may still be pending
 			case ad.Indexed && cause == nil:
 				indexed[n] = append(indexed[n], w.Client.String())
 			case ad.Indexed:

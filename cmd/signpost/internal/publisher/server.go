@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/multiformats/go-multiaddr"
 
@@ -24,8 +25,7 @@ import (
 )
 
 // Server executes orders in the process that holds the lock on the data directory: the order of its own command line, and
-// those that later runs of the command forward to it. Its fields must not change after ServeOrders, KeepAnnouncing or Work
-// is called.
+// those that later runs of the command forward to it. Its fields must not change after Prepare is called.
 type Server struct {
 	Publisher *publish.Publisher
 	Own       Order                 // the order of this process's command line
@@ -35,6 +35,11 @@ type Server struct {
 	Gossip    *gossip.Node // nil if gossip is disabled
 	// Settings holds the values of the flags that take effect only when a publisher starts, by flag name.
 	Settings map[string]string
+	// LocalReceivers are the URLs at which to look for an index if --announce is not set. The first is the one in Own.Announce.
+	LocalReceivers []string
+
+	lastListOrder atomic.Pointer[Order] // the latest order with a list of CIDs
+	waiting       atomic.Int32          // the number of running orders that wait until their head is indexed
 
 	answers sync.Map // maps each announce receiver to the last head that it accepted, or to its latest error text
 }

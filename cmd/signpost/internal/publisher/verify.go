@@ -36,7 +36,7 @@ var (
 	errInconclusive = errors.New("the lookup is inconclusive")
 )
 
-// sample returns the multihashes that stand for some content: its roots or, if it has none, its first entries.
+// sample returns the multihashes that stand for some content: its roots or, if it has none, some of its newest entries.
 func sample(ctx context.Context, pub *publish.Publisher, c publish.Content) (keys []multihash.Multihash, err error) {
 	for _, root := range c.Roots {
 		if root.Prefix().MhType != multihash.IDENTITY && len(keys) < maxSample {
@@ -46,11 +46,12 @@ func sample(ctx context.Context, pub *publish.Publisher, c publish.Content) (key
 	if len(keys) > 0 {
 		return keys, nil
 	}
-	block, err := pub.Block(ctx, c.Ads[0])
+	newest := c.Ads[len(c.Ads)-1]
+	block, err := pub.Block(ctx, newest)
 	if err != nil {
 		return nil, err
 	}
-	ad, err := schema.DecodeAdvertisement(c.Ads[0], block)
+	ad, err := schema.DecodeAdvertisement(newest, block)
 	if err != nil {
 		return nil, err
 	}

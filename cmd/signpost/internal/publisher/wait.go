@@ -73,11 +73,6 @@ func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexW
 // waitIndexed waits until each index has indexed the chain up to the given head, and lookups there find the order's content. It
 // reports the result for each index.
 func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch, head cid.Cid) error {
-	if o.Limit > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, o.Limit)
-		defer cancel()
-	}
 	var errs []error
 	for _, w := range watches {
 		start, id := time.Now(), s.Publisher.ProviderID()
