@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
@@ -202,6 +203,19 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 	}
 	return c.do(ctx, http.MethodPut, operators.PolicyPath, w,
 		neturl.Values{map[bool]string{true: "allow", false: "deny"}[allowed]: {who}}, nil)
+}
+
+// ChangeProvider changes the pool's policy for a provider. The action is one of these:
+//
+//   - "block" stops ingesting the provider's content, and omits it from lookup results.
+//   - "delete" blocks the provider, and deletes its content.
+//   - "allow" lifts the pool's block, and those of single indexers.
+//   - "delegate" lets only the given publishers publish for the provider, apart from itself. The other actions take no publishers.
+//   - "undelegate" restores the default rule for who may publish for the provider.
+func (c *Client) ChangeProvider(ctx context.Context, provider peer.ID, action string, publishers []peer.ID, w Wish) (Done, error) {
+	values := neturl.Values{"provider": {provider.String()}, "action": {action}}
+	setValue(values, "publishers", intents.PeerList(publishers))
+	return c.do(ctx, http.MethodPut, operators.ProviderPath, w, values, nil)
 }
 
 // SetName sets a publisher's display name. An empty name deletes it.

@@ -49,7 +49,7 @@ func (s followingSite) Active() bool { return s.a.active() }
 // Allows reports whether the pool's policy accepts the publisher. It ignores the provider, because the indexers decide
 // for which providers a publisher may publish.
 func (s followingSite) Allows(publisher, _ peer.ID) bool {
-	return s.a.intents.Current().Policy.Allows(publisher)
+	return !s.a.intents.Policy().Denies(publisher)
 }
 
 func (s followingSite) Announce(ctx context.Context, an message.Announce) error {

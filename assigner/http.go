@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -77,6 +78,7 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
+	mux.Handle(poolpolicy.Path, poolpolicy.Handler(a.intents.Policy))
 	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
 	poolPage := a.pages.AnonymousHandler()
 	mux.Handle("/{$}", poolPage)
@@ -123,6 +125,7 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, admin.RightOf(r) != admin.MayLook) })
 	mux.Handle(AssignmentsPath, reading)
 	mux.Handle(admin.CoveragePath, reading)
+	mux.Handle(poolpolicy.Path, reading)
 	mux.Handle("/health", reading)
 	mux.Handle(openapi.Path, reading)
 	mux.Handle(health.Path, a.board)

@@ -1,10 +1,13 @@
 package assigner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
+	"strings"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // Operating configures the operator API and the files in which the assigner stores its state. The zero value disables
@@ -109,6 +113,7 @@ func (a *Assigner) openOperating() error {
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
 		Setup: a.cfg.host.Advice, AdvertiseURL: a.cfg.AdvertiseURL,
+		Settings: a.cfg.settings(), Frontends: &a.frontends,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
@@ -142,6 +147,24 @@ func (a *Assigner) openOperating() error {
 		Logger: a.cfg.Logger,
 	}, linesOf(a.cfg.Members))
 	return err
+}
+
+// settings returns the assigner's settings that apply to the whole pool, by the names of their flags.
+func (c Config) settings() map[string]string {
+	settings := map[string]string{
+		"replication":     strconv.Itoa(c.Replication),
+		"grace":           c.Grace.String(),
+		"rebalance-moves": strconv.Itoa(max(c.Moves, 0)),
+		"allow-private":   strconv.FormatBool(c.AllowPrivate),
+	}
+	if len(c.Follow) > 0 {
+		settings["follow"] = strings.Join(follow.PublicURLs(c.Follow), ",")
+		settings["follow-interval"] = cmp.Or(c.FollowInterval, follow.DefaultInterval).String()
+	}
+	if len(c.FollowOnly) > 0 {
+		settings["follow-only"] = intents.PeerList(c.FollowOnly)
+	}
+	return settings
 }
 
 // active reports whether this assigner is active, as opposed to a passive standby.
@@ -245,7 +268,7 @@ func (a *Assigner) openAnnounces() (err error) {
 			return all
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
-		Allowed: func(publisher peer.ID) bool { return a.intents.Current().Policy.Allows(publisher) },
+		Allowed: func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
 		Journal: journal, CallTimeout: a.cfg.CallTimeout,
 		Links:  announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.cfg.Logger, Metrics: a.announceMetrics,

@@ -27,6 +27,7 @@ func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement,
 	if policy := a.intents.Current().Policy; !policy.Deny {
 		known = append(known, policy.Except...)
 	}
+	known = append(known, a.intents.Policy().Blocked()...)
 	return known, func(id peer.ID) (judge.Judgement, error) {
 		return pool.Standing(members, id, a.operators.Admission(id)), nil
 	}, nil

@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"net/http"
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -43,8 +42,8 @@ func (ix *Indexer) Snapshots() admin.Snapshotter { return ix.checkpoints }
 // poolStateFile is the file in the data directory that stores this indexer's copy of the pool's operator settings.
 const poolStateFile = backupfile.Intents
 
-// openPoolState returns the HTTP handler that stores and serves this indexer's copy of the pool's operator settings.
-func (ix *Indexer) openPoolState() http.Handler {
+// openPoolState reads this indexer's copy of the pool's operator settings.
+func (ix *Indexer) openPoolState() *poolstate.Store {
 	state, err := poolstate.Open(filepath.Join(ix.cfg.DataDir, poolStateFile))
 	if err != nil {
 		ix.log.Warn("cannot read the saved operators' requests (intents); the assigner will send them again", "err", err)

@@ -245,6 +245,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Board:          ix.board,
 		Follower:       ix.follower,
 		Lookups:        &ix.lookups,
+		Rules:          ix.rules,
 		AwayFor:        ix.awayFor,
 		IngestRate:     &ix.taken,
 		Log:            ix.log,

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
@@ -70,7 +71,7 @@ func (ix *Indexer) overview() overview.Config {
 
 // memberHandler serves the paths for the other members of a pool, and passes all other requests to next.
 func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Handler {
-	h := next
+	h := api.Below(poolpolicy.Path, poolpolicy.Handler(ix.policy.Pool), ix.poolPolicy.Gate(next))
 	if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)

@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math"
 	"net"
 	"net/http"
@@ -65,6 +64,7 @@ import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -120,6 +120,9 @@ type Indexer struct {
 	status      *chainstatus.Source
 	admin       local
 	policy      *policy.Keeper
+	poolState   *poolstate.Store
+	poolPolicy  *policy.Follower // nil unless the indexer is a pool member
+	deleter     *policy.Deleter
 	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
 	// object.
 	mirror, mirrorFrom *mirror.Mirror
@@ -192,14 +195,7 @@ func (ix *Indexer) open() error {
 	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
-	ix.policy, err = policy.Open(policy.Config{
-		Store:        st,
-		AnyPublisher: ix.cfg.AnyPublisher,
-		AssignedOnly: ix.cfg.AssignedOnly,
-		Changed:      ix.policyChanged,
-		Log:          ix.log,
-	})
-	if err != nil {
+	if err := ix.openPolicy(); err != nil {
 		return err
 	}
 	ix.inventory = ix.openInventory()
@@ -320,7 +316,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		})
 	}
 	if ix.cfg.Ingest != nil {
-		serve(fastpath.RawListener(ix.cfg.Ingest), ix.ingestHandler())
+		serve(fastpath.RawListener(ix.cfg.Ingest), ix.poolPolicy.Gate(ix.ingestHandler()))
 	}
 	status := ix.syncStatus()
 	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.Handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
@@ -328,7 +324,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
 		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(), States: states.Source(ix.status.States),
-		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
+		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.poolState,
 		Metrics: scrape, Pprof: true, Logger: ix.log,
 	}))))
 	relayMetering := http.StripPrefix(relay.Path, ix.meter.Handler(http.NotFoundHandler()))
@@ -336,11 +332,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		relay.NewHandler(ix.newRelayStore(), relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(scrape))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
-	g.Go(func() error { return ix.ingester.Run(ctx) })
-	g.Go(func() error { return ix.copier.Run(ctx) })
+	g.Go(ix.afterPolicy(ctx, ix.ingester.Run))
+	g.Go(ix.afterPolicy(ctx, ix.copier.Run))
 	g.Go(func() error { return ix.follower.Run(ctx) })
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
+		g.Go(func() error { return ix.followPoolPolicy(ctx) })
 		g.Go(func() error { return ix.inventory.Run(ctx) })
 		g.Go(func() error {
 			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
@@ -351,14 +348,14 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	if ix.recent != nil {
 		g.Go(func() error { return ix.recent.Run(ctx) })
-		g.Go(func() error { return ix.repairer.Run(ctx) })
+		g.Go(ix.afterPolicy(ctx, ix.repairer.Run))
 		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitRecent) })
 	}
 	if interval := cmp.Or(ix.cfg.ScrubInterval, DefaultScrubInterval); interval > 0 {
 		g.Go(func() error { return ix.damage.Scrub(ctx, interval) })
 	}
-	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
+	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) }))
 	if ix.mirror != nil {
 		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitMirror) })
 	}
@@ -370,9 +367,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(func() error { ix.prepareRestart(ctx); return nil })
 	}
 	readmitter := &policy.Readmitter{Policy: ix.policy, Store: ix.store, Sync: ix.liveness.Sync}
-	g.Go(func() error { return runPeriodically(ctx, minPause, readmitter.Check) })
+	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, readmitter.Check) }))
 	g.Go(func() error { return ix.board.Run(ctx) })
-	g.Go(func() error { return ix.liveness.Run(ctx) })
+	g.Go(ix.afterPolicy(ctx, ix.liveness.Run))
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.restored.UpdateWaiting) })
 	g.Go(func() error {
 		var taken growth.Forecast
@@ -407,18 +404,4 @@ func (ix *Indexer) closeComponents() (err error) {
 	}
 	ix.log.Info("closed", "elapsed", time.Since(start))
 	return err
-}
-
-// policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
-// unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
-func (ix *Indexer) policyChanged(change policy.Change) {
-	changelog.Of(ix.store).NoteAll()
-	ix.inventory.AdoptSoon()
-	known := maps.Keys(ix.liveness.Snapshot())
-	for _, id := range change.Blocked(known) {
-		ix.liveness.Forget(id)
-	}
-	for _, id := range change.Unblocked(known) {
-		ix.liveness.Sync(peer.AddrInfo{ID: id})
-	}
 }

@@ -33,16 +33,20 @@ const (
 	finalReportAfter = holdings.CoverageAge
 )
 
-func (ix *Indexer) restartPool() restart.Pool {
-	members := ix.cfg.hooks.Members
-	if members == nil {
-		members = ix.poolMap.Members
+// otherMembers returns the find URLs of the pool's other indexers.
+func (ix *Indexer) otherMembers() map[peer.ID]string {
+	if ix.cfg.hooks.Members != nil {
+		return ix.cfg.hooks.Members()
 	}
+	return ix.poolMap.Members()
+}
+
+func (ix *Indexer) restartPool() restart.Pool {
 	return restart.Pool{
-		Members:  members,
+		Members:  ix.otherMembers,
 		Coverage: ix.admin.Coverage,
 		Held:     func() bool { return ix.disk.Frozen().By == admin.FrozenByMaintenance },
-		Allowed:  ix.policy.Allowed,
+		Allowed:  ix.policy.Replicates,
 		HTTP:     httpclients.Member(ix.cfg.host),
 		Log:      ix.log,
 	}

@@ -123,8 +123,23 @@ type NodeStatus struct {
 	Copies []Copy `json:",omitempty"`
 	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
+	// Rules describes the policy and the denylist in effect. Older releases omit it, and do not apply the pool's policy.
+	Rules *Rules `json:",omitempty"`
 	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`
+}
+
+// Rules identifies the settings that decide which content an indexer accepts and returns.
+type Rules struct {
+	// Policy is a digest of the indexer's own policy combined with the pool's. PoolPolicy is the same as in Coverage.
+	Policy     string
+	PoolPolicy string `json:",omitempty"`
+	// Deleting is true if the indexer may still have content that the pool's policy deletes.
+	Deleting bool `json:",omitzero"`
+	// AnyPublisher is the value of Policy.Publish.
+	AnyPublisher bool `json:",omitzero"`
+	// Denylist is the SHA-256 of the denylist in hexadecimal, or empty if there is none.
+	Denylist string `json:",omitempty"`
 }
 
 // Lookups is a node's lookup rate and its 99th percentile latency in seconds.

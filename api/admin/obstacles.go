@@ -11,6 +11,10 @@ type Obstacles struct {
 	// Blocked is true if the policy blocks the publisher. Hidden is true if it blocks a provider of the stored content.
 	Blocked bool `json:",omitzero"`
 	Hidden  bool `json:",omitzero"`
+	// Denied is true if the pool's policy denies or blocks the publisher, so that indexers can get its content only from each other.
+	// Deleted is true if that policy deletes the publisher, and the indexer has no provider of its chain left.
+	Denied  bool `json:",omitzero"`
+	Deleted bool `json:",omitzero"`
 	// Unreachable is true if the last request for the publisher's head failed. Responds is true if that request
 	// succeeded although there is a PublisherRole.LastError. Inactive is true if the publisher has been unreachable for
 	// so long that its content is hidden or removed.

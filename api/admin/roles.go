@@ -176,6 +176,9 @@ type Offer struct {
 	Applied []string `json:",omitempty"`
 	// Providers lists the publisher's providers, in the format of GET /providers.
 	Providers []json.RawMessage `json:",omitempty"`
+	// Forbidden lists those of the publisher and its providers whose new ads the indexer's policy rejects. The next owner accepts their
+	// content even if its own policy does the same.
+	Forbidden []peer.ID `json:",omitempty"`
 	// Error explains why the publisher cannot be offered. If it is set, the other fields except Publisher are empty.
 	Error string `json:",omitempty"`
 }
@@ -280,6 +283,8 @@ type Coverage struct {
 	// Rules identifies the settings that decide which results the indexer returns: its policy, its denylist, and whether it
 	// returns private addresses. Frontends divide lookups among replicas only if all indexers report the same value.
 	Rules string `json:",omitempty"`
+	// PoolPolicy identifies the version of the pool's policy that the indexer applies. It is empty if there is none.
+	PoolPolicy string `json:",omitempty"`
 	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
 	// replicas, and the Publishers list describes all of the indexer's content.
 	//

@@ -62,6 +62,7 @@ type poolAnswer struct {
 	Passive    bool
 	Incomplete bool
 	Follows    []string
+	PoolPolicy string
 	Assigners  []assigners.Assigner // the first element is the assigner that sent this response
 }
 

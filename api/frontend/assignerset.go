@@ -42,6 +42,7 @@ type assignerSet struct {
 	needsHoldings func() bool               // reports whether the frontend has a use for the assigners' coverage reports
 	polled        chan struct{}             // signalled after each poll; capacity 1
 	urls          func() []string           // returns the URLs of the configured assigners
+	observePolicy func(ctx context.Context, url, digest string, server *fetch.Server)
 
 	saved []assigners.Assigner // the content of the file; used only by the discover method
 	began time.Time            // when the run method began to send reports
@@ -157,6 +158,11 @@ func (s *assignerSet) pollPool(ctx context.Context, a *assignerLink, report stri
 		s.log.Info("assigner responds again", "assigner", a.url())
 	}
 	wait.Wake(s.polled)
+	if state := a.state(); state.responds() {
+		ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
+		defer cancel()
+		s.observePolicy(ctx, a.url(), state.pool.PoolPolicy, a.server)
+	}
 }
 
 // pollHoldings fetches an assigner's report of which content the indexers store. If the frontend does not currently
@@ -208,6 +214,7 @@ func (f *Frontend) newAssignerSet() (*assignerSet, error) {
 		report:        f.report,
 		indexers:      func() []adstatus.Indexer { return f.asked.Load().indexers },
 		needsHoldings: func() bool { return f.finder.NeedsAssignerReports() },
+		observePolicy: f.observePolicy,
 		polled:        f.polled,
 		urls:          f.cfg.assignerURLs,
 	}

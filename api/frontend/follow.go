@@ -84,6 +84,7 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 				f.file.Look(false)
 			}
 			f.names.LookUp(ctx, f.lines)
+			f.forgetFormerPolicies()
 		case <-f.polled:
 			f.useAssigners()
 		}
@@ -199,7 +200,8 @@ func (f *Frontend) backendAt(set *backendSet, u string, t teller) (fanout.Backen
 	}
 	coverage, err := admin.NewClient(u, f.http, "")
 	status, statusErr := fetch.At(u, f.http, "")
-	t.coverageReporter, t.Witness = coverage, branch.Client{Server: status}
+	t.coverageReporter = policyObserver{coverage, func(ctx context.Context, digest string) { f.observePolicy(ctx, u, digest, status) }}
+	t.Witness = branch.Client{Server: status}
 	return fanout.Backend{Name: u, Finder: client, Teller: t}, cmp.Or(err, statusErr)
 }
 

@@ -41,6 +41,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
@@ -162,6 +163,9 @@ type Frontend struct {
 	visitors  *api.Limit // rate limit for provider checks
 	board     *health.Board
 
+	policy         *poolpolicy.Tracker
+	policyFailures wait.Streak
+
 	indexers  backendSet // connections to the indexers
 	frontends backendSet // connections to the other frontends
 	closeIdle func()     // closes the HTTP client's idle connections
@@ -202,6 +206,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 		return nil, err
 	}
 	f := &Frontend{cfg: cfg, log: cfg.Logger, http: hc, registry: prometheus.NewRegistry()}
+	f.policy = poolpolicy.NewTracker()
 	f.reload = make(chan struct{}, 1)
 	f.polled = make(chan struct{}, 1)
 	f.asked.Store(new(memberList))

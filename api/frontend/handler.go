@@ -29,7 +29,7 @@ const (
 
 // handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
-	answers := f.cfg.Denylist.Finder(f.answers(), true)
+	answers := f.cfg.Denylist.Finder(f.policy.Finder(f.answers()), true)
 	untraced := httpclients.Member(f.cfg.host)
 	indexers := states.Pool{
 		Finder:    answers,
@@ -54,7 +54,7 @@ func (f *Frontend) handler() http.Handler {
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)
 	if f.others != nil {
-		alone := find.NewHandler(f.cfg.Denylist.Finder(f.finder, true),
+		alone := find.NewHandler(f.cfg.Denylist.Finder(f.policy.Finder(f.finder), true),
 			find.Config{Frontend: true, LineToken: keyset.Token(f.cfg.IndexSecret), Logger: f.log, Version: f.cfg.Version})
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)

@@ -81,6 +81,7 @@ const (
 	UnderReplicated Code = "under-replicated"
 	ReplicaBehind   Code = "replica-behind"
 	ZoneAtRisk      Code = "zone-at-risk"
+	PolicyDiffers   Code = "policy-differs"
 	JournalFailed   Code = "journal-failed"
 	DrainStuck      Code = "drain-stuck"
 	StandingBy      Code = "standing-by"
@@ -191,6 +192,8 @@ var definitions = []Definition{
 		"check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"},
 	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
 		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
+	{PolicyDiffers, Warning, "assigner", "the members of the pool apply different policies or denylists",
+		"repeat the rules of single indexers for the whole pool, give all members the same denylist, and upgrade older members"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of the file that the detail names"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",

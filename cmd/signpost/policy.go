@@ -9,7 +9,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -18,24 +20,24 @@ const flagReset = "reset"
 func policyCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "policy",
-		Usage: "set which peers an indexer ingests content from, and which may publish for others",
+		Usage: "set which peers an index ingests content from, and which may publish for others",
 		Description: forIndexer + "policy block 12D3KooW...\n" +
 			"  signpost policy show\n\n" +
-			"The policy applies to one indexer and persists across restarts. After a change, signpost ad\n" +
-			"resync reprocesses the advertisements that the old policy rejected. doc/manual/policy.md has\n" +
-			"the rules.",
+			"With only --data, or with the --admin of an assigner, a command applies to the whole pool,\n" +
+			"including members that are down or join later. With the --admin of an indexer, it applies to\n" +
+			"that indexer's own policy. doc/manual/policy.md has the rules.",
 		Subcommands: []*cli.Command{
-			nodeCommand("show", "show the policy", "",
-				"policy show", askIndexer(showAction((*admin.Client).Policy, policyText)), wideFlag()),
-			nodeCommand("allow", "ingest content from a publisher or provider again", "PEERID",
-				"policy allow 12D3KooW...", policyAllow(true)),
-			nodeCommand("block", "stop ingesting content from a publisher or provider, and omit it from lookup results", "PEERID",
+			providerCommand("show", "show the policy", "",
+				"policy show", runPolicyShow, wideFlag()),
+			providerCommand("allow", "ingest content from a publisher or provider again", "PEERID",
+				"policy allow 12D3KooW...", runPolicyAllow, reasonFlag()),
+			providerCommand("block", "stop ingesting content from a publisher or provider, and omit it from lookup results", "PEERID",
 				"policy block 12D3KooW...\n\n"+
-					"Its stored content is kept, and is returned again after signpost policy allow.", policyAllow(false)),
-			nodeCommand("publish", "set the publishers that may publish for a provider", "PROVIDER [PUBLISHER...]",
+					"Its stored content is kept, and is returned again after signpost policy allow.", runPolicyBlock, reasonFlag()),
+			providerCommand("publish", "set the publishers that may publish for a provider", "PROVIDER [PUBLISHER...]",
 				"policy publish 12D3KooWprovider... 12D3KooWpublisher...\n\n"+
 					"Only these publishers and the provider itself may then publish for it. They replace the\n"+
-					"provider's previous list.", tellIndexer(runPolicyPublish), boolFlag(flagReset,
+					"provider's previous list.", runPolicyPublish, reasonFlag(), boolFlag(flagReset,
 					"delete this provider's list of publishers, so that the default rule applies again")),
 		},
 	}
@@ -52,6 +54,42 @@ func peerArgs(c *cli.Context, client *admin.Client) (ids []peer.ID, err error) {
 		ids = append(ids, id)
 	}
 	return ids, nil
+}
+
+// runPolicyShow shows the rules that are in effect. For a named indexer, the JSON has only its own, so that they can be uploaded again.
+func runPolicyShow(c *cli.Context) error {
+	if memberOf(c) == nil {
+		client, page, err := addressedPool(c)
+		switch {
+		case err != nil:
+			return err
+		case client != nil && page.Settings == nil:
+			return errOldAssigner
+		case client != nil:
+			return showPolicy(c, admin.Policy{Allow: true, Publish: page.Settings[flagAnyPublisher] == "true"}, page, false)
+		}
+	}
+	return askIndexer(func(c *cli.Context, client *admin.Client) error {
+		own, err := client.Policy(c.Context)
+		if err != nil {
+			return err
+		}
+		shared, err := storedPoolPolicy(c)
+		if err != nil {
+			return err
+		}
+		page := assigner.IntentsPage{Blocked: shared.Blocked(), Deleted: shared.Deleted(), Delegations: shared.Delegations()}
+		return showPolicy(c, own, page, unnamedMember(c) == nil)
+	})(c)
+}
+
+func showPolicy(c *cli.Context, own admin.Policy, page assigner.IntentsPage, namesIndexer bool) error {
+	effective := poolpolicy.Combine(own, page.Blocked, page.Delegations)
+	answer := effective
+	if namesIndexer {
+		answer = own
+	}
+	return show(c, answer, func(s screen.Layout) string { return policyText(s, effective) + providerRuleLines(page) })
 }
 
 func policyText(s screen.Layout, p admin.Policy) string {
@@ -81,23 +119,41 @@ func policyText(s screen.Layout, p admin.Policy) string {
 	return text
 }
 
-func policyAllow(allow bool) cli.ActionFunc {
-	return tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
+func runPolicyBlock(c *cli.Context) error {
+	return changePolicy(c, "block", func(c *cli.Context, client *admin.Client) (string, error) {
 		ids, err := peerArgs(c, client)
-		switch {
-		case err != nil:
+		if err != nil {
 			return "", err
-		case allow:
-			return "allowed " + ids[0].String(), client.Allow(c.Context, ids[0])
 		}
 		return "blocked " + ids[0].String(), client.Block(c.Context, ids[0])
 	})
 }
 
-func runPolicyPublish(c *cli.Context, client *admin.Client) (string, error) {
-	if c.Bool(flagReset) && c.NArg() > 1 {
-		return "", misused("policy publish takes a provider and its publishers, or a provider and --%s", flagReset)
+func runPolicyAllow(c *cli.Context) error {
+	return changePolicy(c, "allow", func(c *cli.Context, client *admin.Client) (string, error) {
+		ids, err := peerArgs(c, client)
+		if err != nil {
+			return "", err
+		}
+		said := "allowed " + ids[0].String()
+		if shared, err := storedPoolPolicy(c); err == nil && shared.Blocks(ids[0]) {
+			said += " in the indexer's own policy, but the whole pool still blocks it"
+		}
+		return said, client.Allow(c.Context, ids[0])
+	})
+}
+
+func runPolicyPublish(c *cli.Context) error {
+	switch {
+	case !c.Bool(flagReset):
+		return changePolicy(c, "delegate", setPublishersAtIndexer)
+	case c.NArg() > 1:
+		return misused("policy publish takes a provider and its publishers, or a provider and --%s", flagReset)
 	}
+	return changePolicy(c, "undelegate", setPublishersAtIndexer)
+}
+
+func setPublishersAtIndexer(c *cli.Context, client *admin.Client) (string, error) {
 	ids, err := peerArgs(c, client)
 	if err != nil {
 		return "", err

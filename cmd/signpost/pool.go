@@ -103,9 +103,9 @@ func poolCommand() *cli.Command {
 					"Without NAME, the publisher's name is cleared.", withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.SetName(w.ctx, id, strings.Join(w.args[1:], " "), w.why)
 				})),
-			changeCommand("allow", "accept announces from a publisher, or from all publishers", "PUBLISHER|all", "allow 12D3KooW...\n\n"+
+			changeCommand("allow", "ingest from a denied publisher again, or from all publishers", "PUBLISHER|all", "allow 12D3KooW...\n\n"+
 				"\"all\" also cancels earlier requests to deny individual publishers.", wishAllowed(true)),
-			changeCommand("deny", "refuse announces from a publisher, or from all publishers", "PUBLISHER|all",
+			changeCommand("deny", "stop ingesting from a publisher, or from all publishers", "PUBLISHER|all",
 				"deny 12D3KooW...\n\n"+
 					"Indexed content is kept. \"all\" also cancels earlier requests to allow individual publishers.", wishAllowed(false)),
 			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",

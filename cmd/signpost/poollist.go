@@ -58,7 +58,8 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			problems = slices.DeleteFunc(health.Problems(r.Conditions),
 				func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
 		}
-		return memberTable(s, l.Pool, verdict) + intentLines(l.Wishes, time.Now()) + problemLines(s, problems)
+		return memberTable(s, l.Pool, verdict) + settingLines(l.Wishes.Settings) +
+			intentLines(l.Wishes, time.Now()) + problemLines(s, problems)
 	})
 }
 
@@ -285,6 +286,7 @@ func intentLines(p assigner.IntentsPage, now time.Time) string {
 	for _, id := range in.Policy.Except {
 		t.Line("policy     except %s", id)
 	}
+	t.WriteString(providerRuleLines(p))
 	if in.NoRebalance {
 		t.Line("rebalance  off")
 	}

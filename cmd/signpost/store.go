@@ -59,10 +59,11 @@ func storeCommand() *cli.Command {
 				damageProblem().remedy(tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
 					return "the index is marked as complete again", client.MarkWhole(c.Context, c.Bool(flagForce))
 				})), boolFlag(flagForce, "proceed even if publishers are still syncing")),
-			nodeCommand("remove-provider", "remove a provider and all its content", "PEERID",
+			providerCommand("remove-provider", "remove a provider and all its content", "PEERID",
 				"store remove-provider 12D3KooW...\n\n"+
-					"The indexer still ingests what the provider publishes later. To prevent that, block the\n"+
-					"provider first: signpost policy block.", tellIndexer(runRemoveProvider)),
+					"Without --whole-pool, this affects one indexer, which still ingests what the provider publishes\n"+
+					"later. To prevent that, block the provider first: signpost policy block.",
+				runRemoveProvider, wholePoolFlag(), reasonFlag()),
 		},
 	}
 }
@@ -188,7 +189,7 @@ func runReindex(c *cli.Context, client *admin.Client) (string, error) {
 	return said + ". When the indexer has finished, run " + advice.StoreMarkWhole.With(), err
 }
 
-func runRemoveProvider(c *cli.Context, client *admin.Client) (string, error) {
+func removeProviderAtIndexer(c *cli.Context, client *admin.Client) (string, error) {
 	ids, err := peerArgs(c, client)
 	if err != nil {
 		return "", err

@@ -355,6 +355,15 @@ groups:
           doc: doc/reference/health.md#zone-at-risk
           summary: "the pool would not survive the loss of one zone"
           remedy: "give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"
+      - alert: SignpostPolicyDiffers
+        expr: signpost_health_condition{code="policy-differs"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: policy-differs
+          doc: doc/reference/health.md#policy-differs
+          summary: "the members of the pool apply different policies or denylists"
+          remedy: "repeat the rules of single indexers for the whole pool, give all members the same denylist, and upgrade older members"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m

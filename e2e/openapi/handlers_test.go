@@ -170,7 +170,7 @@ var queries = map[string]string{
 	"PUT /signpost/v1/pool/pin": "publisher=%s", "PUT /signpost/v1/pool/policy": "allow=%s", "PUT /signpost/v1/pool/rebalance": "on=true",
 	"PUT /signpost/v1/pool/clean": "dry-run=true", "PUT /signpost/v1/pool/proposals": "id=none", "DELETE /signpost/v1/pool/proposals": "id=none", "PUT /signpost/v1/hold": "seconds=1",
 	"PUT /signpost/v1/pool/tasks": "id=upgrade-1&do=pause", "DELETE /signpost/v1/pool/members": "dry-run=true&indexer=http://127.0.0.1:3",
-	"PUT /signpost/v1/poolmap/patch": "base=1",
+	"PUT /signpost/v1/poolmap/patch": "base=1", "PUT /signpost/v1/pool/policy/provider": "provider=%s&action=allow",
 }
 
 // request returns a request for op to the listener at base, with id as the peer ID.

@@ -2,7 +2,7 @@
 //
 // Real indexers, stores, assigners and frontends run in one testing/synctest bubble, on the network of package simnet
 // and the disks of package simdisk. A seed chooses the pool, the publishers and a history of faults and commands. Clients
-// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check six properties:
+// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check seven properties:
 //
 //  1. Content that was reported as indexed is never "not found".
 //  2. Content whose removal was reported as indexed is never returned, once caches have expired.
@@ -11,6 +11,7 @@
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
 //     An operator is needed only to give up content whose last copy was destroyed.
 //  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do.
+//  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
 //
 // limits_test.go lists the situations in which a property cannot hold. Any other violation fails the test.
 //
@@ -61,6 +62,7 @@
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another
 //	die P, revive P        stop or resume serving
+//	mute P, unmute P       stop or resume announcing
 //	expire P               settle, be dead for over a week, and return; its content must disappear and come back
 //	move P                 move to another address
 //	slow P D               delay every response
@@ -86,10 +88,12 @@
 //	at A COMMAND I         drain, undrain, remove, freeze or unfreeze
 //	at A move P FROM TO    move a publisher, and unpin it
 //	at A replication P N   set its number of replicas, or 0 for the default
-//	at A deny P            refuse its announces
+//	at A deny P            refuse its announces, and fetch nothing from it
+//	at A block P           block it in the whole pool
+//	at A delete P          the same, and delete its content
 //	at A clean             delete surplus replicas
 //	unlist I, list I       delete or restore its line in the pool file
-//	block P                block it at every indexer
+//	block P                block it in each running indexer's own policy
 //	skip P                 tell each indexer to skip the advertisements that the publisher does not serve to it
 //	check I                check a store, as the scrub would
 //	repair I               check, repair and re-index a store, and mark it as complete

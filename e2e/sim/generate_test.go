@@ -68,7 +68,7 @@ var faults = []event{
 	{2, "at A freeze I ... at A unfreeze I; at A clean"},
 	{2, "at A move P I J ... at A clean"},
 	{1, "at A replication P {1,2,3} ... at A replication P 0; at A clean"},
-	{1, "{block,at A deny} P"},
+	{1, "{block,at A deny,at A block,at A delete} P"},
 	{2, "publish P 1; wait {100ms,400ms,3s}; crash H; wait {1s,20s,6m} ... start H"},
 }
 

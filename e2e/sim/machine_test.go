@@ -72,6 +72,8 @@ type machine struct {
 	proc     *process      // nil while the daemon is down
 	image    simdisk.Image // the disk while the daemon is down
 	snapshot simdisk.Image
+	// cutOff is the last step before which world.isCutOff was true for a frontend.
+	cutOff time.Time
 	// blockedInSnapshot lists the publishers that were blocked when the snapshot was taken.
 	blockedInSnapshot []*publisher
 	restored          time.Time // when the disk was last restored

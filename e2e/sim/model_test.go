@@ -20,7 +20,7 @@ import (
 // This file is the model against which the pool's answers are checked. It tracks what publishers have advertised and what the pool has
 // reported, and derives which answers are wrong. Callers of all its functions must hold world.mu.
 
-// property is one of the six promises that the package comment lists.
+// property is one of the seven promises that the package comment lists.
 type property int
 
 const (
@@ -30,6 +30,7 @@ const (
 	healthyIsRedundant
 	recovers
 	plannedIsInvisible
+	blockedIsHidden
 )
 
 // ad is an advertisement.
@@ -59,8 +60,8 @@ type record struct {
 	findable bool // a lookup has found the record, and no later crash can have lost it
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused bool
-	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain. Every answer is
-	// then acceptable.
+	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain, or if the pool
+	// has deleted its provider and allowed it again. Every answer is then acceptable.
 	unspecified bool
 
 	removedFrom []*machine // the running members that had the record when its removal was published
@@ -151,6 +152,9 @@ func (r *record) visible() bool {
 func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 	uncached := sent.Add(-fanout.DefaultCacheFor)
 	switch {
+	case got == found && w.mustHide(f, r.publisher, sent):
+		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.publisher.block.since), w.holders(r))
+		w.report(violation{property: blockedIsHidden, record: r, machine: f, text: text})
 	case got == notFound && r.visible() && !r.excused && r.added.reportedBefore(sent):
 		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
 			r.added.reportedBy, sent.Sub(r.added.reported), w.holders(r))

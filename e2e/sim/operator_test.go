@@ -44,6 +44,8 @@ func (w *world) operatorStep(c *assigner.Client, command string, args []string) 
 		p := w.publisher(args[0])
 		w.locked(func() { p.blocked = true })
 		w.logResult(c.SetAllowed(w.ctx, p.id, false, wish))
+	case "block", "delete":
+		w.blockInPool(c, w.publisher(args[0]), command)
 	case "replication":
 		p, n := w.publisher(args[0]), w.number(args[1])
 		if w.logResult(c.SetReplication(w.ctx, p.id, n, wish)) {

@@ -55,6 +55,10 @@ type publisher struct {
 	revived   time.Time
 	returning bool // it has just come back after it was dead for a week
 	blocked   bool // an operator has blocked or denied it
+	muted     bool // its announces are lost
+	// blockRequested and deleted are set if the pool may have blocked or deleted it. block is set if the pool has acknowledged that.
+	blockRequested, deleted bool
+	block                   *poolBlock
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas int
 	forked   time.Time // when it has last abandoned advertisements
@@ -158,7 +162,7 @@ func (p *publisher) announcement() message.Announce {
 // announce sends an announce of the head to every assigner, or to the load balancer. It retries in the background until one accepts it.
 func (p *publisher) announce() {
 	p.stopAnnounces()
-	if p.host == nil || len(p.chain) == 0 {
+	if p.host == nil || len(p.chain) == 0 || p.muted {
 		return
 	}
 	ctx, cancel := context.WithCancel(p.w.ctx)

@@ -51,6 +51,9 @@ var operations = []operation{
 	{2, 2, "{flip,unreadable} S {postings,rows} ... check S"},
 }
 
+// policyChange precedes one operation in four, and lasts until the pool settles.
+const policyChange = "{block,block,delete,deny} {p1,p2,p3}; wait 10s"
+
 // breakages make a publisher partly broken.
 var breakages = []string{
 	"publish B 3; lose-entries B {0,1,2}",
@@ -88,6 +91,7 @@ func generateServe(seed uint64, focus *regexp.Regexp) script {
 		g.add(strings.ReplaceAll(g.pick(breakages...), "B", broken))
 	}
 	g.add("settle")
+	policyRand := rand.New(rand.NewPCG(seed, 4))
 	for range operationsPerHistory {
 		var texts []string
 		for _, o := range operations {
@@ -97,6 +101,10 @@ func generateServe(seed uint64, focus *regexp.Regexp) script {
 			if len(g.members) >= o.minMembers {
 				texts = append(texts, slices.Repeat([]string{o.text}, o.weight)...)
 			}
+		}
+		if policyRand.IntN(4) == 0 {
+			at := g.members[policyRand.IntN(len(g.members))]
+			g.steps = append(g.steps, splitSteps(choose(policyRand, "at "+at+" "+policyChange))...)
 		}
 		g.add(g.pick(texts...) + "; settle")
 	}

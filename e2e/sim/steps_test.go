@@ -40,6 +40,9 @@ func (w *world) do(text string) {
 				if m.runs(frontendKind) {
 					m.noteIsolation()
 					m.noteReachedAssigners()
+					if w.isCutOff(m) {
+						m.cutOff = time.Now()
+					}
 				}
 			}
 		})
@@ -148,6 +151,9 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 		}
 	case "fork":
 		p.fork(w.number(args[0]))
+	case "mute", "unmute":
+		p.muted = verb == "mute"
+		p.announce()
 	case "die":
 		p.stop()
 	case "revive":
@@ -242,6 +248,7 @@ func (w *world) skipUnavailable(p *publisher) {
 // unblock allows a publisher everywhere. The publisher then announces again, because its earlier announces were refused.
 func (w *world) unblock(p *publisher) {
 	_, err := w.primary().operator().SetAllowed(w.ctx, p.id, true, assigner.Wish{})
+	err = errors.Join(err, w.allowInPool(p))
 	for _, m := range w.running(indexerKind) {
 		err = errors.Join(err, m.admin().Allow(w.ctx, p.id))
 	}

@@ -11,6 +11,7 @@ var (
 	Health = define(anyDaemon, "health")
 	States = define(anyDaemon, "status --state all")
 
+	PolicyAllow       = define(assigner, "policy allow PROVIDER")
 	PoolAdd           = define(assigner, "pool add find=URL ingest=URL admin=URL")
 	PoolAllow         = define(assigner, "pool allow PUBLISHER")
 	PoolConfirm       = define(assigner, "pool confirm REQUEST")

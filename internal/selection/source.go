@@ -43,9 +43,9 @@ type Cacheable interface {
 type CacheState struct {
 	// For is the maximum age of a reused answer.
 	For time.Duration
-	// Pool and Denylist are comparable values that identify the current state of the pool and the denylist. When either
-	// value changes, all earlier answers are invalid.
-	Pool, Denylist any
+	// Pool, Policy and Denylist are comparable values that identify the current state of the pool, its policy and the denylist.
+	// When any of them changes, all earlier answers are invalid.
+	Pool, Policy, Denylist any
 }
 
 // IsNative reports whether f is one of Signpost's own Finders, as opposed to another implementation or a wrapper. A

@@ -228,6 +228,15 @@ func (q *queue) work(ctx context.Context) {
 			}
 			continue
 		}
+		if !q.t.cfg.Allowed(it.publisher) {
+			// The publisher was denied after this item was queued, so indexers would refuse it.
+			isAnnounce := an.Head.Defined()
+			if isAnnounce {
+				q.t.denied.ContainsOrAdd(it.publisher, an)
+			}
+			q.finish(it, seq, isAnnounce, pool.ErrNotHere)
+			continue
+		}
 		call, cancel := context.WithTimeout(ctx, q.t.cfg.CallTimeout)
 		owner, err := q.send(call, an)
 		cancel()

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/durable"
 )
@@ -62,6 +63,11 @@ type state struct {
 	requests Requests
 	entries  poolstate.Set
 	digest   string
+	policy   *poolpolicy.Policy
+}
+
+func newState(requests Requests, entries poolstate.Set) *state {
+	return &state{requests, entries, entries.Digest(), poolpolicy.Of(entries)}
 }
 
 const versionsSuffix = ".versions"
@@ -74,7 +80,7 @@ func Open(file string) (*Store, error) { return OpenConfig(Config{File: file}) }
 // Config.Replicated.
 func OpenConfig(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg, lost: true}
-	s.now.Store(&state{digest: poolstate.Set{}.Digest()})
+	s.now.Store(newState(Requests{}, nil))
 	s.changed.Store(new(make(chan struct{})))
 	if cfg.File == "" {
 		return s, nil
@@ -134,12 +140,15 @@ func (s *Store) load(in Requests) error {
 		}
 	}
 	entries = entries.Merge(s.changesOf(entries, s.requestsOf(entries, in.Added), in, stamp))
-	s.now.Store(&state{in, entries, entries.Digest()})
+	s.now.Store(newState(in, entries))
 	return nil
 }
 
 // Current returns the operator settings that are in effect. The caller must not modify them.
 func (s *Store) Current() Requests { return s.now.Load().requests }
+
+// Policy returns the pool's policy. Unlike Intents.Policy, it includes the rules for providers.
+func (s *Store) Policy() *poolpolicy.Policy { return s.now.Load().policy }
 
 // Entries returns the Store's content as versioned entries for replication, and the digest of those entries.
 func (s *Store) Entries() (poolstate.Set, string) {
@@ -278,7 +287,7 @@ func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 // commit writes the entries and the operator settings to disk, and then puts them into effect. If settings is nil, the
 // settings are unchanged. The caller holds mu.
 func (s *Store) commit(entries poolstate.Set, settings *Requests) error {
-	next := &state{s.Current(), entries, entries.Digest()}
+	next := newState(s.Current(), entries)
 	if settings != nil {
 		next.requests = *settings
 	}
@@ -287,8 +296,8 @@ func (s *Store) commit(entries poolstate.Set, settings *Requests) error {
 	} else if err := s.write(next); err != nil {
 		return fmt.Errorf("%w: the request was not applied, because it cannot be saved: intents file: %w", admin.ErrUnavailable, err)
 	}
-	s.now.Store(next)
-	if settings != nil {
+	previous := s.now.Swap(next)
+	if settings != nil || next.policy.Digest() != previous.policy.Digest() {
 		s.changes.Add(1)
 		close(*s.changed.Swap(new(make(chan struct{}))))
 	}

@@ -201,7 +201,7 @@ func (o *Operators) Admission(id peer.ID) (a judge.Admission) {
 	if o.Followed != nil {
 		a = o.Followed(id)
 	}
-	a.Denied = !o.Requests.Current().Policy.Allows(id)
+	a.Denied = o.Requests.Policy().Denies(id)
 	return a
 }
 

@@ -22,6 +22,7 @@ func (o *Operators) Checks() []health.Check {
 		{Code: health.PoolFileStale, Look: o.Roster.Stale},
 		{Code: health.AssignerNoRoom, Look: o.noRoom},
 		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
+		{Code: health.PolicyDiffers, Look: o.differingRules},
 		{Code: health.DrainStuck, Look: o.stuckDrains},
 		{Code: health.ComponentFailed, Look: o.unsavedIntents},
 	}

@@ -45,6 +45,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -56,6 +57,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -70,6 +72,10 @@ type Config struct {
 	Roster   *roster.Roster
 	Requests *intents.Store
 	Events   *events.Log
+	// Frontends has the reports of the pool's frontends.
+	Frontends *frontends.Reports
+	// Settings has the assigner's part of IntentsPage.Settings.
+	Settings map[string]string
 	// Active reports whether this assigner is active, as opposed to a passive standby.
 	Active func() bool
 	// Shared reports whether the pool is known to have another assigner.
@@ -106,6 +112,8 @@ type Operators struct {
 	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 
+	rulesDifferSince atomic.Pointer[time.Time] // nil while all members apply the same rules
+
 	taskFailures wait.Streak // consecutive failures to save a task's progress
 }
 
@@ -128,6 +136,7 @@ const (
 	PinPath         = PoolPath + "/pin"
 	NamePath        = PoolPath + "/name"
 	PolicyPath      = PoolPath + "/policy"
+	ProviderPath    = PolicyPath + "/provider"
 	RebalancePath   = PoolPath + "/rebalance"
 	AdvicePath      = PoolPath + "/advice"
 	TasksPath       = PoolPath + "/tasks"
@@ -189,6 +198,7 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(PinPath, o.dispatch(methods{http.MethodPut: o.settingHandler(pin)}))
 	mux.HandleFunc(NamePath, o.dispatch(methods{http.MethodPut: o.settingHandler(name)}))
 	mux.HandleFunc(PolicyPath, o.dispatch(methods{http.MethodPut: o.settingHandler(policy)}))
+	mux.HandleFunc(ProviderPath, o.dispatch(methods{http.MethodPut: o.action(o.changeProvider)}))
 	mux.HandleFunc(RebalancePath, o.dispatch(methods{http.MethodPut: o.settingHandler(rebalance)}))
 }
 
@@ -304,11 +314,27 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 type IntentsPage struct {
 	Kept    bool // the operator settings are saved in a file
 	Intents intents.Intents
+	// Blocked lists the providers that the pool blocks, and Deleted those of them whose content it deletes. Delegations lists who may
+	// publish for which providers.
+	Blocked     []peer.ID             `json:",omitempty"`
+	Deleted     []peer.ID             `json:",omitempty"`
+	Delegations []admin.PublisherList `json:",omitempty"`
+	// Settings has the values that are in effect for the whole pool, by the names of their flags. A denylist is given as the start of
+	// its SHA-256. If the indexers differ, their values are joined by " or ". Older releases omit the field.
+	Settings map[string]string `json:",omitempty"`
 }
 
 func (o *Operators) getIntents(r *http.Request) (any, error) {
 	o.catchUp(r.Context())
-	return IntentsPage{Kept: o.Requests.Kept(), Intents: o.Requests.Current().Intents}, nil
+	current := o.Requests.Policy()
+	return IntentsPage{
+		Kept:        o.Requests.Kept(),
+		Intents:     o.Requests.Current().Intents,
+		Blocked:     current.Blocked(),
+		Deleted:     current.Deleted(),
+		Delegations: current.Delegations(),
+		Settings:    o.effectiveSettings(),
+	}, nil
 }
 
 // EventPage is the response to GET /signpost/v1/events. Events are ordered oldest first. Newest is the sequence number

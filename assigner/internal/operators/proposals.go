@@ -130,6 +130,8 @@ func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish)
 		return o.set(r, drain)
 	case http.MethodPut + " " + PolicyPath:
 		return o.set(r, policy)
+	case http.MethodPut + " " + ProviderPath:
+		return o.changeProvider(r)
 	case http.MethodDelete + " " + MembersPath:
 		return o.removeMember(r)
 	case http.MethodPost + " " + TasksPath:

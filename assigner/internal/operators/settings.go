@@ -232,8 +232,14 @@ func policy(r *request) setting {
 	}
 	id := r.peer("", allow+deny)
 	r.event.Publisher = id
+	summary := fmt.Sprintf("announces from publisher %s %s", id, word)
+	if deny != "" {
+		summary += ", and nothing more is fetched from it"
+	} else if r.o.Requests.Policy().Blocks(id) {
+		summary = fmt.Sprintf("publisher %s is not denied, but it stays blocked until you run %s", id, advice.PolicyAllow.With(id))
+	}
 	return setting{
-		needsApproval: true, summary: fmt.Sprintf("announces from publisher %s %s", id, word),
+		needsApproval: true, summary: summary,
 		change: func(in *intents.Requests) error { return in.SetAllowed(id, deny == "") },
 	}
 }

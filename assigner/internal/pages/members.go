@@ -35,6 +35,8 @@ type PoolPage struct {
 	Following []admin.Followed `json:",omitempty"`
 	// Follows lists the base URLs of those indexes, without credentials. Frontends show them on their home page.
 	Follows []string `json:",omitempty"`
+	// PoolPolicy identifies the version of the pool's policy. It is empty if there is none.
+	PoolPolicy string `json:",omitempty"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing from the list. This happens until the assigner has read the current
@@ -132,6 +134,7 @@ func (ps *Pages) Brief(now time.Time) PoolPage {
 	p := PoolPage{ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete()}
 	p.Assigners = ps.Assigners()
 	p.Follows = ps.Follows
+	p.PoolPolicy = ps.Requests.Policy().Digest()
 	for _, s := range ps.Pool.Members(now) {
 		p.Members = append(p.Members, MemberOf(s))
 	}

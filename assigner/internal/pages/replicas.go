@@ -26,7 +26,7 @@ type shortfall struct {
 	wanted int
 	owners int  // number of indexers that ingest the publisher's new content
 	stored int  // number of complete replicas of its older content, capped at the desired number
-	denied bool // the pool's policy denies the publisher, so the planner adds no replica
+	denied bool // the pool's policy denies the publisher, so a replica can only be copied
 }
 
 // shortfalls returns the publishers that have fewer replicas than they should. The replication parameter is the pool's
@@ -56,6 +56,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
 		hasContent bool
 		hidden     bool // some indexer hides the content
+		deleted    bool // the pool has deleted the content
 		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
@@ -78,6 +79,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.plain = r.plain || m.Facts.Plain
 			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, LacksContent: len(role.LeansOn) > 0})
+			r.deleted = r.deleted || role.Obstacles.Deleted
 			r.hidden = r.hidden || pool.HidesContent(role)
 			if role.OffChain {
 				r.offChain = append(r.offChain, role.OffChainParts)
@@ -89,7 +91,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	for id, r := range all {
 		wanted := wantedFor(id)
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
-		if s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
+		if r.deleted || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
 			s.owners = wanted
 			counts[id] = s
 			continue
@@ -252,7 +254,7 @@ func (w *ReplicaWatch) Detail(time.Time) string {
 	detail := fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
 		u.headline(), content, u.example, replicas, text.Count(u.wanted, "replica"))
 	if u.denied {
-		detail += ", and gets no further one while the pool denies that publisher"
+		detail += ", and can only be copied from another indexer while the pool denies that publisher"
 	}
 	return detail
 }

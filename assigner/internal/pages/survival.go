@@ -114,7 +114,7 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 	example := slices.Min(slices.Collect(maps.Keys(atRisk)))
 	wanted := wantedReplicas(members, replication, requests)
 	for id := range atRisk {
-		if wanted(id) > 1 && requests.Policy.Allows(id) {
+		if wanted(id) > 1 {
 			s.atRisk++
 		}
 	}

@@ -249,6 +249,9 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 	}
 	owners := 0
 	for _, c := range t.placements[p] {
+		if c.denied || c.blocked {
+			return false // it causes no load any more
+		}
 		if c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost) || c.on == from && c.Filling {
 			return false
 		}

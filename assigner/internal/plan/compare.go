@@ -23,7 +23,9 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable, stranded: r.Stranded,
+		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, stranded: r.Stranded,
+		Stalled: r.Obstacles.Unreachable || r.Obstacles.Denied,
+		blocked: r.Obstacles.Blocked, denied: r.Obstacles.Denied, deleted: r.Obstacles.Deleted,
 		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,
 	}
 }

@@ -139,8 +139,9 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 			continue
 		}
 		result := t.compareForDrain(c)
+		empty := c.deleted || c.isEmpty(c.on.Plain) && result.Cause != holdings.OtherBranch
 		switch {
-		case result.Enough(), c.isEmpty(c.on.Plain) && s.owned >= s.desired && result.Cause != holdings.OtherBranch:
+		case result.Enough(), empty && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
 		case s.owned < s.desired || t.beginningLost(p) || result.Cause == holdings.OffChain && !isFilling(t.placements[p]),
 			result.Cause == holdings.Damaged:

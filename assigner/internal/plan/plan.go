@@ -29,7 +29,8 @@
 //
 //   - The package is pure: it calls no indexer, reads no clock, and does not modify the View.
 //   - The result does not depend on the order of the lists in the View.
-//   - Content is deleted only if other indexers have reported that they have it. A planned step is not enough.
+//   - Content is deleted only if other indexers have reported that they have it. A planned step is not enough. A drain does not wait
+//     for a copy of a chain whose content the pool's policy has deleted.
 //   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
 //
 // [Plan] lists the properties of the resulting steps.
@@ -197,6 +198,11 @@ type Held struct {
 	beyondGap   string
 	aboveHeight uint64
 	stranded    bool
+
+	// These are the same as in admin.Obstacles.
+	blocked bool
+	denied  bool
+	deleted bool
 }
 
 // Kind is the type of a Step.

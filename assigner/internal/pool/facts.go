@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -61,6 +62,11 @@ func (f *Facts) Replicas() int {
 		return 0
 	}
 	return f.Node.Replicas
+}
+
+// Applies reports whether the indexer applies the given version of the pool's policy.
+func (f *Facts) Applies(policy *poolpolicy.Policy) bool {
+	return f.Node.Rules != nil && f.Node.Rules.PoolPolicy == policy.Digest()
 }
 
 // Domain returns the indexer's failure domain.
@@ -150,9 +156,9 @@ func (s *Seen) Replica(r *admin.PublisherRole) holdings.Replica {
 }
 
 // HidesContent reports whether an indexer hides some of a publisher's content, because of its policy or because the
-// publisher is inactive.
+// publisher is inactive. It ignores the policy for a publisher that the whole pool denies, whose content is replicated as usual.
 func HidesContent(r *admin.PublisherRole) bool {
-	return r.Obstacles.Blocked || r.Obstacles.Hidden || r.Obstacles.Inactive
+	return (r.Obstacles.Blocked || r.Obstacles.Hidden) && !r.Obstacles.Denied || r.Obstacles.Inactive
 }
 
 // Room returns the number of bytes that the indexer can store before it freezes, or -1 if that is unknown.

@@ -125,6 +125,8 @@ func fetchState(r *admin.PublisherRole) string {
 	switch {
 	case r == nil:
 		return ""
+	case r.Obstacles.Denied || r.Obstacles.Blocked:
+		return ", and can only copy from other indexers, because the policy excludes the publisher"
 	case r.Obstacles.Unreachable || r.NeverFetched:
 		return ", and cannot reach the publisher"
 	case r.Filling:

@@ -225,7 +225,7 @@ func (p *Pool) missingRoles(members []Seen, departed *Facts, requireSameBranch b
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	sufficient := p.isLastReportSufficient(others, departed)
 	for _, r := range departed.Roles {
-		if departed.wasEmpty(r) {
+		if departed.wasEmpty(r) || r.Obstacles.Deleted {
 			continue
 		}
 		needed := r

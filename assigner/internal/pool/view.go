@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -52,6 +53,7 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false
+	policy, outdated := p.cfg.Requests.Policy(), make(map[peer.ID]bool)
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
@@ -73,6 +75,7 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 		drain, drained := requests.DrainOf(ix.ID)
 		ix.Draining, ix.NoNew = drained && !drain.Paused, drain.Paused
 		ix.Growth, ix.Watched = n.growth.rate(now, ix.Stored)
+		outdated[ix.ID] = n.up() && !n.facts.Applies(policy)
 		ix.Exempt = requests.Exempts(ix.ID)
 		v.Indexers = append(v.Indexers, ix)
 		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Unwritable || ix.Draining || ix.NoNew
@@ -82,12 +85,13 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby
 	}
 	addPublisherRequests(&v, requests)
+	addPolicy(&v, policy, outdated)
 	return v
 }
 
 func (p *Pool) requests() intents.Requests { return p.cfg.Requests.Current() }
 
-// addPublisherRequests adds the operator settings for publishers to the view v: replica counts, pins and the policy.
+// addPublisherRequests adds the operator settings for publishers to the view v: replica counts and pins.
 func addPublisherRequests(v *plan.View, in intents.Requests) {
 	v.Copies = make(map[peer.ID]int, len(in.Copies))
 	for _, c := range in.Copies {
@@ -101,22 +105,38 @@ func addPublisherRequests(v *plan.View, in intents.Requests) {
 			}
 		}
 	}
-	if in.Policy.Deny {
-		for _, p := range v.Wanted {
-			if !in.Policy.Allows(p) {
-				v.Denied = append(v.Denied, p)
-			}
-		}
-		for _, ix := range v.Indexers {
-			for _, h := range ix.Held {
-				if !in.Policy.Allows(h.Publisher) {
-					v.Denied = append(v.Denied, h.Publisher)
-				}
-			}
-		}
+}
+
+// addPolicy adds the pool's policy to the view v. A denied publisher is not assigned if it is new. Otherwise it is moved and replicated
+// as usual, but not to the indexers in outdated, which may not know of the denial and would fetch from the publisher.
+func addPolicy(v *plan.View, policy *poolpolicy.Policy, outdated map[peer.ID]bool) {
+	if policy.IsEmpty() {
 		return
 	}
-	v.Denied = in.Policy.Except
+	placed := make(map[peer.ID][]peer.ID) // the indexers of each denied publisher
+	for _, ix := range v.Indexers {
+		for _, h := range ix.Held {
+			if policy.Denies(h.Publisher) {
+				placed[h.Publisher] = append(placed[h.Publisher], ix.ID)
+			}
+		}
+	}
+	for _, id := range slices.Concat(v.Wanted, policy.Named()) {
+		if policy.Denies(id) && placed[id] == nil {
+			v.Denied = append(v.Denied, id)
+		}
+	}
+	for i := range v.Indexers {
+		ix := &v.Indexers[i]
+		if !outdated[ix.ID] {
+			continue
+		}
+		for id, indexers := range placed {
+			if !slices.Contains(indexers, ix.ID) {
+				ix.Refused = append(ix.Refused, id)
+			}
+		}
+	}
 }
 
 // maxUnproven limits the number of assigned publishers that have never served an advertisement. Forged announces can

@@ -106,7 +106,7 @@ func New(cfg Config) *Copier {
 	c.client = &copies.Client{
 		Store: c.cfg.Store, HTTP: hc, Token: token, Self: c.cfg.Self,
 		MemoryBytes: uint64(cmp.Or(c.cfg.StoreMemory, store.DefaultMemoryBytes)) / 8,
-		MayPublish:  c.cfg.Policy.MayPublish,
+		MayPublish:  c.cfg.Policy.MayMerge,
 		Save:        func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
 	c.served = &copies.Handler{

@@ -119,7 +119,7 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
 	for _, id := range c.foundUnavailable() {
-		if !view.MayHave(id) || !c.cfg.Policy.Allowed(id) {
+		if !view.MayHave(id) || !c.cfg.Policy.Replicates(id) {
 			continue
 		}
 		summary, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(id)

@@ -66,8 +66,11 @@ func (c *Copier) requestEnded(p copies.Part) bool {
 }
 
 // PublisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
-// respond, failed to serve a block, or has no known address.
+// respond, failed to serve a block, has no known address, or is excluded by the policy.
 func (c *Copier) PublisherUnavailable(publisher peer.ID) bool {
+	if !c.cfg.Policy.Fetches(publisher) {
+		return true
+	}
 	failure, _ := c.cfg.Store.PublisherError(publisher)
 	return failure != "" || liveness.Unanswered(c.cfg.Liveness.State(publisher)) || len(c.cfg.Store.PublisherAddrs(publisher)) == 0
 }

@@ -133,7 +133,7 @@ func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.C
 	if ctx.Err() != nil || len(m.sources) == 0 && m.err == nil {
 		return nil, ctx.Err()
 	}
-	if len(m.sources) > 0 && !c.cfg.Policy.Allowed(publisher) {
+	if len(m.sources) > 0 && !c.cfg.Policy.Replicates(publisher) {
 		m.sources, m.err = nil, errors.New("the policy blocks the publisher")
 	}
 	return m, nil

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -73,6 +74,11 @@ func (h *Handover) Offer(c store.Closed, providers []peer.ID) (admin.Offer, erro
 		}
 		o.Providers = append(o.Providers, b)
 	}
+	for _, id := range slices.Compact(append([]peer.ID{c.Publisher}, providers...)) {
+		if !h.cfg.Policy.MayPublish(c.Publisher, id) {
+			o.Forbidden = append(o.Forbidden, id)
+		}
+	}
 	return o, nil
 }
 
@@ -102,7 +108,7 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 		return t, info, fmt.Errorf("%w: the previous indexer's handoff data reports an error: %s", admin.ErrBadRequest, o.Error)
 	case o.Publisher.Validate() != nil:
 		return t, info, fmt.Errorf("%w: offer without publisher", admin.ErrBadRequest)
-	case !h.cfg.Policy.Allowed(o.Publisher):
+	case !h.cfg.Policy.Replicates(o.Publisher) && !slices.Contains(o.Forbidden, o.Publisher):
 		return t, info, admin.ErrNotAllowed
 	}
 	if o.Mark != "" {
@@ -123,7 +129,7 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 		}
 	}
 	var addrs []multiaddr.Multiaddr
-	if t.Providers, _, addrs, err = h.ConvertProviders(o.Publisher, infos); err != nil {
+	if t.Providers, _, addrs, err = h.ConvertProviders(o.Publisher, infos, o.Forbidden); err != nil {
 		return t, info, err
 	}
 	info.Addrs = append(httpath.Parse(o.Addrs), addrs...)
@@ -133,16 +139,16 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 
 // ConvertProviders converts the provider records that another indexer has for a publisher to their stored form. It also
 // returns the publisher's addresses, and the checkpoint from which to resume the chain. The checkpoint is zero if the
-// whole chain must be ingested.
+// whole chain must be ingested. forbidden is the same as in admin.Offer.
 func (h *Handover) ConvertProviders(
-	publisher peer.ID, infos []find.ProviderInfo,
+	publisher peer.ID, infos []find.ProviderInfo, forbidden []peer.ID,
 ) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
 	for _, info := range infos {
 		if info.Publisher == nil || info.Publisher.ID != publisher {
 			return nil, mark, nil, fmt.Errorf(
 				"%w: provider %s does not belong to publisher %s", admin.ErrBadRequest, info.AddrInfo.ID, publisher)
 		}
-		if !h.cfg.Policy.MayPublish(publisher, info.AddrInfo.ID) {
+		if !h.cfg.Policy.MayMerge(publisher, info.AddrInfo.ID) && !slices.Contains(forbidden, info.AddrInfo.ID) {
 			return nil, mark, nil,
 				fmt.Errorf("%w: publisher %s may not publish for provider %s", admin.ErrNotAllowed, publisher, info.AddrInfo.ID)
 		}

@@ -2,6 +2,7 @@ package lookup
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
@@ -112,6 +113,10 @@ func (f Finder) appendResults(dst []find.ProviderResult, v *store.Value, origin 
 	}
 	first := len(dst)
 	dst = expand(dst, v, origin.info, origin.chain, contextual, f.cfg.Store.PlaceOf)
+	if extended := dst[first+1:]; len(extended) > 0 {
+		extended = slices.DeleteFunc(extended, func(r find.ProviderResult) bool { return f.cfg.Policy.Pool().Blocks(r.Provider.ID) })
+		dst = dst[:first+1+len(extended)]
+	}
 	for i := first; i < len(dst); i++ {
 		dst[i].Unreachable = origin.unreachable
 	}

@@ -56,6 +56,7 @@ type Config struct {
 	Board          *health.Board
 	Follower       *follow.Follower
 	Lookups        *metrics.Lookups
+	Rules          func() *admin.Rules
 	AwayFor        func() time.Duration // see admin.NodeStatus.AwaySeconds
 	IngestRate     *atomic.Uint64       // multihashes per second, as math.Float64bits
 	Log            *slog.Logger

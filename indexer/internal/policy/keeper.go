@@ -1,23 +1,29 @@
 // Package policy decides which publishers an indexer accepts, and for which providers they may publish.
 //
+// A member of a pool combines its own rules with the pool's policy (package poolpolicy). It treats a publisher that the pool denies
+// like one that is unreachable, except that its content never expires: replicas are copied and merged between indexers, so that drains
+// finish and a block can be lifted without loss.
+//
 // The rules are an immutable value behind an atomic pointer, so lookups read them without a lock. A change is stored
 // before it takes effect.
 package policy
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"iter"
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,6 +41,8 @@ type Config struct {
 	AnyPublisher bool
 	// AssignedOnly restricts the indexer to the publishers that are assigned to it.
 	AssignedOnly bool
+	// Pool is the pool's policy at the start. It may be nil.
+	Pool *poolpolicy.Policy
 	// Changed is called after each change has taken effect, and before the next change starts.
 	Changed func(Change)
 	Log     *slog.Logger
@@ -44,7 +52,7 @@ type Config struct {
 type Keeper struct {
 	cfg     Config
 	current atomic.Pointer[policy] // never nil
-	mu      sync.Mutex             // serializes changes, including their writes to disk
+	mu      wait.Mutex             // serializes changes, including their writes to disk
 }
 
 // Open loads the stored policy, or the default if there is none.
@@ -66,7 +74,7 @@ func Open(cfg Config) (*Keeper, error) {
 		rules.Publish = true
 		rules.PublishExcept = nil
 	}
-	p, err := newPolicy(rules)
+	p, err := combine(rules, cmp.Or(cfg.Pool, new(poolpolicy.Policy)))
 	if err != nil {
 		return nil, fmt.Errorf("read policy: %w", err)
 	}
@@ -83,6 +91,23 @@ func (k *Keeper) MayPublish(id, provider peer.ID) bool {
 	return k.current.Load().mayPublish(id, provider)
 }
 
+// Fetches reports whether the rules let the indexer fetch from a publisher.
+func (k *Keeper) Fetches(publisher peer.ID) bool { return k.current.Load().fetches(publisher) }
+
+// Replicates reports whether the indexer accepts a peer's content from other indexers. It does not if the block is only its own,
+// because it would then hide content that the pool expects it to serve.
+func (k *Keeper) Replicates(id peer.ID) bool {
+	p := k.current.Load()
+	return p.allowed(id) || p.pool.Blocks(id)
+}
+
+// MayMerge is like MayPublish, for content from another replica. The pool's list of publishers does not apply to such content, which
+// was ingested before the list changed.
+func (k *Keeper) MayMerge(publisher, provider peer.ID) bool {
+	p := k.current.Load()
+	return k.Replicates(publisher) && k.Replicates(provider) && (p.delegated(publisher, provider) || p.pool.HasDelegated(provider))
+}
+
 // Responsible reports whether the indexer is responsible for a publisher, regardless of the rules. A standalone indexer
 // is responsible for all publishers. A member of a pool is responsible only for its assigned publishers.
 func (k *Keeper) Responsible(publisher peer.ID) bool {
@@ -95,16 +120,36 @@ func (k *Keeper) Responsible(publisher peer.ID) bool {
 
 // Admit returns message.ErrNotAllowed if the rules or the assignments exclude the publisher.
 func (k *Keeper) Admit(publisher peer.ID) error {
-	if !k.Allowed(publisher) || !k.Responsible(publisher) {
+	if !k.Fetches(publisher) || !k.Responsible(publisher) {
 		return message.ErrNotAllowed
 	}
 	return nil
 }
 
-// Rules returns the current rules. The caller must not modify their slices.
+// Rules returns the rules in effect, including the pool's. The caller must not modify their slices.
 func (k *Keeper) Rules() admin.Policy { return k.current.Load().rules }
 
-// SetRules replaces the rules. It rejects rules with more than admin.MaxPolicyEntries peers.
+// OwnRules is like Rules, but omits the pool's rules.
+func (k *Keeper) OwnRules() admin.Policy { return k.current.Load().own }
+
+// Pool returns the pool's policy, which is empty if the indexer has never been in a pool.
+func (k *Keeper) Pool() *poolpolicy.Policy { return k.current.Load().pool }
+
+// setPool replaces the pool's policy.
+func (k *Keeper) setPool(pool *poolpolicy.Policy) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	before := k.current.Load()
+	if pool.Digest() == before.pool.Digest() {
+		return
+	}
+	after, _ := combine(before.own, pool) // both have been validated
+	k.current.Store(after)
+	k.cfg.Changed(Change{before, after})
+	k.cfg.Log.Info("the pool's policy has changed", "blocked", len(pool.Blocked()), "delegations", len(pool.Delegations()))
+}
+
+// SetRules replaces the indexer's own rules. It rejects rules with more than admin.MaxPolicyEntries peers.
 func (k *Keeper) SetRules(rules admin.Policy) error {
 	if err := checkSize(rules); err != nil {
 		return err
@@ -122,11 +167,11 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	before := k.current.Load()
-	rules := edit(before.rules)
+	rules := edit(before.own)
 	if k.cfg.AnyPublisher && !rules.Publish {
 		return fmt.Errorf("%w: this indexer runs with --any-publisher, so Publish must be true", admin.ErrBadRequest)
 	}
-	after, err := newPolicy(rules)
+	after, err := combine(rules, before.pool)
 	if err != nil {
 		return err
 	}
@@ -146,12 +191,12 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 // Change describes one change of the rules.
 type Change struct{ before, after *policy }
 
-// Blocked returns the peers that were allowed before the change and are blocked after it. It checks the known
+// Blocked returns the peers that were allowed before the change and are blocked or denied after it. It checks the known
 // publishers, and also the peers in the new rules' AllowExcept list, because such a peer may be in its first sync and
 // not known yet. The result may contain duplicates.
 func (c Change) Blocked(known iter.Seq[peer.ID]) []peer.ID {
 	candidates := slices.AppendSeq(slices.Collect(known), maps.Keys(c.after.allowExcept))
-	return slices.DeleteFunc(candidates, func(id peer.ID) bool { return !c.before.allowed(id) || c.after.allowed(id) })
+	return slices.DeleteFunc(candidates, func(id peer.ID) bool { return !c.before.fetches(id) || c.after.fetches(id) })
 }
 
 // Unblocked is like Blocked, but returns the peers that were blocked before the change and are allowed after it.

@@ -8,11 +8,14 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 )
 
 // policy decides which publishers may publish for which providers. It is immutable; a change creates a new policy.
 type policy struct {
-	rules         admin.Policy
+	rules         admin.Policy // in effect
+	own           admin.Policy // the part of rules that is stored at this indexer
+	pool          *poolpolicy.Policy
 	allowExcept   map[peer.ID]bool
 	publishExcept map[peer.ID]bool
 	publishers    map[peer.ID]publisherSet // by provider
@@ -26,10 +29,25 @@ type publisherSet struct {
 	listed         map[peer.ID]bool
 }
 
+// combine returns the policy of an indexer with the given rules of its own, in a pool with the given policy.
+func combine(own admin.Policy, pool *poolpolicy.Policy) (*policy, error) {
+	if _, err := newPolicy(own); err != nil { // the pool's rules could mask an invalid one
+		return nil, err
+	}
+	p, err := newPolicy(poolpolicy.Combine(own, pool.Blocked(), pool.Delegations()))
+	if err != nil {
+		return nil, err
+	}
+	p.own, p.pool = own, pool
+	return p, nil
+}
+
 // newPolicy validates rules and indexes them for lookups.
 func newPolicy(rules admin.Policy) (*policy, error) {
 	p := &policy{
 		rules:       rules,
+		own:         rules,
+		pool:        new(poolpolicy.Policy),
 		allowExcept: peerSet(rules.AllowExcept), publishExcept: peerSet(rules.PublishExcept),
 		publishers: make(map[peer.ID]publisherSet),
 	}
@@ -83,12 +101,17 @@ func (p *policy) allowed(id peer.ID) bool {
 	return p.rules.Allow
 }
 
+// fetches reports whether the indexer may fetch from a publisher.
+func (p *policy) fetches(id peer.ID) bool { return p.allowed(id) && !p.pool.Denies(id) }
+
 // mayPublish reports whether id, the publisher of a chain or the signer of an ad,
 // may publish for provider.
 func (p *policy) mayPublish(id, provider peer.ID) bool {
-	if !p.allowed(id) || !p.allowed(provider) {
-		return false
-	}
+	return p.allowed(id) && p.allowed(provider) && p.delegated(id, provider)
+}
+
+// delegated is like mayPublish, but ignores blocks.
+func (p *policy) delegated(id, provider peer.ID) bool {
 	if id == provider {
 		return true
 	}

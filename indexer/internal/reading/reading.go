@@ -72,12 +72,13 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 	contact := r.Liveness.State(id)
 	o := admin.Obstacles{
 		Blocked:     !r.Policy.Allowed(id) || provider != "" && !r.Policy.Allowed(provider),
+		Denied:      r.Policy.Pool().Denies(id),
 		Unreachable: role.NeverFetched || liveness.Unanswered(contact),
 		Inactive:    contact.Phase == store.PhaseInactive || contact.Phase == store.PhaseRemoved,
 		Walking:     st.Walks > 0,
 		Retrying:    bulk.InventoryOf(r.Store).Retrying(id),
 	}
-	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable
+	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable && !o.Denied
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
 	if err := r.addContent(&o, st, provider, brief); err != nil {
 		o.Finds, o.Doubt = "", "an indexer cannot read its store"
@@ -101,10 +102,11 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 		return err
 	}
 	o.Doubt = cmp.Or(r.doubt(st, orphaned), takedown)
+	o.Deleted = len(providers) == 0 && r.Policy.Pool().Deletes(st.Publisher)
 	if brief && *o == (admin.Obstacles{Doubt: o.Doubt}) && len(counts) == 0 && !slices.ContainsFunc(providers, r.blocked) {
 		return nil
 	}
-	if !orphaned {
+	if !orphaned || o.Blocked {
 		if err := r.examine(o, providers); err != nil {
 			return err
 		}

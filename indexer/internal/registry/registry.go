@@ -56,7 +56,7 @@ const (
 
 // Policy implements admin.Registry.
 func (r *Registry) Policy(context.Context) (admin.Policy, error) {
-	return r.cfg.Policy.Rules(), nil
+	return r.cfg.Policy.OwnRules(), nil
 }
 
 // SetPolicy implements admin.Registry.

@@ -196,7 +196,10 @@ func digestOf(keys [][]byte) string {
 
 // Retried returns the value of admin.PublisherRole.Retried.
 func (r *Repairer) Retried(role store.RoleState) string {
-	if role.Pending == 0 || role.Pending > maxRetried || role.Walks > 0 || role.Uncounted() || role.Filling || role.LastError == "" {
+	if role.Pending == 0 || role.Pending > maxRetried || role.Walks > 0 || role.Uncounted() || role.Filling {
+		return ""
+	}
+	if role.LastError == "" && !r.cfg.Policy.Pool().Denies(role.Publisher) {
 		return ""
 	}
 	keys, err := r.failed.retriedAds(role.Publisher)

@@ -57,14 +57,22 @@ type Config struct {
 	Stopping <-chan struct{}    // closed when the indexer starts to shut down; may be nil
 }
 
-// shares reports whether the indexer exchanges a publisher's blocks with other members. It does not while it hides the
+// shares reports whether the indexer exchanges a publisher's blocks with other members. It does not while it denies or hides the
 // publisher, so that a repair never brings back blocked or expired content.
 func (c *Config) shares(publisher peer.ID) bool {
-	if _, assigned := c.Store.Assignment(publisher); !assigned || !c.Policy.Allowed(publisher) {
+	if _, assigned := c.Store.Assignment(publisher); !assigned || !c.Policy.Fetches(publisher) {
 		return false
 	}
 	phase := c.Liveness.State(publisher).Phase
 	return phase != store.PhaseInactive && phase != store.PhaseRemoved
+}
+
+// downSince is like ingest.Ingester.DownSince, but treats a publisher that the pool denies as having always been down.
+func (c *Config) downSince(publisher peer.ID) time.Time {
+	if c.Policy.Pool().Denies(publisher) {
+		return time.Unix(0, 0)
+	}
+	return c.Ingester.DownSince(publisher)
 }
 
 // Repairer fetches from other members what the indexer has failed to fetch from publishers.
@@ -126,7 +134,7 @@ func New(cfg Config) *Repairer {
 	return &Repairer{
 		cfg:             cfg,
 		wake:            make(chan struct{}, 1),
-		failed:          newFailureFeed(cfg.Store, cfg.Ingester.DownSince),
+		failed:          newFailureFeed(cfg.Store, cfg.downSince),
 		failuresChanged: make(chan struct{}, 1),
 		members:         make(map[peer.ID]*member),
 		running:         make(map[peer.ID]bool),

@@ -44,7 +44,7 @@ type Pool struct {
 	Coverage func(context.Context) (admin.Coverage, error)
 	// Held reports whether this indexer is frozen for maintenance.
 	Held func() bool
-	// Allowed reports whether this indexer's policy lets it ingest a publisher.
+	// Allowed reports whether this indexer's policy lets it catch up with a publisher.
 	Allowed func(peer.ID) bool
 	HTTP    *http.Client
 	Log     *slog.Logger

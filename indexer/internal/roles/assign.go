@@ -127,7 +127,7 @@ func (k *Keeper) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff
 	}
 	t := store.Takeover{Publisher: publisher, From: h.FrozenID, Time: time.Now()}
 	var addrs []multiaddr.Multiaddr
-	if t.Providers, t.Mark, addrs, err = k.cfg.Handover.ConvertProviders(publisher, infos); err != nil {
+	if t.Providers, t.Mark, addrs, err = k.cfg.Handover.ConvertProviders(publisher, infos, nil); err != nil {
 		return err
 	}
 	return frozenKind(k.cfg.Handover.TakeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])

@@ -109,6 +109,7 @@ func (k *Keeper) updateCoverage() error {
 	c.Version = k.versionOf(r.sum)
 	c.Unwritable = k.cfg.Replica.RecentlyUnwritable()
 	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
+	c.PoolPolicy = k.cfg.Policy.Pool().Digest()
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""
 	c.Releasing = k.notice.isActive()
@@ -131,7 +132,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, Unsure: st.Uncounted(),
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 	}
-	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable
+	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {

@@ -211,6 +211,19 @@ func (e entry) fill(f *Frontend, byHash map[string]string) {
 	}
 }
 
+// Denylists returns the addresses of the running frontends, by the DenylistID that they report.
+func (rs *Reports) Denylists(now time.Time) map[string][]string {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	addresses := make(map[string][]string)
+	for address, e := range rs.known {
+		if e.Denylist != "" && e.state(now) == Up {
+			addresses[e.Denylist] = append(addresses[e.Denylist], address)
+		}
+	}
+	return addresses
+}
+
 // Check returns the check for health.FrontendDown.
 func (rs *Reports) Check() health.Check {
 	return health.Check{Code: health.FrontendDown, Look: func(now time.Time) string {

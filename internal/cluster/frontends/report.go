@@ -20,6 +20,7 @@ import (
 //	backend-down                  a health code that is present
 //	id=aB3xY9kQ                   identifies the process, which reports every second and announces its shutdown
 //	age=3600                      the seconds since the process began to send reports
+//	denylist=9f86d081             identifies its denylist; see DenylistID
 //	stopped                       the announcement of a clean shutdown
 //	failed=0.3/0.01               the shares of failed and of partial lookups
 //	ix=1c291ca3/9.5/0.002/0/ok    one indexer: the hash of its find URL, lookups per second, p99, failed share, state
@@ -70,11 +71,24 @@ type Report struct {
 	ID string
 	// Age is the time since the process began to send reports, whether or not they arrived. It is 0 if unknown.
 	Age                       time.Duration
+	Denylist                  string // a result of DenylistID; empty for older releases
 	Stopped                   bool
 	Codes                     []health.Code
 	PerSecond, Seconds99      float64
 	FailedShare, PartialShare float64
 	Indexers                  []Indexer // in a parsed report, Find is the hash of the URL
+}
+
+// NoDenylist is the DenylistID of a daemon without a denylist.
+const NoDenylist = "none"
+
+// DenylistID abbreviates the hexadecimal SHA-256 of a denylist. It returns NoDenylist for any other text.
+func DenylistID(digest string) string {
+	const length = 8
+	if len(digest) < length || strings.Trim(digest, "0123456789abcdef") != "" {
+		return NoDenylist
+	}
+	return strings.Clone(digest[:length])
 }
 
 // hashOf returns a short hash of an indexer's find URL. The assigner maps the hash back to a member of its pool.
@@ -98,6 +112,9 @@ func (r Report) String() string {
 	}
 	if r.Age >= time.Second {
 		words = append(words, fmt.Sprintf("age=%d", r.Age/time.Second))
+	}
+	if r.Denylist != "" {
+		words = append(words, "denylist="+r.Denylist)
 	}
 	if r.Stopped {
 		words = append(words, "stopped")
@@ -149,6 +166,8 @@ func (r *Report) parseWord(word string) {
 		if n := parseNumbers(parts, limit); n != nil {
 			r.Age = time.Duration(n[0]) * time.Second
 		}
+	case "denylist":
+		r.Denylist = DenylistID(value)
 	case "stopped":
 		r.Stopped = true
 	case "ix":

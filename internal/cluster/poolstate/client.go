@@ -12,7 +12,7 @@ import (
 // Poll is an assigner's request for the copy of the pool state that an indexer stores.
 type Poll struct {
 	Assigner string   // identifies the assigner's process
-	Have     []string // digests of the versions that the assigner already has
+	Have     []string // digests of the versions that the assigner already has, starting with its current one
 }
 
 // Copy is the response to a Poll. It describes the indexer's copy of the pool state.

@@ -12,7 +12,7 @@
 //     only decide between concurrent changes to the same key.
 //  4. A deleted key stays deleted, unless a copy has missed more than MaxTombstones later deletions.
 //
-// Indexers do not interpret keys or values.
+// Indexers interpret only the entries of package poolpolicy.
 package poolstate
 
 import (

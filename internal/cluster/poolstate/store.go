@@ -18,6 +18,10 @@ import (
 
 // Store is the copy of the pool state that an indexer keeps. It is safe for concurrent use.
 type Store struct {
+	// Synced, if not nil, is called whenever a request of an assigner has updated the entries, or has shown that the assigner has the same.
+	// It must be set before the first request.
+	Synced func()
+
 	file    string     // empty if the state is kept only in memory
 	writing sync.Mutex // serializes updates; held while the file is written
 
@@ -47,6 +51,13 @@ func Open(file string) (*Store, error) {
 	}
 	s.digest = s.entries.Digest()
 	return s, err
+}
+
+// Entries returns the stored entries and their digest.
+func (s *Store) Entries() (Set, string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.entries, s.digest
 }
 
 // PollState implements Keeper.
@@ -113,6 +124,9 @@ func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Method != http.MethodPatch {
 		query := r.URL.Query()
 		c, _ := s.PollState(r.Context(), Poll{Assigner: query.Get("assigner"), Have: query["have"]})
+		if s.Synced != nil && query.Get("have") == c.Digest {
+			s.Synced()
+		}
 		api.JSON(w, http.StatusOK, c)
 		return
 	}
@@ -127,5 +141,7 @@ func (s *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	if err := s.UpdateState(r.Context(), u); err != nil {
 		admin.WriteError(w, err)
+	} else if s.Synced != nil {
+		s.Synced()
 	}
 }

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+)
+
+func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
+	t.Parallel()
+	machines := startServePool(t, workDir(t))
+	agent, customer := newChain(t, "agent"), newChain(t, "customer").id
+	agent.addFor(customer, "delegated")
+	run := func(machine int, want string, args ...string) {
+		t.Helper()
+		r := commandOK(t, append(args, "--data", machines[machine].dir)...)
+		if err := containsText(r.stdout+r.stderr, want); err != nil {
+			t.Error(err)
+		}
+	}
+	allAnswer := func(status int) {
+		t.Helper()
+		for _, m := range machines {
+			awaitLookupStatus(t, m.HTTP, "delegated", status)
+		}
+	}
+	run(0, "whole pool", "policy", "publish", customer.String(), agent.id.String())
+	agent.announce(machines[0].HTTP)
+	allAnswer(http.StatusOK)
+
+	run(2, "whole pool", "policy", "block", customer.String())
+	allAnswer(http.StatusNotFound)
+	machines[1].awaitOutput(t, "pool list", "blocked    "+customer.String(), "replication 2", "denylist none")
+	machines[1].awaitOutput(t, "policy show --json", `"AllowExcept":["`+customer.String())
+	run(1, "whole pool", "policy", "allow", customer.String())
+	allAnswer(http.StatusOK)
+
+	run(2, "deletes", "store", "remove-provider", customer.String(), "--whole-pool")
+	allAnswer(http.StatusNotFound)
+	for _, m := range machines {
+		m.awaitOutput(t, "store status --json", `"Records":0`)
+	}
+}
+
+// Content stays indexed when its delegation ends, so it must still be able to move.
+func TestEndOfADelegationDoesNotStallADrain(t *testing.T) {
+	t.Parallel()
+	p, agent, customer := startPool(t, workDir(t), 2), newChain(t, "agent"), newChain(t, "customer").id
+	agent.addFor(customer, "delegated")
+	commandOK(t, "policy", "publish", customer.String(), agent.id.String(), "--admin", p.admin)
+	agent.announce(p.announce)
+	p.awaitState(t, agent.id, "indexed", "Clients find all of its content.")
+	commandOK(t, "policy", "publish", customer.String(), "--reset", "--admin", p.admin)
+	if err := containsText(command(t, "store", "remove-provider", customer.String(), "--admin", p.admin).stderr, "add --whole-pool"); err != nil {
+		t.Error(err)
+	}
+	commandOK(t, "pool", "drain", p.owner(t, agent.id).ID, "--admin", p.admin)
+	eventually(t, "the drain ends", func() error { return containsText(p.command(t, "list").stdout, " drained ") })
+	awaitFound(t, p.frontend, "delegated")
+}
+
+func TestAlertsWhenPoliciesDiffer(t *testing.T) {
+	t.Parallel()
+	p := &pool{dir: workDir(t)}
+	strict := startIndexer(t, p.dir, "strict", "--assigned-only")
+	p.file = writePool(t, p.dir, strict, startIndexer(t, p.dir, "other", "--assigned-only"))
+	p.startAssigner(t, anyPort, "--listen-metrics", anyPort)
+	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
+	o.untilHealthy()
+
+	provider := newChain(t, "blocked").id.String()
+	f := o.after(func() {
+		commandOK(t, "policy", "block", provider, "--admin", strict.Admin)
+	}, map[string]string{"assigner": "policy-differs"})
+	f.fires(t, p.dir, map[string][]string{"SignpostPolicyDiffers": {"assigner"}})
+	commandOK(t, "policy", "block", provider, "--admin", p.admin)
+	o.untilHealthy()
+}
+
+// awaitLookupStatus waits until a lookup of the named content gets the given status.
+func awaitLookupStatus(t *testing.T, base, name string, want int) {
+	t.Helper()
+	eventually(t, "the lookup has the right status", func() error {
+		resp, err := client.Get(base + "/multihash/" + multihashes(name, 1)[0].B58String())
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != want {
+			return fmt.Errorf("%s: got %d, want %d", base, resp.StatusCode, want)
+		}
+		return nil
+	})
+}

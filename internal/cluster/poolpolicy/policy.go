@@ -1,0 +1,177 @@
+// Package poolpolicy interprets the replicated intents that form a pool's policy: which publishers it denies, which providers it blocks
+// or deletes, and who may publish for a provider.
+//
+// The policy has no storage of its own. It consists of these entries of the pool state (package poolstate):
+//
+//	key                 value
+//	policy              "policy deny", if publishers are denied by default
+//	except PUBLISHER    the key; under "policy deny", followed by " (allowed)"
+//	block PROVIDER      "hide" or "delete"
+//	delegate PROVIDER   "to", followed by the publishers
+//
+// Older releases store and pass on the last two kinds without interpreting them. Those kinds are not lines of the intents file, because
+// an older assigner rejects a file with an unknown keyword.
+//
+// Assigners send the entries to the indexers, which apply them. An indexer can miss a change, so frontends also remove blocked providers
+// from all results (see [Tracker]). A block is therefore in effect at a frontend if any daemon that it reaches knows of the block.
+package poolpolicy
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// The keys and values of the entries.
+const (
+	defaultKey    = "policy"
+	denyByDefault = "policy deny"
+	exceptPrefix  = "except "
+	allowedSuffix = " (allowed)"
+
+	BlockPrefix = "block "
+	Hide        = "hide"
+	Delete      = "delete"
+
+	DelegatePrefix = "delegate "
+	delegateWord   = "to" // keeps an empty list from being a tombstone
+)
+
+// DelegateTo returns the value of an entry with DelegatePrefix.
+func DelegateTo(publishers []peer.ID) string {
+	return strings.Join(append([]string{delegateWord}, text.All(publishers)...), " ")
+}
+
+// Policy is an immutable version of a pool's policy. The zero value restricts nothing.
+type Policy struct {
+	entries poolstate.Set // includes tombstones, and the pool's identity
+	digest  string
+
+	denyByDefault bool
+	except        map[peer.ID]bool
+	blocks        map[peer.ID]string // Hide or Delete
+	delegations   []admin.PublisherList
+
+	encode  sync.Once
+	encoded []byte // see Handler
+}
+
+// Of returns the policy in a pool state. It ignores invalid entries.
+func Of(state poolstate.Set) *Policy {
+	p := &Policy{
+		entries:       make(poolstate.Set),
+		denyByDefault: state[defaultKey].Value == denyByDefault,
+		except:        make(map[peer.ID]bool),
+		blocks:        make(map[peer.ID]string),
+	}
+	for key, e := range state {
+		if key == defaultKey || p.addRule(key, e.Value) {
+			p.entries[key] = e
+		}
+	}
+	slices.SortFunc(p.delegations, func(a, b admin.PublisherList) int { return cmp.Compare(a.Provider, b.Provider) })
+	if len(p.entries) > 0 {
+		p.digest = p.entries.Digest()
+	}
+	for key := range state.Values(poolstate.PoolPrefix) {
+		p.entries[key] = state[key]
+	}
+	return p
+}
+
+// addRule applies an entry about one peer, and reports whether its key belongs to the policy.
+func (p *Policy) addRule(key, value string) bool {
+	kind, subject, _ := strings.Cut(key, " ")
+	prefix := kind + " "
+	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix {
+		return false
+	}
+	id, err := peer.Decode(subject)
+	if err != nil || id.String() != subject { // no command could delete an entry with another form of the ID
+		return false
+	}
+	switch {
+	case value == "":
+	case prefix == BlockPrefix:
+		p.blocks[id] = value
+	case prefix == DelegatePrefix:
+		list := admin.PublisherList{Provider: id}
+		for word := range strings.FieldsSeq(strings.TrimPrefix(value, delegateWord)) {
+			if publisher, err := peer.Decode(word); err == nil {
+				list.Publishers = append(list.Publishers, publisher)
+			}
+		}
+		p.delegations = append(p.delegations, list)
+	case strings.HasSuffix(value, allowedSuffix) == p.denyByDefault:
+		p.except[id] = true
+	}
+	return true
+}
+
+// Digest identifies the version of the policy. It is empty if the pool has never had a rule.
+func (p *Policy) Digest() string { return p.digest }
+
+// IsEmpty reports whether the policy has no rule.
+func (p *Policy) IsEmpty() bool {
+	return !p.denyByDefault && len(p.except)+len(p.blocks)+len(p.delegations) == 0
+}
+
+// Denies reports whether the pool must fetch nothing from a publisher, because it is denied or blocked.
+func (p *Policy) Denies(publisher peer.ID) bool {
+	return p.denyByDefault != p.except[publisher] || p.Blocks(publisher)
+}
+
+// Blocks reports whether lookups must omit a provider.
+func (p *Policy) Blocks(provider peer.ID) bool { return p.blocks[provider] != "" }
+
+// Deletes reports whether indexers must delete a provider's content. Such a provider is also blocked.
+func (p *Policy) Deletes(provider peer.ID) bool { return p.blocks[provider] == Delete }
+
+// Named returns the peers that are denied, allowed or blocked individually, in any order and possibly twice.
+func (p *Policy) Named() []peer.ID {
+	return slices.AppendSeq(slices.Collect(maps.Keys(p.except)), maps.Keys(p.blocks))
+}
+
+// Blocked returns the blocked providers in sorted order.
+func (p *Policy) Blocked() []peer.ID { return slices.Sorted(maps.Keys(p.blocks)) }
+
+// Deleted returns the deleted providers in sorted order.
+func (p *Policy) Deleted() []peer.ID {
+	return slices.DeleteFunc(p.Blocked(), func(id peer.ID) bool { return !p.Deletes(id) })
+}
+
+// Delegations returns who may publish for which providers. The caller must not modify the result.
+func (p *Policy) Delegations() []admin.PublisherList { return p.delegations }
+
+// HasDelegated reports whether the pool has a list of publishers for a provider, or had one earlier.
+func (p *Policy) HasDelegated(provider peer.ID) bool {
+	return p.entries[DelegatePrefix+provider.String()].Stamp > 0
+}
+
+// Combine returns the rules that are in effect at an indexer, given its own and the pool's. A peer is blocked if either blocks it. The
+// pool's list of publishers for a provider replaces the indexer's.
+func Combine(own admin.Policy, blocked []peer.ID, delegations []admin.PublisherList) admin.Policy {
+	isBlocked, isDelegated := make(map[peer.ID]bool), make(map[peer.ID]bool)
+	for _, id := range blocked {
+		isBlocked[id] = true
+	}
+	for _, list := range delegations {
+		isDelegated[list.Provider] = true
+	}
+	rules := own
+	rules.AllowExcept = slices.DeleteFunc(slices.Clone(own.AllowExcept), func(id peer.ID) bool { return isBlocked[id] })
+	if own.Allow {
+		rules.AllowExcept = append(rules.AllowExcept, blocked...)
+	}
+	rules.Publishers = slices.DeleteFunc(slices.Clone(own.Publishers), func(l admin.PublisherList) bool { return isDelegated[l.Provider] })
+	rules.Publishers = append(rules.Publishers, delegations...)
+	return rules
+}
