@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/store"
@@ -125,6 +126,11 @@ type Config struct {
 	// CachePolicy sets how long CDNs and browsers may cache the lookup responses of an indexer without AssignedOnly. If it is
 	// nil, the default lifetimes apply. The caller may change it while the indexer runs.
 	CachePolicy *api.CachePolicy
+	// Fallback is the base URL of another IPNI index, which is asked when a lookup has no result. It may be empty. It cannot be
+	// combined with AssignedOnly.
+	Fallback string
+	// FallbackRate limits the requests per second to Fallback. It defaults to 500.
+	FallbackRate int
 	// ClientLimit limits the lookups of each client. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
@@ -175,9 +181,14 @@ func (c Config) Validate() error {
 		return errors.New("indexer: there is no mirror to serve")
 	case c.AssignedOnly && len(c.Follow) > 0:
 		return errors.New("indexer: a member of a pool cannot follow an index; its assigner can")
+	case c.AssignedOnly && c.Fallback != "":
+		return errors.New("indexer: a member of a pool cannot have a fallback; its frontends can")
 	}
 	if _, err := userinput.Zone(c.Zone); err != nil {
 		return fmt.Errorf("indexer: %w", err)
+	}
+	if err := fallback.Validate(c.Fallback, c.FallbackRate); err != nil {
+		return fmt.Errorf("indexer: fallback: %w", err)
 	}
 	if err := follow.Validate(c.Follow, c.FollowInterval); err != nil {
 		return fmt.Errorf("indexer: follow: %w", err)

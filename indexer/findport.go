@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
@@ -31,21 +32,21 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	if ix.cfg.AssignedOnly {
 		return ix.clients.Handler(ix.memberHandler(ctx, h))
 	}
-	return site.WithCORS(ix.clients.Handler(h))
+	return site.WithCORS(ix.clients.Handler(fallback.Handler(h)))
 }
 
 // lookupHandler serves the paths for clients. A standalone indexer serves everything that a frontend does.
 func (ix *Indexer) lookupHandler() http.Handler {
 	standalone := !ix.cfg.AssignedOnly
 	answers := ix.cfg.Denylist.Finder(ix.Finder(), false)
-	h := find.NewHandler(answers, find.Config{
+	h := find.NewHandler(ix.withFallback(answers), find.Config{
 		Standalone: standalone, CachePolicy: ix.cfg.CachePolicy,
 		LineToken: ix.keysToken(), AllowAnonymousLines: ix.clients.Unlimited,
 		Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
 	})
 	if standalone {
 		h = site.Handler(site.Config{
-			Finder: ix.cfg.Denylist.Finder(ix.Finder(), true), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
+			Finder: ix.withFallback(ix.cfg.Denylist.Finder(ix.Finder(), true)), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
 			Checks: ix.visitors, AllowPrivate: ix.cfg.AllowPrivate && !ix.cfg.ExplicitPrivateOnly,
 			Overview: ix.overview(), Logger: ix.log, Registerer: ix.registry,
 		}, h)
@@ -55,6 +56,30 @@ func (ix *Indexer) lookupHandler() http.Handler {
 	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.ServeMember), ix.meter.Handler(h))
 	status := ix.adStatus()
 	return api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
+}
+
+// openFallback sets ix.fallback if one is configured.
+func (ix *Indexer) openFallback() error {
+	if ix.cfg.Fallback == "" {
+		return nil
+	}
+	ix.fallback = fallback.New(fallback.Config{
+		Rate: ix.cfg.FallbackRate, Allows: ix.policy.Allowed, AllowPrivate: ix.cfg.AllowPrivate, Denylist: ix.cfg.Denylist,
+		Logger: ix.log, Registerer: ix.registry,
+	})
+	ix.closers = append(ix.closers, func() error {
+		ix.fallback.Close()
+		return nil
+	})
+	return ix.fallback.SetURL(ix.cfg.Fallback)
+}
+
+// withFallback adds the fallback index to local, if there is one.
+func (ix *Indexer) withFallback(local find.Finder) find.Finder {
+	if ix.fallback == nil {
+		return local
+	}
+	return ix.fallback.Finder(local)
 }
 
 // overview describes a standalone indexer for its home page.

@@ -38,6 +38,9 @@ func (ix *Indexer) newBoard() *health.Board {
 	if len(ix.cfg.Follow) > 0 {
 		checks = append(checks, ix.follower.Checks()...)
 	}
+	if ix.fallback != nil {
+		checks = append(checks, ix.fallback.Check())
+	}
 	if ix.mirror != nil || ix.mirrorFrom != nil {
 		checks = append(checks, ix.mirrorCheck())
 	}

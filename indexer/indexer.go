@@ -69,6 +69,7 @@ import (
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
@@ -88,6 +89,7 @@ type Indexer struct {
 	client      *ipnisync.Client
 	gossip      *gossip.Node
 	follower    *follow.Follower
+	fallback    *fallback.Fallback // nil without Config.Fallback
 	registry    *prometheus.Registry
 	disk        *diskwatch.Watch
 	clients     *api.Limit // rate limiter for lookup clients
@@ -266,6 +268,12 @@ func (ix *Indexer) open() error {
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
+	if ix.cfg.hooks.PolicyOpened != nil {
+		ix.cfg.hooks.PolicyOpened(ix.policy.Allowed)
+	}
+	if err := ix.openFallback(); err != nil {
+		return err
+	}
 	ix.intake = ix.newIntake()
 	ix.reader = ix.newReader()
 	if ix.follower, err = ix.newFollower(); err != nil {

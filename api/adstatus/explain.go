@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -192,24 +193,25 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	}
 }
 
-// explainContent reports in r whether lookups find a CID.
+// explainContent reports in r whether a CID is indexed. Results of a fallback index do not count.
 func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.Cid) {
 	r.Title = "Content"
-	for _, err := range finder.Find(ctx, c.Hash()) {
-		var denied *find.DeniedError
-		switch {
-		case err == nil:
-			r.Found = true
-			r.setOutcome(isFound, "Clients find it.")
-		case errors.As(err, &denied):
-			r.setOutcome(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
-		default:
-			r.setOutcome(isOpen, "An indexer that may have this content did not respond. Try again in a few seconds.")
-		}
-		return
+	_, err := find.SourceOf(finder).Select(ctx, c.Hash(), selection.Query{LocalOnly: true}, func(find.ProviderResult) bool {
+		r.Found = true
+		return false
+	})
+	var denied *find.DeniedError
+	switch {
+	case r.Found:
+		r.setOutcome(isFound, "Clients find it.")
+	case errors.As(err, &denied):
+		r.setOutcome(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
+	case err != nil:
+		r.setOutcome(isOpen, "An indexer that may have this content did not respond. Try again in a few seconds.")
+	default:
+		r.setOutcome(isUnknown, "No provider is known. Check that the content has been published. "+
+			"An advertisement is normally indexed soon after its announce. To see the cause of a delay, look up the provider's peer ID.")
 	}
-	r.setOutcome(isUnknown, "No provider is known. Check that the content has been published. "+
-		"An advertisement is normally indexed soon after its announce. To see the cause of a delay, look up the provider's peer ID.")
 }
 
 // formatDueTime formats the time of a scheduled event, which may be overdue.

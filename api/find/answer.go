@@ -70,7 +70,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		h.fail(w, r, a.Err)
 		return
 	case a.Count == 0 && a.Body == nil:
-		h.writeMiss(w)
+		h.writeMiss(w, &q)
 		return
 	case partial != nil:
 		h.markPartial(w, partial)
@@ -94,6 +94,9 @@ func (h *handler) parseQuery(w http.ResponseWriter, r *http.Request) (selection.
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, err.Error())
 	}
+	if h.cfg.Standalone && q.Seed != 0 {
+		q.LocalOnly = true // a frontend gets only the indexer's own content, as on a multiplexed connection
+	}
 	return q, err == nil
 }
 
@@ -106,10 +109,10 @@ func (h *handler) jsonEncoding() answer.Encoding {
 }
 
 // writeMiss responds with 404, which means that every node that could have the key reported a miss.
-func (h *handler) writeMiss(w http.ResponseWriter) {
+func (h *handler) writeMiss(w http.ResponseWriter, q *selection.Query) {
 	h.metrics.missed.Inc()
 	if h.cfg.isComplete() {
-		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Miss())
+		w.Header().Set("Cache-Control", answer.MissCacheControl(h.cfg.CachePolicy, q))
 	}
 	api.Error(w, http.StatusNotFound, "no results for query")
 }

@@ -45,6 +45,7 @@ func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q 
 		MultihashResults []MultihashResult
 		Unknown          [][]byte
 		Truncated        [][]byte
+		Fallback         []multihash.Multihash
 		Denied           []deniedKey[[]byte]
 	}
 	if err := readJSON(resp.Body, maxFindBytes, &answer); err != nil {
@@ -52,12 +53,21 @@ func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q 
 	}
 	var all Batch
 	total := 0
+	source, fromFallback := sourceHeader(resp), keySet(answer.Fallback)
 	for _, mr := range answer.MultihashResults {
 		total += len(mr.ProviderResults)
 		if total > maxResults {
 			return Batch{}, fmt.Errorf("batch at %s: %w: more than %d results", c, ErrMalformed, maxResults)
 		}
 		mr.ProviderResults = slices.DeleteFunc(mr.ProviderResults, func(r ProviderResult) bool { return r.Provider == nil })
+		if fromFallback[string(mr.Multihash)] {
+			if q.LocalOnly {
+				continue // a proxy has dropped the query string
+			}
+			for i := range mr.ProviderResults {
+				mr.ProviderResults[i].Source = source
+			}
+		}
 		all.Results = append(all.Results, mr)
 	}
 	for _, mh := range answer.Unknown {

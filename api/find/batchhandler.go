@@ -166,7 +166,13 @@ func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, t
 		h.markPartial(w, &PartialError{Missing: b.Missing})
 	}
 	body := append(make([]byte, 0, 4<<10), `{"MultihashResults":[`...)
+	var source string
+	var fromFallback []multihash.Multihash
 	for n, r := range b.Results {
+		if from := r.ProviderResults[0].Source; from != "" {
+			source = from
+			fromFallback = append(fromFallback, r.Multihash)
+		}
 		if n > 0 {
 			body = append(body, ',')
 		}
@@ -178,7 +184,8 @@ func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, t
 	body = appendField(body, "Invalid", invalid)
 	body = appendField(body, "Denied", deniedKeys(b.Denied, texts))
 	body = appendField(body, "Truncated", textsOf(b.Truncated, texts))
-	a := answer.Answer{Body: append(body, '}')}
+	body = appendField(body, "Fallback", textsOf(fromFallback, texts))
+	a := answer.Answer{Body: append(body, '}'), Source: source}
 	if len(b.Truncated) > 0 {
 		a.LeftOut = LeftUncounted
 	}

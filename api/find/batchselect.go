@@ -31,7 +31,7 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 	if q.Seed == 0 {
 		q.Seed = answer.NewSeed()
 	}
-	first := selection.Query{Limit: batchFirstLimit, Provider: q.Provider, Seed: q.Seed}
+	first := selection.Query{Limit: batchFirstLimit, Provider: q.Provider, Seed: q.Seed, LocalOnly: q.LocalOnly}
 	b, err := h.source.SelectBatch(ctx, keys, first)
 	if err != nil {
 		return Batch{}, err

@@ -20,6 +20,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/selection"
 )
@@ -161,6 +162,10 @@ func (c *Client) find(
 		return selection.Nothing, err
 	}
 	defer resp.Body.Close()
+	if q.LocalOnly && resp.StatusCode == http.StatusOK && sourceHeader(resp) != "" {
+		// A proxy has ignored the query string. The server used its fallback, so it found nothing itself.
+		return selection.Nothing, partialOf(resp)
+	}
 	if resp.StatusCode == http.StatusOK {
 		err = c.readResults(resp, mh, emit)
 	} else if err = statusError(resp); errors.Is(err, ErrNotFound) {
@@ -182,7 +187,9 @@ func addQuery(req *http.Request, q *selection.Query) {
 
 // readResults calls emit for each result in a successful response, and returns the error that ends the lookup.
 func (c *Client) readResults(resp *http.Response, mh multihash.Multihash, emit func(ProviderResult) bool) (err error) {
+	source := sourceHeader(resp)
 	take := func(r ProviderResult) error {
+		r.Source = source
 		if r.Provider != nil && !emit(r) {
 			return errStopped
 		}
@@ -204,6 +211,12 @@ func (c *Client) readResults(resp *http.Response, mh multihash.Multihash, emit f
 		return denied
 	}
 	return partialOf(resp)
+}
+
+// sourceHeader returns the URL of the fallback index that supplied results of the response, or "".
+func sourceHeader(resp *http.Response) string {
+	const maxLength = 256
+	return api.PlainText(resp.Header.Get(answer.HeaderSource), maxLength)
 }
 
 // readLines decodes an NDJSON response and passes each result to the callback.

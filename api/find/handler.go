@@ -102,6 +102,7 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 	}
 	h.answers.Source = h.source
 	h.answers.Inconclusive = &PartialError{Missing: []string{tooManyResults}}
+	h.answers.Origin = func(r *ProviderResult) string { return r.Source }
 	h.answers.Note = h.recordOutcome
 	if cfg.Frontend {
 		h.answers.Merge = Merge

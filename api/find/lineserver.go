@@ -258,7 +258,7 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	}
 	answer, results := appendAnswerHeader(before, id, kindResults), 0
 	fits := true
-	query := selection.Query{Limit: maxLineResults, AllOrNothing: true}
+	query := selection.Query{Limit: maxLineResults, AllOrNothing: true, LocalOnly: true}
 	omitted, err := h.source.Select(ctx, mh, query, func(r ProviderResult) bool {
 		results++
 		answer = r.appendBinary(answer)

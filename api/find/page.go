@@ -76,6 +76,7 @@ type pageAnswer struct {
 	Below string // the path after the CID, which the lookup ignores
 	Took  string // duration of the lookup; empty if it ended with an error
 
+	Source  string // URL of the fallback index, if the results come from there
 	Partial string // explains why results may be missing
 	Rows    []pageRow
 	LeftOut int // number of providers omitted from Rows
@@ -134,6 +135,7 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 	start := time.Now()
 	found := h.answers.Collect(ctx, c.Hash(), selection.Query{})
 	results := found.Results
+	a.Source = found.Source
 	if found.Omitted == selection.Truncated {
 		a.Partial = "There are more results than fit on a page."
 		a.truncated = true
@@ -177,6 +179,9 @@ func (h *handler) describeFailure(a *pageAnswer, err error, results []ProviderRe
 
 // describeMissing describes how many indexers did not respond. It omits their names because the page is public.
 func describeMissing(partial *PartialError) string {
+	if partial != nil && partial.Header() == selection.FallbackBackend {
+		return "the fallback index, which may know more, did not answer"
+	}
 	if partial == nil || len(partial.Missing) < 2 {
 		return "an indexer that may know more did not answer"
 	}

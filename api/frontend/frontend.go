@@ -47,6 +47,7 @@ import (
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -93,9 +94,14 @@ type Config struct {
 	// Denylist lists the content for which the frontend denies lookups. It may be nil. The caller is responsible for
 	// reloading it when its file changes.
 	Denylist *deny.List
+	// Fallback is the base URL of another IPNI index, which is asked when a lookup has no result. It may be empty.
+	Fallback string
+	// FallbackRate limits the requests per second to Fallback. It defaults to 500.
+	FallbackRate int
 	// ClientLimit is the rate limit on each client's lookups. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
-	// AllowPrivate allows the provider checks of the search page to connect to private and loopback addresses.
+	// AllowPrivate allows the provider checks of the search page to connect to private and loopback addresses. It also
+	// keeps such addresses in the results of Fallback.
 	AllowPrivate bool
 	// Draining is closed by the caller some time before it cancels the context of Run. The frontend then asks clients
 	// to close their connections. It may be nil.
@@ -120,6 +126,9 @@ func (c Config) Validate() error {
 	}
 	if _, err := userinput.Zone(c.Zone); err != nil {
 		return fmt.Errorf("--zone: %w", err)
+	}
+	if err := fallback.Validate(c.Fallback, c.FallbackRate); err != nil {
+		return fmt.Errorf("--fallback: %w", err)
 	}
 	for _, u := range c.assignerURLs() {
 		if _, err := api.ParseBaseURL(u); err != nil {
@@ -159,6 +168,7 @@ type Frontend struct {
 	filters   *filter.Pool // nil if every lookup queries all indexers
 	finder    *fanout.Finder
 	shared    *fanout.Shared // wraps f.finder, and forwards lookups to the other frontends
+	fallback  *fallback.Fallback
 	clients   *api.Limit
 	visitors  *api.Limit // rate limit for provider checks
 	board     *health.Board
@@ -255,6 +265,9 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	limit := cfg.ClientLimit
 	limit.Registerer = f.registry
 	f.clients, f.visitors = api.NewLimit(limit), api.NewLimit(site.CheckLimit(limit))
+	if err := f.openFallback(); err != nil {
+		return nil, err
+	}
 	f.board = f.newBoard()
 	return f, f.findMembers(ctx)
 }
@@ -299,6 +312,9 @@ func (f *Frontend) Run(ctx context.Context) error {
 	if f.assigners != nil {
 		g.Go(func() error { return f.assigners.run(ctx) })
 	}
+	if f.cfg.hooks.Fallback != nil {
+		g.Go(func() error { return f.followFallback(ctx) })
+	}
 	if f.filters != nil {
 		g.Go(func() error { return f.filters.Run(ctx) })
 	}
@@ -320,6 +336,7 @@ func (f *Frontend) Close() {
 	}
 	f.indexers.keepOnly(nil)
 	f.frontends.keepOnly(nil)
+	f.fallback.Close()
 	f.closeIdle()
 }
 

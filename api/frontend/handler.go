@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
@@ -37,14 +38,15 @@ func (f *Frontend) handler() http.Handler {
 		Admission: f.admission,
 	}
 	status := adstatus.NewHandler(indexers, f.log)
-	h := find.NewHandler(answers, find.Config{
+	lookups := f.fallback.Finder(answers)
+	h := find.NewHandler(lookups, find.Config{
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
 	})
 	h = follow.NewFeed(answers.Providers).Handler(h)
 	counts := f.countsOf(metering.NewPool(func() []string { return f.asked.Load().urls() }, f.http))
 	h = metering.Handler(counts, h)
 	h = site.Handler(site.Config{
-		Finder: answers, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
+		Finder: lookups, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
 		Overview: overview.Config{
 			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows,
 			AnnouncesHere: f.cfg.Announces != nil,
@@ -59,6 +61,7 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
+	h = fallback.Handler(h)
 	h = site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
 	if announces := f.cfg.Announces; announces != nil {
 		h = api.Below("/announce", announces, api.Below("/ingest/announce", announces, h))

@@ -34,6 +34,7 @@ func (f *Frontend) newBoard() *health.Board {
 	}
 	checks := []health.Check{
 		{Code: health.LookupsFailing, Look: f.failingLookups},
+		f.fallback.Check(),
 		{Code: health.BackendFailing, Look: f.failingIndexers},
 		{Code: health.BackendDown, Look: func(now time.Time) string {
 			return silent(now, func(n, _ int) bool { return n > 0 })

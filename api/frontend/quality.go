@@ -147,6 +147,7 @@ func (f *Frontend) report() frontends.Report {
 	_, r.Port, _ = net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
 	r.Denylist = frontends.DenylistID(f.cfg.Denylist.Digest())
 	r.FailedShare, r.PartialShare = f.currentQuality().failureRates()
+	r.LocalHits, r.FallbackHits = f.fallback.RecentHits()
 	if rate := f.lookups.Look(time.Now()); rate != nil {
 		r.PerSecond, r.Seconds99 = rate.PerSecond, rate.Seconds99
 	}

@@ -52,6 +52,7 @@ const (
 	DenylistShrunk   Code = "denylist-shrunk"
 	FollowFailing    Code = "follow-failing"
 	FollowBehind     Code = "follow-behind"
+	FallbackFailing  Code = "fallback-failing"
 	ComponentFailed  Code = "component-failed"
 
 	CertificateExpiring Code = "certificate-expiring"
@@ -137,6 +138,8 @@ var definitions = []Definition{
 		"add a peer with --gossip-peer, or disable gossip with --listen-p2p none"},
 	{AnnouncesDropped, Warning, "indexer, assigner", "announces were dropped or refused in the last ten minutes",
 		"check for slow, frozen or unresponsive indexers, and check this daemon's disk"},
+	{FallbackFailing, Warning, "indexer, frontend", "the fallback index fails or is slow, so lookups without a local result get 503",
+		"check that index, the URL in --fallback and the limit in --fallback-rate"},
 	{DenylistStale, Warning, "indexer, frontend", "the denylist file cannot be loaded, so the previous list is still in effect",
 		"correct the line that the log names"},
 	{DenylistShrunk, Warning, "indexer, frontend",

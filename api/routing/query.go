@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"cmp"
 	"net/url"
 
 	"github.com/signpost-index/signpost/internal/selection"
@@ -27,6 +28,7 @@ type query struct {
 func parseQuery(raw string) *query {
 	values, _ := url.ParseQuery(raw) // malformed parameters are ignored, as in URL.Query
 	filter, err := selection.ParseFilter(values)
-	q := selection.Query{Limit: 2 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter}
-	return &query{Query: q, key: q.Encode(), err: err}
+	localOnly, localErr := selection.ParseLocalOnly(values)
+	q := selection.Query{Limit: 2 * maxLines, MaxProviders: maxLines, Distinct: true, Filter: filter, LocalOnly: localOnly}
+	return &query{Query: q, key: q.Encode(), err: cmp.Or(err, localErr)}
 }

@@ -29,6 +29,7 @@ package routing
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"log/slog"
 	"net/http"
@@ -36,6 +37,7 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -45,6 +47,7 @@ import (
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -87,6 +90,7 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h.lookups.Source = find.SourceOf(f)
 	h.lookups.Merge = find.Merge
 	h.lookups.Inconclusive = find.ErrUnavailable
+	h.lookups.Origin = func(r *find.ProviderResult) string { return r.Source }
 	h.lookups.Note = h.recordOutcome
 	h.initMetrics(cfg.Registerer)
 	mux := http.NewServeMux()
@@ -116,7 +120,8 @@ func (h *handler) initMetrics(reg prometheus.Registerer) {
 	factory := promauto.With(reg)
 	h.answer = factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "signpost_routing_answers_total",
-		Help: "Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503) or failed.",
+		Help: "Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503), " +
+			"fallback-failed (503) or failed.",
 	}, []string{"outcome"})
 	h.took = factory.NewHistogram(prometheus.HistogramOpts{
 		Name:    "signpost_routing_request_seconds",
@@ -206,9 +211,9 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		h.recordOutcome(r, "found", nil)
 	case a.Streamed:
 	case a.Body == nil && !ndjson:
-		h.send(w, r, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err}, false)
+		h.send(w, r, q, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err}, false)
 	default:
-		h.send(w, r, a, ndjson)
+		h.send(w, r, q, a, ndjson)
 	}
 }
 
@@ -248,7 +253,7 @@ func parseCID(s string) (multihash.Multihash, error) {
 }
 
 // send writes an answer in one piece, with the cache headers for its outcome.
-func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer, ndjson bool) {
+func (h *handler) send(w http.ResponseWriter, r *http.Request, q *query, a *answer.Answer, ndjson bool) {
 	header, outcome := w.Header(), "found"
 	partial, _ := errors.AsType[*find.PartialError](a.Err)
 	switch {
@@ -260,7 +265,7 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 		answer.MarkPartial(header, partial.Header())
 	case a.Count == 0:
 		outcome = "empty"
-		header["Cache-Control"] = []string{h.cache.Miss()}
+		header["Cache-Control"] = []string{answer.MissCacheControl(h.cache, &q.Query)}
 	default:
 		header["Cache-Control"] = []string{h.cache.HitOrStale()}
 		header["Last-Modified"] = []string{fastpath.Date()}
@@ -301,8 +306,8 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	if !ok {
 		return
 	}
-	info, err := h.finder.Provider(r.Context(), id)
-	a := new(answer.Answer)
+	info, source, err := h.findPeer(r.Context(), id, q)
+	a := &answer.Answer{Source: source}
 	if partial, ok := errors.AsType[*find.PartialError](err); ok {
 		a.Err = partial
 	} else if err != nil && !errors.Is(err, find.ErrNotFound) {
@@ -311,7 +316,7 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	}
 	var records []record
 	if info != nil {
-		records = filterRecords([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, q.Filter)
+		records = filterRecords([]record{{id: info.ID, addrs: info.Addrs}}, q.Filter)
 	}
 	a.Count = len(records)
 	if !ndjson {
@@ -319,5 +324,17 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	} else if len(records) > 0 {
 		a.Body = append(records[0].appendJSON(nil), '\n')
 	}
-	h.send(w, r, a, ndjson)
+	h.send(w, r, q, a, ndjson)
+}
+
+// findPeer returns the addresses of a provider, or nil. source is as in find.ProviderResult.
+func (h *handler) findPeer(ctx context.Context, id peer.ID, q *query) (info *peer.AddrInfo, source string, err error) {
+	if peers, ok := h.finder.(selection.PeerSelector); ok {
+		return peers.SelectPeer(ctx, id, q.Query)
+	}
+	provider, err := h.finder.Provider(ctx, id)
+	if provider == nil {
+		return nil, "", err
+	}
+	return &provider.AddrInfo, "", err
 }

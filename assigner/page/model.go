@@ -77,6 +77,9 @@ type Vitals struct {
 	// results in the last 15 seconds. FailureCause names the responsible indexers. Only operators see these fields.
 	FailedShare, PartialShare float64 `json:",omitzero"`
 	FailureCause              string  `json:",omitempty"`
+	// LocalHits and FallbackHits count the lookups of the last 30 to 60 minutes that the pool itself and its fallback index
+	// answered. Both are zero without a fallback. Only operators see them.
+	LocalHits, FallbackHits uint64 `json:",omitzero"`
 	// AskedSlowest is the indexer with the highest p99 latency as frontends measure it, and AskedSlowestSeconds is that
 	// latency. Only operators see them.
 	AskedSlowest        string  `json:",omitempty"`

@@ -43,6 +43,7 @@ var templateFuncs = template.FuncMap{
 	"states":      func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
 	"state":       stateOf,
 	"daemonClass": daemonClass,
+	"localShare":  frontends.LocalShare,
 	"percent":     frontends.Percent,
 	"redundancy":  redundancy,
 	"headline":    headline,

@@ -19,7 +19,7 @@ import (
 const bannerWidth = 80
 
 // printBanner tells the operator of signpost serve what has started, and how to use it. quota is 0 if there is none.
-func printBanner(c *cli.Context, member *membership.Member, public net.Listener, quota int64, follows []string) {
+func printBanner(c *cli.Context, member *membership.Member, public net.Listener, quota int64, follows []string, fallback string) {
 	dir, d := c.String(flagData), member.Directory()
 	alone := len(d.Machines) == 1
 	title := "an index on one machine"
@@ -36,6 +36,9 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 	fmt.Fprintf(&b, "  lookups and announces  %s\n", describeListener(public, member.Address()))
 	fmt.Fprintf(&b, "  pool port              %s\n", member.Address())
 	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(follows), ", "), "no other index"))
+	if fallback != "" {
+		fmt.Fprintf(&b, "  falls back to          %s\n", strings.Join(follow.PublicURLs([]string{fallback}), ""))
+	}
 	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
 	fmt.Fprintf(&b, "  state                  %s\n", member.Host().Advice.Complete(advice.PoolList.With()))
 	if alone {

@@ -123,6 +123,11 @@ func runFind(c *cli.Context) error {
 	if len(b.Missing) > 0 && len(b.Results) > 0 {
 		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %v\n", &find.PartialError{Missing: b.Missing})
 	}
+	for _, r := range b.Results {
+		if source := r.ProviderResults[0].Source; source != "" {
+			fmt.Fprintf(c.App.ErrWriter, "the results for %s come from the fallback index %s\n", asked[string(r.Multihash)], source)
+		}
+	}
 	for _, mh := range b.Truncated {
 		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; use --%s to see the records of one provider\n",
 			asked[string(mh)], flagFindProvider)

@@ -55,12 +55,13 @@ func frontendCommand() *cli.Command {
 			cacheFlag(),
 			hitMaxAgeFlag(),
 			missMaxAgeFlag(),
-			boolFlag(flagAllowPrivate, "let the search page check providers at private and loopback addresses too"),
+			boolFlag(flagAllowPrivate, "let the search page check providers at private and loopback addresses too, "+
+				"and keep such addresses in the results of --fallback"),
 			denylistFlag(),
 			metricsFlag(),
 			traceFlag(),
 			logLevelFlag(),
-		}, slices.Concat(joinFlags(), tlsFlags(forDaemon), clientFlags(defaultDrain))...),
+		}, slices.Concat(fallbackFlags(), joinFlags(), tlsFlags(forDaemon), clientFlags(defaultDrain))...),
 		Action: asService(runFrontend),
 	}
 }
@@ -85,12 +86,13 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends),
 		AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
-	errs := [8]error{checkResolver(cfg.Resolver)}
+	errs := [9]error{checkResolver(cfg.Resolver)}
 	var isMember bool
 	isMember, errs[7] = joins(c, replacedInFrontend)
 	cfg.CacheFor, errs[1] = cacheFor(c)
 	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
+	cfg.Fallback, cfg.FallbackRate, errs[8] = fallbackConfig(c)
 	cfg.Zone, errs[6] = zone(c)
 	cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory)
 	if cfg.FilterMemory == 0 {

@@ -27,7 +27,7 @@ var commandGroups = []helpGroup{
 
 var flagGroups = []helpGroup{
 	{"MAIN OPTIONS", []string{
-		flagData, flagFollow, flagFollowOnly, flagJoin, flagTokenFile, flagDiskQuota, flagAssignedOnly, flagAllowPrivate,
+		flagData, flagFollow, flagFollowOnly, flagFallback, flagJoin, flagTokenFile, flagDiskQuota, flagAssignedOnly, flagAllowPrivate,
 		flagPool, flagAssigner, flagReplication,
 		flagIndexers, flagDemo, flagExit, flagAnnounce, flagFind, flagWait, flagWaitLimit, flagRemove, flagList,
 	}},
@@ -42,7 +42,7 @@ var flagGroups = []helpGroup{
 	{"DISK AND MEMORY", []string{flagFreezeAt, flagDiskReserve, flagStoreMemory, flagIngestMemory, flagScrubInterval}},
 	{"LOOKUPS", []string{
 		flagCacheFor, flagHitMaxAge, flagMissMaxAge, flagDenylist, flagClientRate, flagTrustedProxies, flagDrainFor,
-		flagNoFilter, flagFilterMemory, flagFilterDir, flagFrontends,
+		flagNoFilter, flagFilterMemory, flagFilterDir, flagFrontends, flagFallbackRate,
 	}},
 	{"POLLING AND PUBLISHERS", []string{
 		flagAnyPublisher, flagPublisherRate, flagPublisherAds, flagPublisherByte, flagFetchTimeout, flagFollowInterval,

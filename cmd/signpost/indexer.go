@@ -130,7 +130,7 @@ func indexerCommand() *cli.Command {
 				"`ADDR` on which to serve as the remote value store of a storetheindex daemon (doc/reference/storetheindex.md), or none"),
 			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay must put in its URL; "+
 				"required unless --listen-relay is a loopback address"),
-		}, slices.Concat(followFlags(), poolPortFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
+		}, slices.Concat(followFlags(), fallbackFlags(), poolPortFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
 		Action: restartIfAsked(asService(runIndexer)),
 	}
 }
@@ -141,7 +141,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate),
 		AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
-	errs := [9]error{dataGiven(c)}
+	errs := [10]error{dataGiven(c)}
 	var isMember bool
 	isMember, errs[8] = joins(c, replacedInIndexer)
 	cfg.AssignedOnly = cfg.AssignedOnly || isMember && c.Command.Name != "serve"
@@ -152,6 +152,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	var followed following
 	followed, errs[5] = followConfig(c)
 	cfg.Follow, cfg.FollowOnly, cfg.FollowInterval = followed.urls, followed.only, followed.interval
+	cfg.Fallback, cfg.FallbackRate, errs[9] = fallbackConfig(c)
 	cfg.Zone, errs[6] = zone(c)
 	cfg.CachePolicy, errs[7] = cachePolicy(c)
 	err = errors.Join(errs[:]...)
@@ -176,6 +177,8 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	case err != nil:
 	case cfg.AssignedOnly && len(cfg.Follow) > 0:
 		err = misused("--%s cannot be combined with --%s: in a pool, give it to the assigner", flagFollow, flagAssignedOnly)
+	case cfg.AssignedOnly && cfg.Fallback != "":
+		err = misused("--%s does not apply to an indexer of a pool: give it to the frontends", flagFallback)
 	case cfg.AwayFor < 0 || cfg.AwayFor > admin.MaxHold:
 		err = misused("--%s %v: give a duration from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
 	case c.Duration(flagScrubInterval) != 0 && c.Duration(flagScrubInterval) < time.Second:

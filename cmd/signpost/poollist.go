@@ -165,6 +165,9 @@ func vitalLines(v page.Vitals, verdict string) string {
 	if len(lookups) > 0 {
 		t.Line("lookups    %s", strings.Join(lookups, "; "))
 	}
+	if v.LocalHits+v.FallbackHits > 0 {
+		t.Line("fallback   %s of recent hits were answered locally", frontends.LocalShare(v.LocalHits, v.FallbackHits))
+	}
 	if v.UnderReplicated > 0 {
 		t.Line("replicas   %s under-replicated", text.Count(v.UnderReplicated, "publisher"))
 	}

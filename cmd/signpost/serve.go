@@ -28,8 +28,8 @@ func serveCommand() *cli.Command {
 			"serves lookups and accepts announces at --listen. With two or more, all content has two replicas.\n" +
 			"For a pool, it is best to give all machines the same --join list; see signpost pool new-token.\n\n" +
 			"These flags apply to the whole pool, whichever machine has them: --follow, --follow-only,\n" +
-			"--follow-interval, --replication, --grace, --rebalance-moves, --allow-private and --any-publisher.\n" +
-			"doc/manual/install.md has the details.",
+			"--follow-interval, --fallback, --replication, --grace, --rebalance-moves, --allow-private and\n" +
+			"--any-publisher. doc/manual/install.md has the details.",
 		Flags: slices.Concat([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` to listen on for lookups, announces and the public pages"),
 		}, shared, placementFlags(node.DefaultReplication), []cli.Flag{cacheFlag(), gossipFlags(none)[0]}),
@@ -52,7 +52,7 @@ func serveValues(c *cli.Context) (cfg serveConfig, err error) {
 	cfg.frontend.CacheFor, errs[1] = cacheFor(c)
 	cfg.settings = node.Settings{
 		Follow: ix.Follow, FollowOnly: ix.FollowOnly, FollowInterval: ix.FollowInterval,
-		AllowPrivate: ix.AllowPrivate, AnyPublisher: ix.AnyPublisher,
+		AllowPrivate: ix.AllowPrivate, AnyPublisher: ix.AnyPublisher, Fallback: ix.Fallback,
 	}
 	cfg.settings.Replication, cfg.settings.Grace, cfg.settings.Moves, errs[2] = placementValues(c)
 	return cfg, errors.Join(errs[:]...)
@@ -82,7 +82,7 @@ func runServe(s *service) error {
 		daemons.Gossip.Key = member.Key()
 	}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
-		printBanner(c, member, public, cfg.indexer.DiskQuotaBytes, n.Follows())
+		printBanner(c, member, public, cfg.indexer.DiskQuotaBytes, n.Follows(), n.FallbackURL())
 		live := frontendLive(n.Frontend, *daemons.Frontend)
 		live[flagFreezeAt] = func(c *cli.Context) { n.SetFreezePercent(c.Float64(flagFreezeAt)) }
 		return live

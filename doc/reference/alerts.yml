@@ -148,6 +148,15 @@ groups:
           doc: doc/reference/health.md#announces-dropped
           summary: "announces were dropped or refused in the last ten minutes"
           remedy: "check for slow, frozen or unresponsive indexers, and check this daemon's disk"
+      - alert: SignpostFallbackFailing
+        expr: signpost_health_condition{code="fallback-failing"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: fallback-failing
+          doc: doc/reference/health.md#fallback-failing
+          summary: "the fallback index fails or is slow, so lookups without a local result get 503"
+          remedy: "check that index, the URL in --fallback and the limit in --fallback-rate"
       - alert: SignpostDenylistStale
         expr: signpost_health_condition{code="denylist-stale"} == 1
         for: 2m

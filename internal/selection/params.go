@@ -11,11 +11,12 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// The query parameters of a lookup. The parameters limit and provider are public. Frontends send the "x-" parameters to
+// The query parameters of a lookup. The parameters limit, provider and fallback are public. Frontends send the "x-" parameters to
 // indexers, and servers that do not know these parameters ignore them.
 const (
 	paramLimit     = "limit"
 	paramProvider  = "provider"
+	paramFallback  = "fallback"
 	paramProviders = "x-providers"
 	paramExcept    = "x-except"
 	paramContext   = "x-context"
@@ -58,6 +59,9 @@ func (q *Query) Encode() string {
 	if q.Seed != 0 {
 		values.Set(paramSeed, strconv.FormatUint(q.Seed, 10))
 	}
+	if q.LocalOnly {
+		values.Set(paramFallback, "false")
+	}
 	return values.Encode()
 }
 
@@ -79,6 +83,12 @@ func Parse(values url.Values) (q Query, err error) {
 		}
 	}
 	return q, nil
+}
+
+// ParseLocalOnly reads only the parameter for Query.LocalOnly.
+func ParseLocalOnly(values url.Values) (bool, error) {
+	q, err := Parse(url.Values{paramFallback: values[paramFallback]})
+	return q.LocalOnly, err
 }
 
 // set applies one parameter to q, and reports whether its name is known.
@@ -104,6 +114,12 @@ func (q *Query) set(name, value string) (known bool, err error) {
 		q.Filter.Protocols, err = filterNames([]string{value})
 	case paramDistinct:
 		q.Distinct, err = strconv.ParseBool(value)
+	case paramFallback:
+		var allowed bool
+		if allowed, err = strconv.ParseBool(value); err != nil {
+			return true, errors.New("want true or false")
+		}
+		q.LocalOnly = !allowed
 	case paramSeed:
 		q.Seed, err = strconv.ParseUint(value, 10, 64)
 	default:

@@ -51,6 +51,8 @@ type Query struct {
 	AllOrNothing bool
 	// Fresh tells a Source not to answer from its cache.
 	Fresh bool
+	// LocalOnly restricts the answer to the content of the index itself, without the results of its fallback.
+	LocalOnly bool
 }
 
 // Narrows reports whether q has a filter, or a limit below the default.

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 )
 
@@ -33,6 +34,15 @@ type BatchSelector[B any] interface {
 	// SelectBatch is like find.Batcher.FindBatch, but applies q to each key as Select does.
 	SelectBatch(ctx context.Context, keys []multihash.Multihash, q Query) (B, error)
 }
+
+// PeerSelector is implemented by a Finder that can find the addresses of more providers than its Provider method knows.
+type PeerSelector interface {
+	// SelectPeer returns nil for an unknown peer. source is as in find.ProviderResult.
+	SelectPeer(ctx context.Context, id peer.ID, q Query) (info *peer.AddrInfo, source string, err error)
+}
+
+// FallbackBackend is listed in find.PartialError.Missing if the fallback index did not respond.
+const FallbackBackend = "fallback"
 
 // Cacheable reports whether answers may be reused.
 type Cacheable interface {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/redact"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // These headers are re-exported and documented by package find.
@@ -26,6 +27,9 @@ const (
 	HeaderLeftOut = "X-Signpost-Left-Out"
 	LeftUncounted = "uncounted"
 )
+
+// HeaderSource has the URL of the fallback index, if results in the response come from there.
+const HeaderSource = "X-Signpost-Source"
 
 // ErrUnavailable is re-exported as find.ErrUnavailable.
 var ErrUnavailable = errors.New("unavailable")
@@ -51,10 +55,28 @@ func MarkPartial(header http.Header, missing string) {
 	header.Set("Access-Control-Expose-Headers", HeaderPartial+", Retry-After")
 }
 
+// markSource sets HeaderSource, unless source is empty.
+func markSource(header http.Header, source string) {
+	if source != "" {
+		header.Set(HeaderSource, source)
+		header.Add("Access-Control-Expose-Headers", HeaderSource)
+	}
+}
+
+// MissCacheControl returns the Cache-Control value for a miss. A miss that has skipped the fallback must not be cached, because a cache
+// that ignores the query string would serve it to all clients.
+func MissCacheControl(cache *api.CachePolicy, q *selection.Query) string {
+	if q.LocalOnly {
+		return "no-store"
+	}
+	return cache.Miss()
+}
+
 // Refuse writes the error response for a lookup that has no usable results, and returns the outcome:
 //
 //   - "denied" (410) if a denylist blocks the lookup;
 //   - "undecided" (503) if backends were unavailable;
+//   - "fallback-failed" (503) if only the fallback index was unavailable, which is not a failure of this index;
 //   - "failed" (500) for any other error.
 //
 // A denial may be cached for as long as the given policy allows for a response with results. The other responses must
@@ -79,5 +101,8 @@ func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome s
 		text += ": no answer from " + redact.Indexers(strings.Split(names, ", "))
 	}
 	api.Error(w, http.StatusServiceUnavailable, text)
+	if header.Get(HeaderPartial) == selection.FallbackBackend {
+		return "fallback-failed"
+	}
 	return "undecided"
 }

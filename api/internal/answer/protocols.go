@@ -26,7 +26,8 @@ func (s *Server[R, P]) withOtherProtocols(ctx context.Context, mh multihash.Mult
 			listed[it.Provider.ID] |= protocols
 		}
 	}
-	all := s.Collect(ctx, mh, selection.Query{Distinct: true, Filter: selection.Filter{Addrs: filter.Addrs}})
+	q := selection.Query{Distinct: true, Filter: selection.Filter{Addrs: filter.Addrs}, LocalOnly: found.Source == ""}
+	all := s.Collect(ctx, mh, q)
 	if found.Err == nil {
 		found.Err = all.Err
 	}

@@ -33,6 +33,8 @@ type Answer struct {
 	Count int
 	// LeftOut is the value of HeaderLeftOut, or empty if the answer is not truncated.
 	LeftOut string
+	// Source is the value of HeaderSource, or empty if all records are local.
+	Source string
 	// Filtered is true if the query's filters excluded some records of the multihash.
 	Filtered bool
 	// Err is the Finder's error. If the answer has records and was not streamed, Err is either nil or a
@@ -76,6 +78,7 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 		header.Set(HeaderLeftOut, a.LeftOut)
 		header.Add("Access-Control-Expose-Headers", HeaderLeftOut)
 	}
+	markSource(header, a.Source)
 	body := a.Body
 	if len(body) >= minCompressedSize {
 		// Keep Vary on a single header line, because nginx before 1.23 honours only the last Vary line. Add

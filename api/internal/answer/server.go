@@ -29,6 +29,8 @@ type Server[R any, P selection.Record[R]] struct {
 	}
 	// Merge combines the results of several indexers. It is nil on an indexer.
 	Merge func([]R) []R
+	// Origin returns the Source field of a result.
+	Origin func(*R) string
 	// Inconclusive is the error to return if the Finder truncated its answer and the query rejected all the records
 	// that it did return. Matching records may still exist in that case.
 	Inconclusive error
@@ -66,6 +68,14 @@ type Request[R any] struct {
 // provider before its extended providers.
 func (s *Server[R, P]) KeepsOrder(q *selection.Query, n int) bool {
 	return s.Merge == nil && q.Limit == 0 && n <= smallResults
+}
+
+// origin returns the source of the chosen results of one key. They are either all local, or all from the fallback index.
+func (s *Server[R, P]) origin(chosen []R) string {
+	if len(chosen) == 0 {
+		return ""
+	}
+	return s.Origin(&chosen[0])
 }
 
 // Collect looks up mh and returns the results that q selects. It neither shares work nor uses the cache.
@@ -150,7 +160,7 @@ func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R],
 	if len(found.Results) == 0 && found.Err == nil && found.Omitted == selection.Nothing {
 		return miss
 	}
-	a := &Answer{Err: found.Err, Filtered: found.Omitted == selection.Unwanted, throttle: l}
+	a := &Answer{Err: found.Err, Source: found.Source, Filtered: found.Omitted == selection.Unwanted, throttle: l}
 	if len(found.Results) == 0 {
 		return a
 	}

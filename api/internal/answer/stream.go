@@ -72,7 +72,7 @@ func (s *stream[R, P]) tick() {
 	if len(results) == 0 {
 		return
 	}
-	s.begin()
+	s.begin(c.server.origin(results))
 	var lines []byte
 	for i := range results {
 		it := P(&results[i]).Item()
@@ -91,7 +91,7 @@ func (s *stream[R, P]) tick() {
 }
 
 // begin writes the response header if it has not been written yet.
-func (s *stream[R, P]) begin() {
+func (s *stream[R, P]) begin(source string) {
 	if s.appendLine != nil {
 		return
 	}
@@ -99,6 +99,7 @@ func (s *stream[R, P]) begin() {
 	s.first = make(map[peer.ID]selection.Item)
 	header := s.w.Header()
 	setNDJSON(header)
+	markSource(header, source)
 	header.Set("Cache-Control", "no-store")
 	// Proxies drop trailers that were not declared.
 	header.Set("Trailer", HeaderPartial+", "+HeaderDenied+", "+HeaderLeftOut)

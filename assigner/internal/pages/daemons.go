@@ -96,6 +96,8 @@ func (v frontendView) addVitals(vitals *page.Vitals) {
 	var weight, worst float64
 	for _, f := range v.all {
 		vitals.Asked += f.PerSecond
+		vitals.LocalHits += f.LocalHits
+		vitals.FallbackHits += f.FallbackHits
 		vitals.AskedSeconds = max(vitals.AskedSeconds, f.Seconds99)
 		// Use a nonzero weight, because a frontend may report failures before it has measured a lookup rate.
 		w := max(f.PerSecond, 1e-6)

@@ -3,18 +3,16 @@
 package catalog
 
 import (
-	"slices"
-
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
-	manet "github.com/multiformats/go-multiaddr/net"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -34,12 +32,7 @@ func New(cfg Config) View { return View{cfg} }
 
 // DialableAddrs parses a provider's addresses, and returns those that clients can dial. The result may be empty.
 func (v *View) DialableAddrs(texts []string) []multiaddr.Multiaddr {
-	return slices.DeleteFunc(httpath.Parse(texts), func(a multiaddr.Multiaddr) bool {
-		if ip, err := manet.ToIP(a); err == nil && ip.To4() != nil {
-			a, _ = manet.FromIP(ip) // normalize an IPv4-mapped IPv6 address
-		}
-		return manet.IsIPUnspecified(a) || !v.cfg.AllowPrivate && manet.IsPrivateAddr(a)
-	})
+	return selection.Dialable(httpath.Parse(texts), v.cfg.AllowPrivate)
 }
 
 // IsHidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its

@@ -25,6 +25,12 @@ func Percent(share float64) string {
 	}
 }
 
+// LocalShare formats the share of hits that did not need the fallback index. It rounds down, so "100 %" means all of them.
+func LocalShare(local, fallback uint64) string {
+	permille := 1000 * local / max(local+fallback, 1)
+	return fmt.Sprintf("%g %%", float64(permille)/10)
+}
+
 // Describe returns a text that lists the indexers in the given states and their problems, the worst first. displayName
 // converts an indexer's find URL to the name in the text.
 func Describe(indexers []Indexer, displayName func(find string) string, states ...string) string {

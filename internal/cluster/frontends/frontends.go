@@ -52,6 +52,9 @@ type Frontend struct {
 	// that failed or were partial.
 	FailedShare, PartialShare float64
 	Conditions                []health.Condition `json:",omitempty"`
+	// LocalHits and FallbackHits count the lookups of the last 30 to 60 minutes that the pool itself and its fallback index
+	// answered. Both are zero without a fallback.
+	LocalHits, FallbackHits uint64 `json:",omitzero"`
 	// Indexers holds the frontend's measurements of the pool members that its lookups needed, or that it cannot reach.
 	Indexers []Indexer `json:",omitempty"`
 }
@@ -195,6 +198,7 @@ func (rs *Reports) List(now time.Time, memberURLs []string) []Frontend {
 func (e entry) fill(f *Frontend, byHash map[string]string) {
 	f.PerSecond, f.Seconds99 = e.PerSecond, e.Seconds99
 	f.FailedShare, f.PartialShare = e.FailedShare, e.PartialShare
+	f.LocalHits, f.FallbackHits = e.LocalHits, e.FallbackHits
 	for _, code := range e.Codes {
 		c := code.Since(e.since[code])
 		c.From = "frontend " + f.Address

@@ -23,6 +23,7 @@ import (
 //	denylist=9f86d081             identifies its denylist; see DenylistID
 //	stopped                       the announcement of a clean shutdown
 //	failed=0.3/0.01               the shares of failed and of partial lookups
+//	hits=970/30                   with a fallback: the recent hits of the pool itself, and those of the fallback
 //	ix=1c291ca3/9.5/0.002/0/ok    one indexer: the hash of its find URL, lookups per second, p99, failed share, state
 //
 // The report contains no free text, because any client can send one.
@@ -76,6 +77,7 @@ type Report struct {
 	Codes                     []health.Code
 	PerSecond, Seconds99      float64
 	FailedShare, PartialShare float64
+	LocalHits, FallbackHits   uint64
 	Indexers                  []Indexer // in a parsed report, Find is the hash of the URL
 }
 
@@ -122,6 +124,9 @@ func (r Report) String() string {
 	if r.FailedShare+r.PartialShare > 0 {
 		words = append(words, fmt.Sprintf("failed=%.3g/%.3g", r.FailedShare, r.PartialShare))
 	}
+	if r.LocalHits+r.FallbackHits > 0 {
+		words = append(words, fmt.Sprintf("hits=%d/%d", r.LocalHits, r.FallbackHits))
+	}
 	worst := slices.SortedStableFunc(slices.Values(r.Indexers), CompareIndexers)
 	for _, ix := range worst[:min(len(worst), maxIndexers)] {
 		words = append(words, fmt.Sprintf("ix=%s/%.3g/%.3g/%.3g/%s", hashOf(ix.Find), ix.PerSecond, ix.Seconds99, ix.FailedShare, ix.State))
@@ -159,6 +164,11 @@ func (r *Report) parseWord(word string) {
 	case "failed":
 		if n := parseNumbers(parts, 1, 1); n != nil {
 			r.FailedShare, r.PartialShare = n[0], n[1]
+		}
+	case "hits":
+		const maxHits = 1e12
+		if n := parseNumbers(parts, maxHits, maxHits); n != nil {
+			r.LocalHits, r.FallbackHits = uint64(n[0]), uint64(n[1])
 		}
 	case "id":
 		r.ID = strings.Clone(value[:min(len(value), maxID)])

@@ -20,6 +20,8 @@ type Indexer struct {
 	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. The
 	// default is the list that an assigner has last sent.
 	Members func() map[peer.ID]string
+	// PolicyOpened is called while the indexer opens. Its argument reports whether the current policy allows a provider.
+	PolicyOpened func(allows func(peer.ID) bool)
 	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the health
 	// condition component-failed.
 	ComponentFailure func() string
@@ -30,6 +32,10 @@ type Frontend struct {
 	ShareMetrics ShareMetrics
 	// Members is called about every second. Lookups query the indexers that it returns, even if no assigner lists them.
 	Members func() []admin.PoolMember
+	// Fallback is called about every second. It returns the URL of the pool's fallback index, or "".
+	Fallback func() string
+	// Allows reports whether the indexer in the same process allows a provider. It applies to the results of the fallback index.
+	Allows func(peer.ID) bool
 	// Ready makes /health fail with the given reason while it returns false. Lookups are still answered. Its argument is
 	// fanout.Finder.Isolated.
 	Ready func(isolated func(localURL string) bool) (ready bool, reason string)

@@ -8,9 +8,11 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
@@ -57,6 +59,8 @@ type Node struct {
 
 	indexer  indexerRole
 	caughtUp chan struct{} // see CaughtUp
+	// allows is the policy of the indexer that was opened last.
+	allows atomic.Pointer[func(peer.ID) bool]
 
 	// Frontend is nil if the machine has none. It is set just before Run calls its argument.
 	Frontend *frontend.Frontend
@@ -91,6 +95,7 @@ func Open(cfg Config) (*Node, error) {
 		n.indexer.hooks = hooks.Indexer{
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
 			Members:          n.otherIndexers,
+			PolicyOpened:     func(allows func(peer.ID) bool) { n.allows.Store(&allows) },
 			ComponentFailure: role.recentFailure,
 		}
 		n.indexer.cfg.Metrics, n.indexer.hooks.ShareMetrics = metrics.add("indexer")
@@ -211,8 +216,10 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 	}
 	callbacks := hooks.Frontend{Members: func() []admin.PoolMember { return n.cfg.Member.Directory().Indexers() }}
 	callbacks.ShareMetrics = n.shareFrontendMetrics
+	callbacks.Fallback = n.FallbackURL
 	if n.cfg.Indexer != nil {
 		callbacks.Ready = n.ready
+		callbacks.Allows = func(provider peer.ID) bool { return (*n.allows.Load())(provider) }
 	}
 	n.Frontend, err = frontend.OpenOn(ctx, n.cfg.Member.Host(), callbacks, *n.cfg.Frontend)
 	return err

@@ -18,6 +18,8 @@ func ServeConfig(member *membership.Member, ix indexer.Config, front frontend.Co
 	// Without filters, a frontend needs little memory and no disk. They pay off only in pools that are large enough for separate daemons.
 	front.FilterMemory = -1
 	ix.Follow, ix.ClientLimit.Rate = nil, 0 // the assigner follows, and the frontend limits clients
+	front.FallbackRate = ix.FallbackRate
+	ix.Fallback = "" // the frontend gets it from the Settings of the pool
 
 	role := assigner.Config{Logger: ix.Logger}
 	KeepAssignerFiles(&role, ix.DataDir)

@@ -20,6 +20,7 @@ type Settings struct {
 	Follow         []string      `json:"follow"`
 	FollowOnly     []peer.ID     `json:"follow-only"`
 	FollowInterval time.Duration `json:"follow-interval"`
+	Fallback       string        `json:"fallback"`
 	Replication    int           `json:"replication"`
 	Grace          time.Duration `json:"grace"`
 	Moves          int           `json:"rebalance-moves"` // as in assigner.Config
@@ -54,4 +55,10 @@ func settingsOf(d *membership.Directory) (Settings, error) {
 func (n *Node) Follows() []string {
 	s, _ := settingsOf(n.cfg.Member.Directory()) // Open and the assigner report invalid settings
 	return s.Follow
+}
+
+// FallbackURL returns the pool's current fallback index, or "".
+func (n *Node) FallbackURL() string {
+	s, _ := settingsOf(n.cfg.Member.Directory()) // an invalid setting does not affect the others, and the assigner reports it
+	return s.Fallback
 }

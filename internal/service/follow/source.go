@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/httpheader"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -125,7 +125,7 @@ func (s *source) pollFeed(ctx context.Context) (u update, pause time.Duration) {
 		return s.feedFailed(start, 0)
 	}
 	defer resp.Body.Close()
-	retryAfter := parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
+	retryAfter := httpheader.RetryAfter(resp.Header, maxRetryAfter)
 	if resp.StatusCode >= http.StatusInternalServerError {
 		return s.feedFailed(start, retryAfter)
 	}
@@ -171,7 +171,7 @@ func (s *source) pollList(ctx context.Context) (u update, pause time.Duration) {
 	resp, err := s.request(ctx, providersPath, "")
 	if err == nil {
 		defer resp.Body.Close()
-		retryAfter = parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
+		retryAfter = httpheader.RetryAfter(resp.Header, maxRetryAfter)
 		err = s.read(resp, &u)
 	}
 	if err != nil {
@@ -248,16 +248,4 @@ func (s *source) read(resp *http.Response, u *update) (err error) {
 	s.hasFeed = resp.Header.Get(feedHeader) != ""
 	u.complete = resp.Header.Get(find.HeaderPartial) == ""
 	return nil
-}
-
-// parseRetryAfter returns the delay in a Retry-After header, which is a number of seconds or a date. It returns 0 if
-// the header is absent or invalid.
-func parseRetryAfter(header string, now time.Time) time.Duration {
-	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
-		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
-	}
-	if at, err := http.ParseTime(header); err == nil {
-		return min(max(at.Sub(now), 0), maxRetryAfter)
-	}
-	return 0
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -185,7 +186,7 @@ func (cr *comparer) compareProviderLists(ctx context.Context) error {
 func (cr *comparer) compareBatch(ctx context.Context, keys []multihash.Multihash) error {
 	batches := make([]find.Batch, len(cr.indexes))
 	for n, ix := range cr.indexes {
-		batch, err := ix.FindBatch(ctx, keys)
+		batch, err := ix.SelectBatch(ctx, keys, selection.Query{LocalOnly: true})
 		if err != nil {
 			return fmt.Errorf("ask %s: %w", ix, err)
 		}

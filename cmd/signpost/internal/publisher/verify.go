@@ -82,7 +82,7 @@ func (w *IndexWatch) lookUp(ctx context.Context, pub *publish.Publisher, content
 			contexts[string(key)] = append(contexts[string(key)], string(c.ContextID))
 		}
 	}
-	query := selection.Query{Provider: pub.ProviderID(), Limit: 1}
+	query := selection.Query{Provider: pub.ProviderID(), Limit: 1, LocalOnly: true}
 	var batch find.Batch
 	var err error
 	for some := range slices.Chunk(keys, lookupBatch) {

@@ -1,0 +1,48 @@
+package frontend
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/service/fallback"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+func (f *Frontend) openFallback() error {
+	f.fallback = fallback.New(fallback.Config{
+		Rate: f.cfg.FallbackRate, Allows: f.allows, AllowPrivate: f.cfg.AllowPrivate, Denylist: f.cfg.Denylist,
+		Logger: f.log, Registerer: f.registry,
+	})
+	return f.fallback.SetURL(f.fallbackURL())
+}
+
+// allows reports whether neither the pool nor the indexer on this machine blocks a provider.
+func (f *Frontend) allows(provider peer.ID) bool {
+	if allows := f.cfg.hooks.Allows; allows != nil && !allows(provider) {
+		return false
+	}
+	return !f.policy.Current().Blocks(provider)
+}
+
+// fallbackURL returns the frontend's own fallback, or else that of the pool.
+func (f *Frontend) fallbackURL() string {
+	if f.cfg.Fallback == "" && f.cfg.hooks.Fallback != nil {
+		return f.cfg.hooks.Fallback()
+	}
+	return f.cfg.Fallback
+}
+
+// followFallback applies changes of the pool's fallback until ctx ends.
+func (f *Frontend) followFallback(ctx context.Context) error {
+	var failures wait.Streak
+	for range wait.Ticks(ctx, time.Second) {
+		err := f.fallback.SetURL(f.fallbackURL())
+		if level := failures.Level(err, slog.LevelError); err != nil {
+			f.log.Log(ctx, level, "cannot use the pool's --fallback", "err", err)
+		}
+	}
+	return nil
+}

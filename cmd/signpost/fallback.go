@@ -1,0 +1,37 @@
+package main
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/service/fallback"
+)
+
+const (
+	flagFallback     = "fallback"
+	flagFallbackRate = "fallback-rate"
+)
+
+func fallbackFlags() []cli.Flag {
+	return []cli.Flag{
+		stringFlag(flagFallback, "", "base `URL` of another IPNI index to ask when a lookup has no result here; "+
+			"this reveals such lookups to that index (doc/manual/fallback.md)"),
+		&cli.IntFlag{Name: flagFallbackRate, Value: fallback.DefaultRate, EnvVars: settings.Env(flagFallbackRate),
+			Usage: "send at most `COUNT` requests per second from this machine to the index in --fallback"},
+	}
+}
+
+// fallbackConfig parses and validates the flags of fallbackFlags.
+func fallbackConfig(c *cli.Context) (baseURL string, rate int, err error) {
+	baseURL, rate = c.String(flagFallback), c.Int(flagFallbackRate)
+	if baseURL == none {
+		baseURL = ""
+	}
+	if rate < 1 {
+		return "", 0, misused("--%s %d: give 1 or more requests per second", flagFallbackRate, rate)
+	}
+	if err := fallback.Validate(baseURL, rate); err != nil {
+		return "", 0, misused("--%s: %v", flagFallback, err)
+	}
+	return baseURL, rate, nil
+}

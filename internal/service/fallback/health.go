@@ -1,0 +1,64 @@
+package fallback
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+)
+
+const (
+	// The other index is failing if more than one of the last recentLookups lookups failed, the newest within failureMemory.
+	recentLookups = 100
+	failureMemory = 15 * time.Second
+	// It is also failing if the very last lookup failed, within idleFailureMemory. This covers an index with little traffic.
+	idleFailureMemory = 10 * time.Minute
+)
+
+// failures tracks the lookups that needed the other index and failed.
+type failures struct {
+	mu       sync.Mutex
+	lookups  uint64
+	last     uint64 // the value of lookups after the newest failure, or 0
+	previous uint64 // the same for the failure before that
+	at       time.Time
+	cause    error
+}
+
+// record adds the outcome of a lookup.
+func (f *failures) record(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lookups++
+	if err != nil {
+		f.previous, f.last = f.last, f.lookups
+		f.at, f.cause = time.Now(), err
+	}
+}
+
+// current returns the newest error if the other index is failing, and otherwise nil.
+func (f *failures) current(now time.Time) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	age := now.Sub(f.at)
+	repeated := f.previous > 0 && f.lookups-f.previous < recentLookups
+	if repeated && age < failureMemory || f.last == f.lookups && age < idleFailureMemory {
+		return f.cause
+	}
+	return nil
+}
+
+// Check returns the check for health.FallbackFailing.
+func (f *Fallback) Check() health.Check {
+	return health.Check{Code: health.FallbackFailing, Look: func(now time.Time) string {
+		u := f.upstream.Load()
+		if u == nil {
+			return ""
+		}
+		if err := u.failures.current(now); err != nil {
+			return fmt.Sprintf("%s: %v", u.name, err)
+		}
+		return ""
+	}}
+}

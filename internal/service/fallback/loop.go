@@ -1,0 +1,31 @@
+package fallback
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// A forwarded lookup asks for local results only, so it is not forwarded again. It says so twice, because a CDN may drop either the
+// query string or unknown headers: with selection.Query.LocalOnly, and in the header that RFC 8586 requires CDNs to preserve.
+//
+// If a proxy drops both, the lookup returns to an index that already has a request for its key. It joins that request, and times out.
+const (
+	loopHeader = "Cdn-Loop"
+	loopToken  = "signpost-fallback"
+)
+
+// Handler restores the query string of a forwarded lookup that has lost it, and passes all requests to next.
+func Handler(next http.Handler) http.Handler {
+	localOnly := (&selection.Query{LocalOnly: true}).Encode()
+	hasToken := func(value string) bool { return strings.Contains(value, loopToken) }
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if slices.ContainsFunc(r.Header[loopHeader], hasToken) {
+			r = r.Clone(r.Context())
+			r.URL.RawQuery = localOnly
+		}
+		next.ServeHTTP(w, r)
+	})
+}
