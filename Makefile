@@ -100,8 +100,8 @@ chart: ## check and render the Helm chart with Helm; building Helm first takes a
 	  mkdir -p bin && mv $$tmp/helm bin/helm-$(HELM) && rmdir $$tmp; }
 	SIGNPOST_HELM=$(CURDIR)/bin/helm-$(HELM) $(GO) test -C e2e -count 1 -run Helm -v
 
-demo: build ## start a pool, publish this directory, find and fetch it, and keep running
-	bin/signpost dev --demo .
+demo: build ## start a pool, publish the directory doc, find and fetch it, and keep running
+	bin/signpost dev --demo doc
 
 PLAIN = -gcflags=all=-dwarf=false
 CPUS  = $(shell getconf _NPROCESSORS_ONLN)
