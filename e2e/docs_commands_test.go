@@ -81,7 +81,7 @@ type sandbox struct {
 	log   int
 	exact bool // whether to run the commands verbatim, without moving their listeners to free ports
 
-	indexerFlags string // replaces "--data DIR" in commands for an indexer
+	indexerFlags string // replaces "--data DIR" in commands for an indexer; empty under signpost serve
 }
 
 // emptySandbox returns a sandbox with empty home and working directories.
@@ -189,15 +189,22 @@ func (s *sandbox) forSeparateDaemons(text string) string {
 	return strings.ReplaceAll(text, "--data DIR", s.indexerFlags)
 }
 
-// command returns a shell command that runs text with its placeholders replaced.
-func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
-	text = s.forSeparateDaemons(text)
+// expand replaces the placeholders in text.
+func (s *sandbox) expand(text string) string {
+	if s.indexerFlags != "" {
+		text = s.forSeparateDaemons(text)
+	}
 	names := slices.SortedFunc(maps.Keys(s.names), func(x, y string) int { return len(y) - len(x) })
 	var pairs []string
 	for _, name := range names {
 		pairs = append(pairs, name, s.names[name])
 	}
-	text = strings.NewReplacer(pairs...).Replace(text)
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
+// command returns a shell command that runs text with its placeholders replaced.
+func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
+	text = s.expand(text)
 	if !s.exact {
 		text = listening.ReplaceAllString(text, "$1 127.0.0.1:0")
 	}

@@ -69,6 +69,9 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 	machines := startServePool(t, dir)
 	b := publishAndFind(t, machines[0].HTTP, "every command")
 	owners, _ := splitByOwnership(t, machines, b.chain)
+	for _, m := range machines {
+		m.awaitOutput(t, "status "+b.id.String(), b.head.String()) // a new pool confirms a head only after a delay
+	}
 	tests := []struct {
 		line string
 		code int
@@ -243,6 +246,18 @@ func TestCommandsOnAMemberThatIsCutOff(t *testing.T) {
 	last.expect(t, "store status", 0, "postings")
 	last.kill()
 	last.expect(t, "health", 3, "is signpost serve running")
+}
+
+func TestCommandsReachTheOwnPublicPortWithTLS(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	s := startServed(t, dir, "index", append(newAuthority(t, dir, "ca").issue("index"), "--allow-private")...)
+	b := newLedger(t, "behind TLS")
+	b.publish(1)
+	id := b.id.String()
+	s.expect(t, "announce --publisher "+id+" --addr "+b.addr.String(), 0, "https://")
+	s.awaitOutput(t, "find "+raw(b.ads[0].mhs[0]).String(), id)
+	s.awaitOutput(t, "status "+id, "Clients find all")
 }
 
 func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
