@@ -160,7 +160,7 @@ func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.C
 			return fmt.Errorf("cannot determine whether it is indexed: %w", err)
 		}
 		if !done && time.Now().After(ask) {
-			if cause := diagnose(ctx); cause != nil {
+			if cause := diagnose(ctx); cause != nil && ctx.Err() == nil {
 				err, w.Status = cause, cause.Error()
 			}
 			ask = time.Now().Add(probeInterval)

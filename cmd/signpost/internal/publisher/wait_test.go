@@ -185,3 +185,25 @@ func TestPublishWaitBehindProxy(t *testing.T) {
 		})
 	}
 }
+
+func TestPublishWaitKeepsItsStatusIfTheLimitInterruptsAProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hc := &http.Client{Transport: handlerTransport{http.NotFoundHandler()}}
+		watches, err := NewIndexWatches("http://index", hc, NewReporter(io.Discard, io.Discard, false))
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 2*firstProbeDelay)
+		defer cancel()
+		var want string
+		head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
+		err = watches[0].AwaitHead(ctx, "provider", head, func(ctx context.Context) error {
+			want = watches[0].Status
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		if got := watches[0].Status; err == nil || got != want {
+			t.Errorf("got %v and the status %q, want a timeout and %q", err, got, want)
+		}
+	})
+}
