@@ -134,6 +134,9 @@ func newIngestMetrics(reg prometheus.Registerer, mirrorStatus func() mirror.Stat
 		Name: "signpost_ingest_mirror_queued_ads",
 		Help: "Advertisements that wait in the spool to be written to --mirror. It grows while the mirror is down or too slow.",
 	}, func() float64 { return float64(mirrorStatus().Queued) })
+	for _, stage := range []string{"announced to scanned", "scanned to fetched", "fetched to indexed", "announced to indexed"} {
+		m.stageSeconds.WithLabelValues(stage) // a rate omits the first advertisements unless the series starts at zero
+	}
 	return m
 }
 
