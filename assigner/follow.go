@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/httpclients"
@@ -22,6 +23,7 @@ import (
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
 		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a},
+		Frozen: func() bool { return pages.IngestStopped(a.pool.Members(time.Now())) },
 		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {

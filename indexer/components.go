@@ -190,7 +190,7 @@ func (ix *Indexer) newFollower() (*follow.Follower, error) {
 	site := &followSite{store: ix.store, policy: ix.policy, reader: ix.reader, lag: ix.lag, intake: ix.intake}
 	return follow.New(follow.Config{
 		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Only: ix.cfg.FollowOnly, Site: site, Head: follow.HeadsFrom(ix.client),
-		Logger: ix.log, Registerer: ix.registry,
+		Frozen: ix.store.Frozen, Logger: ix.log, Registerer: ix.registry,
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
@@ -87,11 +88,20 @@ func (ix *Indexer) overview() overview.Config {
 	follows := follow.PublicURLs(ix.cfg.Follow)
 	cfg := overview.Config{
 		Providers: ix.finder.Providers, Counts: ix.meter.Report, Denylist: ix.cfg.Denylist, Follows: func() []string { return follows },
+		Shortfall: ix.shortfall,
 	}
 	if ix.cfg.Ingest != nil {
 		cfg.AnnounceAddr = ix.cfg.Ingest.Addr()
 	}
 	return cfg
+}
+
+// shortfall returns why a standalone indexer lacks content.
+func (ix *Indexer) shortfall() judge.Shortfall {
+	s, state := follow.Shortfall(ix.follower.Status()), ix.disk.Frozen()
+	s.Stopped = state.Frozen
+	s.Full = state.Frozen && judge.IsOutOfSpace(state.By)
+	return s
 }
 
 // memberHandler serves the paths for the other members of a pool, and passes all other requests to next.

@@ -29,6 +29,8 @@ type Followed struct {
 	// they were applied over the last minute.
 	PendingAds   int
 	AdsPerSecond float64
+	// Paused is true while no indexer can ingest content. AdsPerSecond is then 0.
+	Paused bool `json:",omitzero"`
 	// InitialSync is the progress of the first sync after startup. It is nil once that sync has caught up with the
 	// upstream index's first provider list.
 	InitialSync *InitialSync `json:",omitempty"`

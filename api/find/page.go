@@ -55,6 +55,7 @@ type searchPage struct {
 	Answer         *pageAnswer   // nil if there is no query
 	Size           *pageSize     // nil if unknown
 	Multihashes    string        // the size of the index without replicas; empty if unknown
+	Incomplete     string        // why the index lacks content; empty if no reason is known
 	Overview       template.HTML // describes a complete index; empty if there is a query
 	Browsing       bool          // the visitor has sorted or paged the overview, so the search box must not take the focus
 	CID, Multihash string        // used in the examples; taken from the query if it is a CID
@@ -99,6 +100,9 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 		p.Top = webui.Top("/", webui.Frontend...)
 	}
 	index := webui.IndexOf(r)
+	if index != nil {
+		p.Incomplete = index.Incomplete()
+	}
 	status := http.StatusOK
 	if p.Query != "" {
 		p.Answer, status = h.search(r.Context(), p.Query, p.Size)

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 const (
@@ -63,6 +64,7 @@ type poolAnswer struct {
 	Incomplete bool
 	Follows    []string
 	PoolPolicy string
+	Shortfall  judge.Shortfall
 	Assigners  []assigners.Assigner // the first element is the assigner that sent this response
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/fallback"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -48,7 +49,9 @@ func (f *Frontend) handler() http.Handler {
 	h = site.Handler(site.Config{
 		Finder: lookups, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
 		Overview: overview.Config{
-			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows,
+			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist,
+			Follows:       func() []string { return f.lastPoolAnswer().Follows },
+			Shortfall:     func() judge.Shortfall { return f.lastPoolAnswer().Shortfall },
 			AnnouncesHere: f.cfg.Announces != nil,
 		},
 		Logger: f.log, Registerer: f.registry,
@@ -69,19 +72,18 @@ func (f *Frontend) handler() http.Handler {
 	return h
 }
 
-// follows returns the URLs of the indexes that the pool follows, as the active assigner reports them. If no assigner is
-// active, it uses the last response of any assigner.
-func (f *Frontend) follows() []string {
+// lastPoolAnswer returns the description of the pool from the active assigner. If there is none, it uses the last response of another
+// assigner, preferably of one that was active then.
+func (f *Frontend) lastPoolAnswer() (last poolAnswer) {
 	if f.assigners == nil {
-		return nil
+		return last
 	}
-	var last []string
 	for _, s := range statesOf(f.assigners.links()) {
 		if s.active() {
-			return s.pool.Follows
+			return s.pool
 		}
-		if len(last) == 0 {
-			last = s.pool.Follows
+		if len(s.pool.Members) > 0 && (len(last.Members) == 0 || last.Passive) {
+			last = s.pool
 		}
 	}
 	return last

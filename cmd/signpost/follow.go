@@ -92,7 +92,7 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		}
 		t.Line("following %s: %s", f.URL, counts)
 		if f.InitialSync != nil {
-			t.Line("  initial sync %s", follow.ProgressBar(*f.InitialSync, f.AdsPerSecond))
+			t.Line("  initial sync %s", follow.ProgressBar(f))
 		}
 		if f.Error != "" {
 			t.Line("  failing: %s", s.Cause(f.Error))

@@ -99,8 +99,9 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	if len(p.Standings) > 0 {
 		unplaced = ": " + judge.Count(p.Standings)
 	}
-	if p.Unplaced > 0 {
-		unplaced += fmt.Sprintf(", and %s that no indexer has or can accept now", humanize.Comma(int64(p.Unplaced)))
+	// Unplaced includes the publishers of frozen indexers, which are already counted by their states.
+	if others := p.Unplaced - p.Standings[judge.Waiting] - p.Standings[judge.Stopped]; others > 0 {
+		unplaced += fmt.Sprintf(", and %s that no indexer has or can accept now", humanize.Comma(int64(others)))
 	}
 	head := []string{
 		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",

@@ -51,3 +51,15 @@ func TestIdlePoolLogsNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestPagesSayThatThePoolIsFrozen(t *testing.T) {
+	run(t, "serve=2 replicas=2", func(w *world) {
+		s2 := w.machine("s2")
+		w.do("publish p1 2; settle; at s1 freeze s1; wait 15s")
+		w.must(s2.shows(findPort, "/", "newest advertisement")) // the other machine still ingests
+		w.do("at s1 freeze s2; wait 15s")
+		w.must(s2.shows(findPort, "/", "It is frozen"))
+		w.do("at s1 unfreeze s1; at s1 unfreeze s2; wait 15s")
+		w.must(s2.shows(findPort, "/", "newest advertisement"))
+	})
+}

@@ -13,6 +13,8 @@ type Index interface {
 	Overview(r *http.Request) template.HTML
 	// Multihashes returns the size of the index without replicas, if that is known.
 	Multihashes() (n int64, known bool)
+	// Incomplete returns sentences that say why the index lacks content, or "".
+	Incomplete() string
 }
 
 type indexKey struct{}

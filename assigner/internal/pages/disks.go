@@ -6,6 +6,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // tightestDisk returns the indexer's disk with the least room. It reports false if the indexer lists no disks.
@@ -19,8 +20,7 @@ func tightestDisk(n admin.NodeStatus) (admin.Disk, bool) {
 
 // frozenBySpace reports whether the indexer froze because a disk or its storage quota was full.
 func frozenBySpace(f *pool.Facts) bool {
-	by := f.Node.FrozenBy
-	return f.Frozen && (by == admin.FrozenByPercent || by == admin.FrozenByFree || by == admin.FrozenByQuota)
+	return f.Frozen && judge.IsOutOfSpace(f.Node.FrozenBy)
 }
 
 // isFull reports whether a responding indexer is out of space. An indexer that froze at its limit is still considered

@@ -37,6 +37,8 @@ type PoolPage struct {
 	Follows []string `json:",omitempty"`
 	// PoolPolicy identifies the version of the pool's policy. It is empty if there is none.
 	PoolPolicy string `json:",omitempty"`
+	// Shortfall says why the pool lacks content. Frontends show it on their pages. A passive assigner omits it.
+	Shortfall judge.Shortfall `json:",omitzero"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing from the list. This happens until the assigner has read the current
@@ -70,8 +72,8 @@ type Member struct {
 	// not growing. FrozenWhy is the reason why it is frozen.
 	FreezeSeconds        *float64 `json:",omitempty"`
 	FrozenWhy            string   `json:",omitempty"`
-	MultihashesPerSecond float64  // ingest rate over the last minute
-	PendingAds           int      // ads that are known but not processed
+	MultihashesPerSecond float64  // ingest rate over the last minute; 0 while it is frozen
+	PendingAds           int      // ads that are known but not processed, or that a freeze has left out
 	StoredBytes          int64
 	RoomBytes            int64 // bytes that it can store before it freezes; -1 if unknown
 	// LostShare is the fraction of multihashes, from 0 to 1, whose index entries may have been lost to corruption.
@@ -103,6 +105,10 @@ func MemberOf(s pool.Seen) Member {
 	m.ID, m.Usage, m.Publishers, m.Owned = f.ID, f.Usage, len(f.Roles), f.Owned()
 	m.Plain, m.FrozenWhy, m.LostShare = f.Plain, f.Node.FrozenWhy, f.Node.LostShare
 	m.MultihashesPerSecond, m.PendingAds = f.Node.MultihashesPerSecond, f.Node.PendingAds
+	if f.Frozen {
+		m.MultihashesPerSecond = 0
+		m.PendingAds += skippedAds(f)
+	}
 	m.Copies = slices.DeleteFunc(slices.Clone(f.Node.Copies), func(c admin.Copy) bool { return c.To != f.ID })
 	m.Zone, m.Waiting = f.Node.Zone, s.Leaving.Waiting
 	m.StoredBytes, m.RoomBytes = f.Node.StoredBytes, f.Room()
@@ -135,7 +141,11 @@ func (ps *Pages) Brief(now time.Time) PoolPage {
 	p.Assigners = ps.Assigners()
 	p.Follows = ps.Follows
 	p.PoolPolicy = ps.Requests.Policy().Digest()
-	for _, s := range ps.Pool.Members(now) {
+	members := ps.Pool.Members(now)
+	if !p.Passive {
+		p.Shortfall = shortfallOf(members, ps.following())
+	}
+	for _, s := range members {
 		p.Members = append(p.Members, MemberOf(s))
 	}
 	return p

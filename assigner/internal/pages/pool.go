@@ -175,13 +175,13 @@ func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
 	var room, growth float64 // total free bytes, and total growth in bytes per second
 	hasRoom := false
 	for _, n := range nodes {
-		ingests := n.State == string(pool.StateActive) || n.State == string(pool.StateStandby) || n.State == string(pool.StateResting)
+		ingesting := ingests(pool.State(n.State))
 		if n.Full {
 			v.FullNow++
-		} else if ingests {
+		} else if ingesting {
 			hasRoom = true
 		}
-		if ingests && n.RoomBytes > 0 {
+		if ingesting && n.RoomBytes > 0 {
 			room += float64(n.RoomBytes)
 			if n.FullIn > 0 {
 				growth += float64(n.RoomBytes) / n.FullIn.Seconds()

@@ -372,8 +372,18 @@ func (n newestAd) countMissing(readings []Reading) int {
 			return 0
 		}
 		if !r.Silent {
-			most = max(most, r.Height)
+			most = max(most, r.numApplied())
 		}
 	}
 	return int(min(n.height-min(most, n.height), math.MaxInt32)) // reported heights are untrusted
+}
+
+// numApplied returns the number of advertisements that the indexer has applied. A freeze usually interrupts work that is done out of
+// order, so a frozen indexer can have most of a chain although its checkpoint is at the start.
+func (r *Reading) numApplied() uint64 {
+	if !r.Frozen || r.LeftOut <= 0 {
+		return r.Height
+	}
+	known := newestOf([]Reading{*r}).height
+	return max(r.Height, known-min(uint64(r.LeftOut+r.Pending), known))
 }

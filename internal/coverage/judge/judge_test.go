@@ -138,3 +138,11 @@ func TestProviderRecordPrefersActiveIndexer(t *testing.T) {
 		t.Error("the order is wrong")
 	}
 }
+
+func TestFrozenIndexerWaitsOnlyForSkippedAds(t *testing.T) {
+	r := owner("a", 10).with(frozen(20))
+	r.Top, r.Above, r.LeftOut = 30, 20, 8
+	if j := Coverage([]Reading{r}, 0); j.State != Waiting || j.Missing != 8 {
+		t.Errorf("got %s with %d missing advertisements, want 8 waiting ones", j.State, j.Missing)
+	}
+}

@@ -35,6 +35,7 @@ type entry struct {
 	rechecks    int
 
 	standing judge.Judgement // the publisher's status at the time judgedAt; zero if no local indexer has the chain
+	skipped  int             // Progress.skipped at that time
 	judgedAt time.Time
 
 	checking  bool      // the publisher's head is being fetched
@@ -64,12 +65,13 @@ func (e *entry) setHint(h *hint, now time.Time) {
 // that the local index has finished since the last call.
 func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	advanced := e.surveyed && p.Mark != e.mark
-	if e.surveyed && p.Done > e.done {
-		finished = p.Done - e.done
+	done := p.Done - min(uint64(p.skipped()), p.Done)
+	if e.surveyed && done > e.done {
+		finished = done - e.done
 		e.progressedAt = now
 	}
 	e.mark = p.Mark
-	e.done = p.Done
+	e.done = done
 	e.addr = p.Addr
 	e.surveyed = true
 
@@ -79,7 +81,7 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	//
 	// Some local indexes cannot report whether they have applied a given advertisement (p.Passed is nil). In that case,
 	// assume that the head is applied once the checkpoint has advanced and no work is left.
-	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
+	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy() && p.skipped() == 0
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
 	e.unconfirmed = (e.caughtUp || e.announced.Defined()) && e.lacksNewest(p) && e.rechecks < maxRechecks
 	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.behindSince) {
@@ -94,6 +96,7 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 // judge updates the publisher's status from the reports of the local indexers.
 func (e *entry) judge(p Progress, now time.Time) {
 	e.standing, e.judgedAt = judge.Judgement{}, now
+	e.skipped = p.skipped()
 	if len(p.Readings) > 0 {
 		e.standing = judge.Publisher(p.Readings, p.Unreported, e.admission(p))
 	}

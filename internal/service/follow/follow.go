@@ -78,6 +78,20 @@ func (p Progress) has(ad cid.Cid) bool {
 // busy reports whether the local index has unfinished work for the publisher.
 func (p Progress) busy() bool { return p.Pending > 0 || p.Walking }
 
+// skipped returns the number of advertisements that Done includes although no owner has their content, because of a freeze.
+func (p Progress) skipped() int {
+	var counts []int
+	for i := range p.Readings {
+		if r := &p.Readings[i]; r.Role == admin.RoleOwner {
+			counts = append(counts, max(r.LeftOut, 0))
+		}
+	}
+	if len(counts) == 0 {
+		return 0
+	}
+	return slices.Min(counts)
+}
+
 // HeadFunc fetches and verifies a publisher's signed head. It also returns the address that served the head.
 type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
 
@@ -103,6 +117,7 @@ type Config struct {
 	Only       []peer.ID     // if not empty, only these publishers, and those of these providers, are followed
 	Site       Site
 	Head       HeadFunc
+	Frozen     func() bool           // reports whether the site has stopped ingesting; may be nil
 	Logger     *slog.Logger          // may be nil
 	Registerer prometheus.Registerer // may be nil
 }

@@ -69,6 +69,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 			s.CaughtUp++
 		}
 		s.done += e.done
+		s.PendingAds += e.skipped
 		e.initial = false
 	case problem != "":
 		s.Incomplete++
@@ -77,11 +78,12 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 	default:
 		s.Behind++
 		s.done += e.done
-		s.PendingAds += p.Pending
+		pending := max(p.Pending, e.skipped) // after a freeze has ended, skipped advertisements become pending
+		s.PendingAds += pending
 		s.LagSeconds = max(s.LagSeconds, now.Sub(e.behindSince).Seconds())
 		s.initial = s.initial || e.initial
 		// The length of a chain is unknown both during its walk and before the walk has found anything.
-		s.unknown = s.unknown || e.initial && (p.Walking || p.Pending == 0)
+		s.unknown = s.unknown || e.initial && (p.Walking || pending == 0)
 	}
 	if e.err != "" {
 		e.initial = false
@@ -90,6 +92,9 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 
 // status converts the summary to the status that the admin API reports.
 func (s *summary) status(adsPerSecond float64) admin.Followed {
+	if s.Paused {
+		adsPerSecond = 0 // the moving average would take minutes to get there
+	}
 	status := s.Followed
 	status.AdsPerSecond = adsPerSecond
 	if s.example != "" {
@@ -132,16 +137,19 @@ func (r *adRate) update(finished uint64, now time.Time) float64 {
 	return r.ads / r.seconds
 }
 
-// ProgressBar returns a progress bar, followed by the rate and the remaining time.
-func ProgressBar(sync admin.InitialSync, adsPerSecond float64) string {
+// ProgressBar returns a progress bar of the initial sync, followed by the rate and the remaining time. s.InitialSync must not be nil.
+func ProgressBar(s admin.Followed) string {
+	sync, pace := s.InitialSync, text.Rate(s.AdsPerSecond)+" ads/s"
+	if s.Paused {
+		pace = "paused"
+	}
 	done := min(max(sync.Done, 0), 1)
 	filled := int(done * progressBarWidth)
 	bar := strings.Repeat("#", filled) + strings.Repeat("-", progressBarWidth-filled)
 	if sync.TotalUnknown {
-		return fmt.Sprintf("[%s] %s done, %s ads/s, total not known yet",
-			bar, text.Count(int(sync.FinishedAds), "ad"), text.Rate(adsPerSecond))
+		return fmt.Sprintf("[%s] %s done, %s, total not known yet", bar, text.Count(int(sync.FinishedAds), "ad"), pace)
 	}
-	line := fmt.Sprintf("[%s] %d %%, %s ads/s", bar, int(100*done), text.Rate(adsPerSecond))
+	line := fmt.Sprintf("[%s] %d %%, %s", bar, int(100*done), pace)
 	if sync.SecondsLeft > 0 {
 		line += ", about " + text.Seconds(sync.SecondsLeft) + " left"
 	}
@@ -170,7 +178,7 @@ func (f *Follower) Checks() []health.Check {
 // describeLag returns the detail of health.FollowBehind, or "" if the condition does not hold.
 func describeLag(s admin.Followed) string {
 	switch {
-	case s.Unreachable > 0 && s.CaughtUp+s.Behind+s.Incomplete == 0:
+	case reachesNoPublisher(s):
 		return "no publisher is reachable; for example " + s.UnreachableError
 	case s.LagSeconds < maxLag.Seconds():
 		return ""
@@ -181,4 +189,18 @@ func describeLag(s admin.Followed) string {
 		return fmt.Sprintf("the initial sync is %d %% done, with %s behind", int(100*s.InitialSync.Done), text.Count(s.Behind, "publisher"))
 	}
 	return fmt.Sprintf("%s behind, by up to %s", text.Count(s.Behind, "publisher"), text.Seconds(s.LagSeconds))
+}
+
+func reachesNoPublisher(s admin.Followed) bool {
+	return s.Unreachable > 0 && s.CaughtUp+s.Behind+s.Incomplete == 0
+}
+
+// Shortfall returns the reasons why a site lacks content of the indexes that it follows.
+func Shortfall(followed []admin.Followed) (all judge.Shortfall) {
+	for _, s := range followed {
+		all.FirstSync = all.FirstSync || s.InitialSync != nil || s.LastRead.IsZero() && s.Error == ""
+		all.Behind = all.Behind || s.LagSeconds >= maxLag.Seconds()
+		all.CutOff = all.CutOff || s.Error != "" && s.Error != noPublishers || reachesNoPublisher(s)
+	}
+	return all
 }

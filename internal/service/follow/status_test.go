@@ -31,7 +31,7 @@ func statusAfter(t *testing.T, p Progress) admin.Followed {
 
 func TestInitialSyncHasNoEstimateDuringAWalk(t *testing.T) {
 	s := statusAfter(t, Progress{Done: 123, Pending: 1, Walking: true})
-	bar := ProgressBar(*s.InitialSync, s.AdsPerSecond)
+	bar := ProgressBar(s)
 	if strings.ContainsAny(bar, "#%") || strings.Contains(bar, "left") || !strings.Contains(bar, "123 ads done") {
 		t.Errorf("got %q, want only the number of finished advertisements", bar)
 	}
@@ -62,6 +62,40 @@ func TestStatusCountsPublishersByTheirContent(t *testing.T) {
 		s := statusAfter(t, c.progress)
 		if got := (counts{s.CaughtUp, s.Incomplete, s.Unreachable, s.Excluded}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
+func TestFrozenSyncHasNoRateAndCountsSkippedAds(t *testing.T) {
+	frozen := judge.Reading{Frozen: true, PublisherRole: admin.PublisherRole{Role: admin.RoleOwner, Top: 40, Above: 40, LeftOut: 10}}
+	p, now := Progress{Done: 40, Readings: []judge.Reading{frozen}}, time.Now()
+	e := &entry{initial: true}
+	e.setHint(&hint{providers: []listedProvider{{}}}, now)
+	e.observe(p, now)
+	e.judge(p, now)
+	sum := summary{Followed: admin.Followed{Paused: true}}
+	sum.add(e, p, now)
+	s := sum.status(2.8)
+	if bar := ProgressBar(s); s.PendingAds != 10 || s.AdsPerSecond != 0 || !strings.HasSuffix(bar, "] 75 %, paused") {
+		t.Errorf("got %+v and %q, want 10 pending advertisements, 75 %% and no rate", s, bar)
+	}
+}
+
+func TestShortfall(t *testing.T) {
+	read := time.Now()
+	for name, test := range map[string]struct {
+		followed admin.Followed
+		want     judge.Shortfall
+	}{
+		"not read yet":       {admin.Followed{}, judge.Shortfall{FirstSync: true}},
+		"never reached":      {admin.Followed{Error: "refused"}, judge.Shortfall{CutOff: true}},
+		"empty":              {admin.Followed{LastRead: read, Error: noPublishers}, judge.Shortfall{}},
+		"only dead":          {admin.Followed{LastRead: read, Unreachable: 3}, judge.Shortfall{CutOff: true}},
+		"some dead, or busy": {admin.Followed{LastRead: read, Unreachable: 3, Behind: 1, LagSeconds: 5}, judge.Shortfall{}},
+		"far behind":         {admin.Followed{LastRead: read, Behind: 1, LagSeconds: 3600}, judge.Shortfall{Behind: true}},
+	} {
+		if got := Shortfall([]admin.Followed{test.followed}); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
 		}
 	}
 }

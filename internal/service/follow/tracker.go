@@ -60,6 +60,7 @@ const (
 type tracker struct {
 	site      Site
 	head      HeadFunc
+	frozen    func() bool // may be nil
 	log       *slog.Logger
 	metrics   *followMetrics
 	status    atomic.Pointer[admin.Followed] // never nil
@@ -81,7 +82,7 @@ type tracker struct {
 
 func newTracker(url string, cfg Config, m *followMetrics) *tracker {
 	t := &tracker{
-		site: cfg.Site, head: cfg.Head, log: cfg.Logger.With("followed", url), metrics: m,
+		site: cfg.Site, head: cfg.Head, frozen: cfg.Frozen, log: cfg.Logger.With("followed", url), metrics: m,
 		entries:   make(map[peer.ID]*entry),
 		directory: newDirectory(),
 		index:     admin.Followed{URL: url},
@@ -188,6 +189,7 @@ func (t *tracker) survey(now time.Time) {
 	}
 	progressOf := t.site.Progress()
 	sum := summary{Followed: t.index}
+	sum.Paused = t.frozen != nil && t.frozen()
 	var due []*entry
 	for id, e := range t.entries {
 		allowed := slices.ContainsFunc(e.hint.providers, func(p listedProvider) bool { return t.site.Allows(id, p.id) })
@@ -334,9 +336,9 @@ func (t *tracker) publish(s admin.Followed, now time.Time) {
 	case before.InitialSync == nil && s.InitialSync != nil:
 		t.logged = now
 		t.log.Info("initial sync started; "+advice.States.With()+" shows its progress", "publishers", s.Behind)
-	case s.InitialSync != nil && now.Sub(t.logged) >= logProgressEvery:
+	case s.InitialSync != nil && !s.Paused && now.Sub(t.logged) >= logProgressEvery:
 		t.logged = now
-		t.log.Info("initial sync", "progress", ProgressBar(*s.InitialSync, s.AdsPerSecond),
+		t.log.Info("initial sync", "progress", ProgressBar(s),
 			"caughtUp", s.CaughtUp, "behind", s.Behind, "unreachable", s.Unreachable)
 	case before.InitialSync == nil || s.InitialSync != nil:
 	case s.CaughtUp+s.Incomplete == 0 && s.Unreachable > 0:

@@ -21,6 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/webui"
@@ -50,6 +51,8 @@ type Config struct {
 	Denylist *deny.List
 	// Follows returns the URLs of the indexes that the site follows, as follow.PublicURLs formats them. It may be nil.
 	Follows func() []string
+	// Shortfall returns why the index lacks content. It must not block, and may be nil.
+	Shortfall func() judge.Shortfall
 
 	// AnnouncesHere is true if the site accepts announces at the origin of the page.
 	AnnouncesHere bool
@@ -85,6 +88,13 @@ func (d *description) Multihashes() (n int64, known bool) {
 		return 0, false
 	}
 	return l.multihashes, !l.uncounted
+}
+
+func (d *description) Incomplete() string {
+	if d.cfg.Shortfall == nil {
+		return ""
+	}
+	return strings.Join(d.cfg.Shortfall().Sentences(), " ")
 }
 
 // view is the data for overviewTemplate.

@@ -1,0 +1,70 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+)
+
+// awaitShortfall waits until the home page and the page of a miss give a reason why the index is incomplete, and do not suggest that it
+// is up to date. If reason is empty, it waits for the opposite.
+func awaitShortfall(t *testing.T, reason string, sites ...string) {
+	t.Helper()
+	fresh := map[string]string{"/": "newest advertisement", "/?q=" + raw(multihashes("absent", 1)[0]).String(): "Is it new? Wait."}
+	for _, site := range sites {
+		for path, reassurance := range fresh {
+			eventually(t, fmt.Sprintf("%s%s gives the reason %q", site, path, reason), func() error {
+				_, page, _ := strings.Cut(string(mustGet(t, site+path, "text/html").body), "<main>")
+				if !strings.Contains(page, reason) || strings.Contains(page, reassurance) != (reason == "") {
+					return fmt.Errorf("got %.2000s", page)
+				}
+				return nil
+			})
+		}
+	}
+}
+
+func TestPagesSayThatAFollowerIsIncomplete(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	upstream, c := startIndexer(t, dir, "upstream"), newChain(t, "followed")
+	c.add("only", multihashes("followed", 5))
+	// The publisher stops serving blocks when stalled is closed, and continues when resumed is.
+	stalled, resumed := make(chan struct{}), make(chan struct{})
+	handler := ipnisync.NewHandler(c.mem)
+	c.leave()
+	c.addr = c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		select {
+		case <-stalled:
+			if strings.Contains(r.URL.Path, "/ad/ba") {
+				select {
+				case <-resumed:
+				case <-r.Context().Done():
+				}
+			}
+		default:
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	c.announce(upstream.Ingest)
+	untilDone(t, upstream.Ingest, c)
+	close(stalled)
+
+	flags := []string{"--allow-private", "--follow", upstream.Find, "--follow-interval", "1s"}
+	sites := []string{startServed(t, dir, "serve", flags...).HTTP, startIndexer(t, dir, "standalone", flags...).Find}
+	awaitShortfall(t, "still in its first sync", sites...)
+	close(resumed)
+	awaitShortfall(t, "", sites...)
+	upstream.kill()
+	awaitShortfall(t, "cannot reach the index that it follows", sites...)
+}
+
+func TestPagesSayThatAnIndexIsFull(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	flags := []string{"--freeze-at", "0.0001"} // any disk is fuller than that
+	awaitShortfall(t, "It is full", startServed(t, dir, "serve", flags...).HTTP, startIndexer(t, dir, "standalone", flags...).Find)
+}
