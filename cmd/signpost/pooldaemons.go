@@ -24,7 +24,7 @@ func runsFrontend(m assigner.Member, f frontends.Frontend) bool {
 func separateDaemons(p assigner.PoolPage) ([]assigners.Assigner, []frontends.Frontend) {
 	otherAssigners, otherFrontends := slices.Clone(p.Assigners), slices.Clone(p.Frontends)
 	for _, m := range p.Members {
-		otherAssigners = slices.DeleteFunc(otherAssigners, func(a assigners.Assigner) bool { return a.SharesPortWith(m.Admin) })
+		otherAssigners = slices.DeleteFunc(otherAssigners, func(a assigners.Assigner) bool { return assigners.SharesPort(a, m.Admin) })
 		otherFrontends = slices.DeleteFunc(otherFrontends, func(f frontends.Frontend) bool { return runsFrontend(m, f) })
 	}
 	return otherAssigners, otherFrontends
@@ -39,7 +39,7 @@ func hasMachines(p assigner.PoolPage) bool {
 // machineCells returns the values of machineColumns for an indexer. It gives the state of an assigner only if that is unusual for its role.
 func machineCells(p assigner.PoolPage, m assigner.Member) []any {
 	var role, rate, p99, failed string
-	if i := slices.IndexFunc(p.Assigners, func(a assigners.Assigner) bool { return a.SharesPortWith(m.Admin) }); i >= 0 {
+	if i := slices.IndexFunc(p.Assigners, func(a assigners.Assigner) bool { return assigners.SharesPort(a, m.Admin) }); i >= 0 {
 		a := p.Assigners[i]
 		role = api.PlainText(a.Role, maxStateShown)
 		if !a.Running() || (a.Role == assigners.Primary) != (a.State == assigners.Active) {

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -131,7 +132,7 @@ func (ps *Pages) addDaemons(p *page.Pool, known []pool.Seen) {
 	}
 	for n, a := range ps.Assigners() {
 		d := page.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
-		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return a.SharesPortWith(m.Admin) }); i >= 0 {
+		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return assigners.SharesPort(a, m.Admin) }); i >= 0 {
 			d.Name = known[i].Host()
 		}
 		p.Assigners = append(p.Assigners, d)

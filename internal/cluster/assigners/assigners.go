@@ -85,8 +85,8 @@ func (a Assigner) Identity() string {
 // Running reports whether the assigner is active or passive.
 func (a Assigner) Running() bool { return a.State == Active || a.State == Passive }
 
-// SharesPortWith reports whether the assigner is served below an indexer's admin URL, as on a machine of signpost serve.
-func (a Assigner) SharesPortWith(adminURL string) bool { return strings.HasPrefix(a.URL, adminURL+"/") }
+// SharesPort reports whether an assigner is served below an indexer's admin URL, as on a machine of signpost serve.
+func SharesPort(a Assigner, adminURL string) bool { return strings.HasPrefix(a.URL, adminURL+"/") }
 
 // Valid reports whether all fields have acceptable values.
 func (a Assigner) Valid() bool {
