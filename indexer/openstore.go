@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/indexer/internal/damage"
-	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/store"
@@ -85,7 +84,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 	}
 	if obstacle != nil {
 		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v; without them, stop the daemon, "+
-			"and restore a snapshot or run %s", err, obstacle, advice.Quarantine.With(ix.cfg.DataDir))
+			"and restore a snapshot or run %s", err, obstacle, ix.cfg.host.Advice.Quarantine(ix.cfg.DataDir))
 	}
 	return st, nil
 }

@@ -40,3 +40,24 @@ func TestProblemsAreGroupedByCause(t *testing.T) {
 		}
 	}
 }
+
+func TestProblemKeepsTheCommandForEachIndexer(t *testing.T) {
+	problems := Problems([]Condition{
+		{Code: Frozen, From: "a:1", Remedy: "run signpost pool unfreeze a:1"},
+		{Code: Frozen, From: "b:1", Remedy: "run signpost pool unfreeze b:1"},
+		{Code: Frozen, From: "c:1", Remedy: "raise --disk-quota"},
+		{Code: PoolNodeSilent, From: "d:1", Remedy: "run signpost pool remove d:1"},
+		{Code: PoolNodeSilent, From: "e:1", Remedy: "run signpost pool remove e:1"},
+	})
+	if len(problems) != 2 {
+		t.Fatalf("got %d problems, want 2", len(problems))
+	}
+	for i, want := range []string{
+		"for a:1, b:1: run signpost pool unfreeze a:1; signpost pool unfreeze b:1; for c:1: raise --disk-quota",
+		"run signpost pool remove d:1; signpost pool remove e:1",
+	} {
+		if got := problems[i].Remedy; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

@@ -81,6 +81,7 @@ func absolute(path string) string {
 func daemonSetup(c *cli.Context, indexer, assigner net.Listener) advice.Setup {
 	setup := credentials(c)
 	setup.Indexer, setup.Assigner = verifiableURL(c, indexer), verifiableURL(c, assigner)
+	setup.SecretFile = absolute(c.String(flagIndexSecret))
 	setup.TLSCert, setup.TLSKey = "", "" // they identify the daemon, not an operator
 	if _, err := admin.ReadTokenFile(setup.TokenFile); err != nil && setup.TokenFile != "" {
 		setup.TokenFile = advice.UnknownFile // the file lists several callers, and each has a file of their own

@@ -195,7 +195,8 @@ func (s statusSource) progress(c *cli.Context) ([]indexerProgress, error) {
 	}
 	p, err := fetchProgress(c.Context, s.node, s.states, s.only)
 	if errors.Is(err, admin.ErrNotFound) {
-		return nil, fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it", s.only, advice.PoolExplain.With(s.only))
+		explain := advice.Setup{Assigner: advice.UnknownAssigner}.Complete(advice.PoolExplain.With(s.only))
+		return nil, fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it", s.only, explain)
 	}
 	return []indexerProgress{p}, explainAdminError(c, "indexer", err)
 }

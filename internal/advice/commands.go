@@ -13,6 +13,7 @@ var (
 
 	PolicyAllow       = define(assigner, "policy allow PROVIDER")
 	PoolAdd           = define(assigner, "pool add find=URL ingest=URL admin=URL")
+	PoolAddWithToken  = define(assigner, "pool add find=URL ingest=URL admin=URL token-file=FILE")
 	PoolAllow         = define(assigner, "pool allow PUBLISHER")
 	PoolConfirm       = define(assigner, "pool confirm REQUEST")
 	PoolDeny          = define(assigner, "pool deny PUBLISHER")
@@ -51,9 +52,10 @@ var (
 	AdSkip          = define(owners, "ad skip --publisher PUBLISHER CID")
 	PublisherStatus = define(owners, "status --publisher PUBLISHER")
 
-	Join        = define(noDaemon, "serve --data NEW_DIR --join MEMBER --token-file join-token")
-	Quarantine  = define(noDaemon, "check DIR --quarantine")
-	RotateToken = define(noDaemon, "pool rotate-token --data DIR")
+	Join                 = define(noDaemon, "serve --data NEW_DIR --join MEMBER --token-file join-token")
+	Quarantine           = define(noDaemon, "check DIR --quarantine")
+	QuarantineWithSecret = define(noDaemon, "check DIR --quarantine --index-secret FILE")
+	RotateToken          = define(noDaemon, "pool rotate-token --data DIR")
 )
 
 // target is the daemon that a command must be told how to reach.

@@ -5,12 +5,24 @@ import (
 	"strings"
 )
 
-// AddIndexer says how to add an indexer to the pool. member is the pool port of any machine, if the pool has one.
-func (s Setup) AddIndexer(member string) string {
+// AddIndexer says how to add an indexer to the pool. member is the pool port of any machine, if the pool has one. withToken reports
+// whether the lines of the pool file name token files.
+func (s Setup) AddIndexer(member string, withToken bool) string {
 	if s.Joined() {
 		return "add a machine: copy join-token from a member's data directory to it, and there run " + Join.With("NEW_DIR", member)
 	}
+	if withToken {
+		return "add an indexer with " + PoolAddWithToken.With()
+	}
 	return "add an indexer with " + PoolAdd.With()
+}
+
+// Quarantine returns the command that sets aside the damaged files in the data directory of this machine's stopped indexer.
+func (s Setup) Quarantine(dir string) string {
+	if s.SecretFile != "" {
+		return QuarantineWithSecret.With(dir, s.SecretFile)
+	}
+	return Quarantine.With(dir)
 }
 
 // MakeRoom says how to get an indexer away from a disk limit, and names the setting behind that limit. limit is a value of

@@ -8,10 +8,11 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// The placeholders for paths that only the reader knows.
+// The placeholders for what only the reader knows.
 const (
-	UnknownDir  = "DIR"
-	UnknownFile = "FILE"
+	UnknownDir      = "DIR"
+	UnknownFile     = "FILE"
+	UnknownAssigner = "ASSIGNER_URL" // a separate indexer does not know the admin port of its assigner
 )
 
 // Setup says how commands on one machine reach the daemons. A daemon derives it from how it was started, and a command from its own
@@ -24,6 +25,8 @@ type Setup struct {
 	Indexer, Assigner         string // admin URLs; empty if unknown
 	TokenFile                 string
 	TLSRoots, TLSCert, TLSKey string
+
+	SecretFile string // the --index-secret of a separate indexer
 }
 
 // Joined reports whether the machines of the pool join with a token, instead of being listed in a pool file.

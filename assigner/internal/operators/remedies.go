@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/advice"
@@ -19,6 +20,9 @@ func (o *Operators) Remedies() map[health.Code]func() string {
 	return map[health.Code]func() string{
 		health.AssignerNoRoom: o.noRoomRemedy,
 		health.DrainStuck:     o.stuckDrainRemedy,
+		health.UnderReplicated: func() string {
+			return "wait if the replicas are being restored; otherwise restart or unfreeze indexers, or " + o.AddIndexer()
+		},
 	}
 }
 
@@ -28,7 +32,8 @@ func (o *Operators) AddIndexer() string {
 	if u, err := url.Parse(o.AdvertiseURL); err == nil && u.Host != "" {
 		member = u.Host
 	}
-	return o.Setup.AddIndexer(member)
+	withToken := slices.ContainsFunc(o.Roster.Lines(), func(l admin.PoolLine) bool { return l.TokenFile != "" })
+	return o.Setup.AddIndexer(member, withToken)
 }
 
 // noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.

@@ -86,6 +86,9 @@ func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urg
 			if confirmed && (c.Code == health.NoQuorum || c.Code == health.LookupsFailing) {
 				c.Severity, urgent = health.Critical, true
 			}
+			if c.Detail == "" && strings.Contains(c.Remedy, "detail") { // a frontend reports only the code
+				c.Detail = "its log has the detail"
+			}
 			all = append(all, c)
 		}
 	}

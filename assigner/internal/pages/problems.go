@@ -68,6 +68,9 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 	cards = make(map[health.Condition]card)
 	ps.networks.keepOnly(known)
 	for _, k := range known {
+		if k.State == pool.StateRefusing && ps.Setup.Joined() { // the poll's error is about the tokens in a pool file
+			k.Error = "it does not know the assigner's machine as a member: check that it reaches the other machines"
+		}
 		if !operator {
 			k.TokenFile = "" // keep the path out of suggested commands
 		}
@@ -98,12 +101,12 @@ func (ps *Pages) remedyFor(k pool.Seen, texts problemText) string {
 		return "to resume ingestion, run " + unfreeze
 	case k.State == pool.StateDown:
 		return texts.Remedy + "; if it is permanently gone, wait until its publishers have moved, and run " + remove
+	case k.State == pool.StateLost && k.Up: // it keeps crashing, or cannot write, so a restart would not help
+		return "fix the cause at the end of its log, or remove it with " + remove
 	case k.State == pool.StateLost:
 		return texts.Remedy + ", or remove it with " + remove
 	case k.State == pool.StateUnknown && ps.Setup.Joined():
 		return "start it, and check that its pool port is reachable; if it is permanently gone, run " + remove
-	case k.State == pool.StateRefusing && ps.Setup.Joined():
-		return "check that it reaches the other machines, from which it learns who is a member"
 	}
 	return texts.Remedy
 }
@@ -119,7 +122,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 			texts.Moves = k.LostAt
 		}
 		if k.HasPinned {
-			texts.Text, texts.Moves = texts.Text+"; "+pool.PinnedNote+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
+			texts.Text, texts.Moves = texts.Text+"; "+k.PinnedNote()+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
 		}
 		switch {
 		case k.State == pool.StateRefusing:

@@ -2,9 +2,12 @@ package pages
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
 // TestProblemsGroupManyIndexers checks that the same condition on many indexers is shown as one problem that names some of them.
@@ -21,5 +24,24 @@ func TestProblemsGroupManyIndexers(t *testing.T) {
 	found := health.Problems(all)
 	if got := problemOf(found[0], cards, nil, true); len(found) != 1 || len(got.Places) != placesShown || got.More != 3 || got.Text != "8 indexers are full" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestRemedyFitsTheMemberAndTheDeployment(t *testing.T) {
+	for _, tc := range []struct {
+		dataDir string
+		member  pool.Seen
+		want    string
+	}{
+		{"", pool.Seen{State: pool.StateUnknown}, "start it, or correct its line in the pool file"},
+		{"/data", pool.Seen{State: pool.StateUnknown}, "start it, and check that its pool port is reachable"},
+		{"/data", pool.Seen{State: pool.StateLost}, "restart it, or remove it with signpost pool remove a:1"},
+		{"/data", pool.Seen{State: pool.StateLost, Up: true}, "fix the cause"},
+	} {
+		ps := New(Config{Operators: new(operators.Operators)})
+		ps.Setup.DataDir, tc.member.Admin = tc.dataDir, "https://a:1"
+		if got := ps.remedyFor(tc.member, stateProblems[tc.member.State]); !strings.HasPrefix(got, tc.want) {
+			t.Errorf("%s: got %q, want %q", tc.member.State, got, tc.want)
+		}
 	}
 }

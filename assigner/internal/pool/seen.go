@@ -70,8 +70,14 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
-var PinnedNote = "publishers that are pinned to it stay assigned until you unpin them with " + advice.PoolUnpin.With()
+// PinnedNote returns the note that is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
+func (s Seen) PinnedNote() string {
+	const note = "publishers that are pinned to it stay assigned until you "
+	if len(s.Preset) > 0 {
+		return note + "delete them from preset= in the pool file and unpin any others with " + advice.PoolUnpin.With()
+	}
+	return note + "unpin them with " + advice.PoolUnpin.With()
+}
 
 // Direct directs the commands in a message from or about the member at that member.
 func (s Seen) Direct(message string) string { return advice.AtIndexer(message, s.Admin, s.TokenFile) }
@@ -97,7 +103,7 @@ func (s Seen) Trouble() string {
 		msg += "; its publishers are moving to other indexers"
 	}
 	if s.HasPinned {
-		msg += "; " + PinnedNote
+		msg += "; " + s.PinnedNote()
 	}
 	return msg
 }
