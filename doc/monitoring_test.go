@@ -37,6 +37,8 @@ func readAlerts(t *testing.T) []alert {
 	return all
 }
 
+var bareHealth = regexp.MustCompile(`signpost health($|[,;]| [a-z])`)
+
 // TestAlertsMatchHealthCodes compares alerts.yml with the health codes. Each alert's severity, meaning, remedy
 // and documentation link must match those of its code.
 func TestAlertsMatchHealthCodes(t *testing.T) {
@@ -45,6 +47,9 @@ func TestAlertsMatchHealthCodes(t *testing.T) {
 		code, doc := health.Code(a.Annotations["code"]), a.Annotations["doc"]
 		if a.Annotations["summary"] == "" || a.Annotations["remedy"] == "" || a.For == "" {
 			t.Errorf("%s: no summary, remedy or time", a.Alert)
+		}
+		if strings.Contains(bareHealth.ReplaceAllString(a.Annotations["remedy"], ""), "signpost ") {
+			t.Errorf("%s: only signpost health works without flags that depend on the deployment", a.Alert)
 		}
 		if code == "" {
 			if a.Alert != "SignpostDown" { // a daemon cannot report that it is down

@@ -8,6 +8,7 @@
 //
 // The name of each file starts with its subject:
 //
+//	advice_    suggested commands and remedies, run as printed under signpost serve and with separate daemons
 //	alerts_    alert rules and health conditions, checked on daemons with real faults
 //	assigner_  failover of assigners, with signals and alerts
 //	bench_     benchmarks; they run only if an environment variable requests them

@@ -1,0 +1,167 @@
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/signpost-index/signpost/internal/advice"
+)
+
+// deployment is a pool of three indexers, run by signpost serve or as separate daemons, as one operator sees it. The operator is not on
+// the machine of the primary assigner or of the last indexer. No daemon has a default port, and every admin port needs credentials.
+type deployment struct {
+	dir            string
+	indexers       []*deployedIndexer
+	announce, find string       // URLs
+	operator       advice.Setup // how the operator reaches the pool
+	access         []string     // the same, as flags
+	indexerToken   string       // the token file of separate indexers
+}
+
+// deployedIndexer is the process that runs an indexer of a deployment.
+type deployedIndexer struct {
+	*process
+	dir, adminURL string
+	baseArgs      []string
+}
+
+// assignerToken is the admin token of a deployment's separate assigner.
+const assignerToken = "the-token-of-the-assigner-0123456789"
+
+// inBothDeployments runs a test against each kind of deployment. The flags must apply to both signpost serve and signpost assigner.
+func inBothDeployments(t *testing.T, test func(*testing.T, *deployment), flags ...string) {
+	for name, deploy := range map[string]func(*testing.T, ...string) *deployment{"serve": deployServe, "separate": deploySeparate} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, deploy(t, flags...))
+		})
+	}
+}
+
+func deployServe(t *testing.T, flags ...string) *deployment {
+	d := &deployment{dir: filepath.Join(workDir(t), "the operator's pool")} // commands must quote this path
+	if err := os.Mkdir(d.dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	machines := startServePool(t, d.dir, flags...)
+	for _, m := range machines {
+		d.indexers = append(d.indexers, &deployedIndexer{m.process, m.dir, "https://" + m.Pool, m.args})
+	}
+	d.announce, d.find = machines[0].HTTP, machines[0].HTTP
+	d.operator, d.access = advice.Setup{DataDir: machines[1].dir}, []string{"--data", machines[1].dir}
+	return d
+}
+
+func deploySeparate(t *testing.T, flags ...string) *deployment {
+	d := &deployment{dir: workDir(t)}
+	d.indexerToken = d.writeFile(t, "indexer-token", "the-token-of-the-indexers-0123456789")
+	var lines []string
+	for i := range 3 {
+		ix := d.startSeparateIndexer(t, fmt.Sprint("indexer-", i+1))
+		d.indexers = append(d.indexers, &deployedIndexer{ix.process, ix.dir, ix.Admin, ix.args})
+		lines = append(lines, poolLine(ix)+" token-file="+d.indexerToken)
+	}
+	p := &pool{dir: d.dir, file: writePoolLines(t, d.dir, lines...)}
+	p.startAssigner(t, anyPort, slices.Concat(flags, []string{
+		"--admin-token-file", d.writeFile(t, "assigner-token", assignerToken), "--journal", filepath.Join(d.dir, "journal"),
+	})...)
+	d.announce = p.announce
+	d.find = spawn(t, d.dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
+	d.operator = advice.Setup{Assigner: p.admin, TokenFile: d.writeFile(t, "operator-token", assignerToken)}
+	d.access = []string{"--admin", p.admin, "--admin-token-file", d.operator.TokenFile}
+	return d
+}
+
+func (d *deployment) startSeparateIndexer(t *testing.T, name string) *indexer {
+	return startIndexer(t, d.dir, name, "--assigned-only", "--away-for", "0",
+		"--admin-token-file", d.indexerToken, "--index-secret", filepath.Join(d.dir, "index-secret"))
+}
+
+func (d *deployment) writeFile(t *testing.T, name, content string) (path string) {
+	t.Helper()
+	path = filepath.Join(d.dir, name)
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// run runs a command about the pool as the operator.
+func (d *deployment) run(t *testing.T, args ...string) result {
+	t.Helper()
+	return command(t, slices.Concat(args, d.access)...)
+}
+
+func (d *deployment) runOK(t *testing.T, args ...string) result {
+	t.Helper()
+	return commandOK(t, slices.Concat(args, d.access)...)
+}
+
+// pageURL returns the URL of the operators' pool page.
+func (d *deployment) pageURL(t *testing.T) string {
+	if !d.operator.Joined() {
+		return d.operator.Assigner + "/"
+	}
+	var printed struct{ Page string }
+	page := spawn(t, d.dir, "page", "pool", "page", "--data", d.operator.DataDir, "--listen", anyPort, "--json")
+	page.await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
+	return printed.Page
+}
+
+// restartWith starts the indexer with its original flags and the given ones, after stopping it if necessary.
+func (ix *deployedIndexer) restartWith(flags ...string) {
+	ix.t.Helper()
+	if ix.running() {
+		ix.stop()
+	}
+	ix.args = slices.Concat(ix.baseArgs, flags)
+	ix.launch()
+	ix.ready()
+}
+
+// paste runs a line in a shell, as an operator who has copied it would.
+func paste(t *testing.T, line string) result {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
+	cmd.Env = append(cleanEnv(), "PATH="+filepath.Dir(signpost))
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Run(); cmd.ProcessState == nil || ctx.Err() != nil {
+		t.Fatalf("%s: %v\n%s", line, err, &stderr)
+	}
+	return result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+}
+
+// suggestedIn returns the commands in a message that contain the given words.
+func suggestedIn(message, words string) (lines []string) {
+	for _, part := range advice.Split(message) {
+		if part.IsCommand && strings.Contains(part.Text, words) {
+			lines = append(lines, part.Text)
+		}
+	}
+	return lines
+}
+
+// followAdvice runs the commands in a message that contain the given words. There must be one, and all must succeed.
+func followAdvice(t *testing.T, message, words string) {
+	t.Helper()
+	lines := suggestedIn(message, words)
+	if len(lines) == 0 {
+		t.Fatalf("no command with %q in:\n%s", words, message)
+	}
+	for _, line := range lines {
+		if r := paste(t, line); r.code != 0 {
+			t.Fatalf("%s: exit code %d\n%s", line, r.code, r.stderr)
+		}
+	}
+}
