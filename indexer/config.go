@@ -100,7 +100,7 @@ type Config struct {
 	// and to every file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value
 	// disables automatic freezing.
 	FreezePercent float64
-	// DiskQuotaBytes limits the store's size on disk. Zero means no limit.
+	// DiskQuotaBytes limits the size of DataDir, including caches and the space that compactions need. Zero means no limit.
 	DiskQuotaBytes int64
 	// DiskReserveBytes is the space that must stay free on the store's disk. With less free space, the store rejects
 	// new content. The indexer freezes slightly earlier, when free space falls to 17/16 of the reserve, unless

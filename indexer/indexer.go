@@ -61,6 +61,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
@@ -135,7 +136,7 @@ type Indexer struct {
 	closers []func() error // close the open components; called in reverse order
 	close   func() error   // calls closeComponents once
 
-	unfreezeFailures wait.Streak // failures to unfreeze after a maintenance hold
+	unfreezeFailures wait.Streak // failures to unfreeze after a restart
 	catchingUp       atomic.Bool // the indexer has just started, and may be behind the other replicas
 	stopping         atomic.Bool // it is preparing for a restart
 }
@@ -215,8 +216,11 @@ func (ix *Indexer) open() error {
 	if err := ix.openMirrors(); err != nil {
 		return err
 	}
+	ix.recent = ix.openRecent()
 	ix.disk, err = diskwatch.Open(diskwatch.Config{
 		Store:         st,
+		Inventory:     bulk.InventoryOf(st),
+		CacheDirs:     ix.cacheDirs(),
 		DataDir:       ix.cfg.DataDir,
 		MirrorDir:     mirror.Dir(ix.cfg.MirrorTo),
 		ReserveBytes:  uint64(st.MinFree()),
@@ -230,7 +234,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.useSimulatedMachine()
-	ix.recent = ix.openRecent()
+	ix.limitCaches()
 	ix.ingester, err = ingest.Open(ingest.Config{
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
@@ -358,15 +362,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(func() error { return ix.recent.Run(ctx) })
 		g.Go(ix.afterPolicy(ctx, ix.repairer.Run))
 		g.Go(func() error { return ix.newRestorer().Run(ctx) })
-		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitRecent) })
 	}
 	if interval := cmp.Or(ix.cfg.ScrubInterval, DefaultScrubInterval); interval > 0 {
 		g.Go(func() error { return ix.damage.Scrub(ctx, interval) })
 	}
-	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) }))
-	if ix.mirror != nil {
-		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitMirror) })
-	}
+	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, ix.resumeAfterRestart) }))
+	g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitCaches) })
 	g.Go(func() error {
 		ix.catchUp(ctx)
 		return nil

@@ -46,9 +46,6 @@ func (ix *Indexer) openMirrors() error {
 	return err
 }
 
-// limitMirror adapts the mirror to the free disk space.
-func (ix *Indexer) limitMirror() { ix.mirror.Limit(ix.disk.MirrorLimits()) }
-
 // mirrorCheck returns the health check of the mirrors. It does not access them.
 func (ix *Indexer) mirrorCheck() health.Check {
 	counters := ix.ingester.MirrorFailures()

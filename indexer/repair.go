@@ -26,12 +26,6 @@ func (ix *Indexer) openRecent() *recent.Cache {
 	return recent.Open(filepath.Join(ix.cfg.DataDir, recentDir), ix.log, ix.registry)
 }
 
-// limitRecent shrinks the recent blocks as the disk fills, so that they do not freeze the indexer.
-func (ix *Indexer) limitRecent() {
-	untilFrozen, _ := ix.disk.MirrorLimits()
-	ix.recent.SetLimit(untilFrozen / 8)
-}
-
 // newRepairedCounter returns the counter of repaired advertisements. It is exported only if the indexer can repair.
 func (ix *Indexer) newRepairedCounter() prometheus.Counter {
 	counter := prometheus.NewCounter(prometheus.CounterOpts{

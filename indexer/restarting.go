@@ -2,7 +2,6 @@ package indexer
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -142,18 +141,15 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	return publishers
 }
 
-// unfreezeAfterHold unfreezes the indexer if it was frozen for a maintenance hold that has expired.
-func (ix *Indexer) unfreezeAfterHold() {
-	if s := ix.disk.Frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
-		return
-	}
-	ctx := context.Background()
-	err := ix.admin.Unfreeze(ctx)
-	switch {
-	case err == nil:
+// resumeAfterRestart unfreezes the indexer once its maintenance hold has expired, or if it was restarted with a larger quota.
+func (ix *Indexer) resumeAfterRestart() {
+	resumed, err := ix.disk.Resume()
+	if resumed {
 		ix.unfreezeFailures.End()
-	case !errors.Is(err, admin.ErrHeld):
-		ix.log.Log(ctx, ix.unfreezeFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
+		err = ix.liveness.SyncRevisits()
+	}
+	if err != nil {
+		ix.log.Log(context.Background(), ix.unfreezeFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
 	}
 }
 

@@ -38,6 +38,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
@@ -100,6 +101,9 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
+	inventory bulk.Inventory
+	diskQuota bulk.Quota
+
 	slots *slots // session slots for publishers that have served a valid head
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
 	// because an attacker can announce any number of such publishers.
@@ -157,10 +161,13 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
+	inventory := bulk.InventoryOf(cfg.Store)
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
 		metrics:         m,
+		inventory:       inventory,
+		diskQuota:       inventory.Quota(),
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),
 		slots:           newSlots(maxSessions, sessionTimeSlice),
 		unverifiedSlots: newSlots(maxUnverifiedSessions, sessionTimeSlice),

@@ -84,7 +84,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 	}
 	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
 	needsContent := wish.Skipped || wish.Fill || wish.All && !wish.Follow
-	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) {
+	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || s.i.diskQuota.Full() {
 		s.w.revisit = nil
 		return nil, nil
 	}
@@ -131,7 +131,7 @@ func (s *session) countReadmitted() int {
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {
-		if n >= minWalkAds && s.shouldYield() {
+		if n >= minWalkAds && s.shouldYield() || s.i.diskQuota.Full() {
 			return rv.flushQueued(s)
 		}
 		done, err := rv.step(ctx, s)
@@ -317,7 +317,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 		delete(rv.wanted, ref.Ad)
 	case readmitted, rv.selects(at, s.publisher) && !superseded:
 		rv.again = append(rv.again, ref)
-		if len(rv.again) >= scanBatch {
+		if len(rv.again) >= s.i.scanBatchAds() {
 			if err := rv.flushQueued(s); err != nil {
 				return err
 			}

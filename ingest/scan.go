@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,24 +34,9 @@ func (s *session) scanner(ctx context.Context) error {
 			}
 		}
 		syncs = 0
-		var walks []store.Scan
-		if walks, err = s.dueWalks(); err != nil {
-			break
-		}
-		if len(walks) > 0 {
-			s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
-			err = s.resumeWalk(walks[0]).run(ctx)
-			continue
-		}
-		var again *revisit
-		if again, err = s.dueRevisit(); err != nil {
-			break
-		}
-		if again != nil {
-			err = again.run(ctx, s)
-			continue
-		}
-		if s.w.requestIsDue() {
+		var worked bool
+		worked, err = s.readChain(ctx)
+		if worked || err != nil || s.w.requestIsDue() {
 			continue
 		}
 		if !s.feed.setState(feedDraining) || !s.waitForWork(ctx) {
@@ -63,6 +49,31 @@ func (s *session) scanner(ctx context.Context) error {
 		s.feed.stop()
 	}
 	return err
+}
+
+// readChain continues one unfinished walk or reprocessing walk, and reports whether any was due. It skims the chain instead while the
+// disk quota is full.
+func (s *session) readChain(ctx context.Context) (worked bool, err error) {
+	if s.i.diskQuota.Full() {
+		return s.skimOnce(ctx)
+	}
+	s.w.endSkim()
+	walks, err := s.dueWalks()
+	if err != nil {
+		return false, err
+	}
+	if len(walks) > 0 {
+		s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
+		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, bulk.ErrQuotaFull) {
+			return true, err
+		}
+		return true, nil
+	}
+	again, err := s.dueRevisit()
+	if err != nil || again == nil {
+		return false, err
+	}
+	return true, again.run(ctx, s)
 }
 
 // waitForWork blocks the scanner while other goroutines apply the session's ads. It returns true if the scanner should
@@ -225,7 +236,7 @@ func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) erro
 func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 	var done, left []notice
 	lags := s.i.headLagTimeout
-	if a, ok := s.i.cfg.Store.Assignment(s.publisher); ok && a.Continued != "" {
+	if a, ok := s.i.cfg.Store.Assignment(s.publisher); ok && a.Continued != "" || s.w.skim != nil {
 		lags = min(lags, s.i.handoffLagTimeout)
 	}
 	for _, n := range t.notices {

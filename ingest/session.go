@@ -235,7 +235,12 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = ErrUnknownPublisher
 	}
 	out.unreachable = out.err != nil
-	if scans, err := s.readScans(); err == nil {
+	if k := s.w.skim; k != nil {
+		due(time.Now().Add(s.i.cfg.AdRetryMin)) // check whether the store has room again
+		for _, sec := range k.sections {
+			due(sec.trouble.Next)
+		}
+	} else if scans, err := s.readScans(); err == nil {
 		for _, sc := range scans {
 			due(sc.Trouble.Next)
 		}

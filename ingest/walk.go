@@ -12,6 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -20,6 +21,8 @@ const (
 	// A walk writes its progress to the store after scanBatch ads or after scanDelay, whichever comes first.
 	scanBatch = 512
 	scanDelay = 100 * time.Millisecond
+	// scannedAdBytes is about what the store logs for each ad of a batch.
+	scannedAdBytes = 200
 	// minWalkAds is the minimum number of ads that a walk loads before it yields to other work. This guarantees
 	// progress even under a constant stream of announces.
 	minWalkAds = 16
@@ -49,7 +52,10 @@ func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t s
 	}
 	w := s.newWalk(store.Scan{Next: head.Head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
-	return w.run(ctx)
+	if err := w.run(ctx); !errors.Is(err, bulk.ErrQuotaFull) || s.repair != nil {
+		return err
+	}
+	return s.skimFromHead(head.Head, t.depth)
 }
 
 // skipThrough marks an ad and all older ones as done, if an earlier walk has found the ad or stopped at it. Otherwise it
@@ -110,7 +116,7 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 
 // run performs the walk. It stops early at a gap in the chain, which is an ad that is missing or cannot be decoded. It
 // also stops early when the time slice ends or a new sync request is due. In all these cases, run returns nil and the
-// walk resumes later.
+// walk resumes later. If the store has no room to record the ads, run returns bulk.ErrQuotaFull.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	loading, interrupt := context.WithCancel(ctx)
@@ -130,6 +136,8 @@ func (w *walk) run(ctx context.Context) error {
 				return err
 			}
 			return w.flush(ctx, true)
+		case s.i.diskQuota.Full():
+			return bulk.ErrQuotaFull
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
 		case n >= minWalkAds && s.shouldYield():
@@ -143,13 +151,16 @@ func (w *walk) run(ctx context.Context) error {
 			return w.handleLoadError(ctx, err)
 		}
 		w.pass(ad, block)
-		if w.at.Next.Defined() && (len(w.jobs) == scanBatch || time.Since(w.flushed) > scanDelay) {
+		if w.at.Next.Defined() && (len(w.jobs) >= s.i.scanBatchAds() || time.Since(w.flushed) > scanDelay) {
 			if err := w.flush(ctx, false); err != nil {
 				return err
 			}
 		}
 	}
 }
+
+// scanBatchAds returns the number of ads that a walk stores at a time. It is below scanBatch only if the disk quota is small.
+func (i *Ingester) scanBatchAds() int { return min(scanBatch, i.diskQuota.StepBytes()/scannedAdBytes) }
 
 // shouldYield reports whether a walk should pause, because the time slice has ended or a sync request is due. A repair cannot
 // serve sync requests, and those of a dead publisher are often due.

@@ -31,7 +31,7 @@ const (
 
 // handoffLagTimeout replaces headLagTimeout if this indexer took over the publisher from another indexer. This indexer
 // does not know the ads from before the handoff, so it would never find one of those if it were announced. The timeout
-// is therefore short.
+// is therefore short. The same applies to ads that were only skimmed.
 const handoffLagTimeout = time.Minute
 
 // worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request,
@@ -66,6 +66,7 @@ type worker struct {
 	failed    time.Time     // time of the last failed attempt
 	retryAt   time.Time     // time of the retry, unless an announce arrives earlier
 	revisit   *revisit      // progress of the current request to reprocess ads; nil if there is none
+	skim      *skim         // nil unless the disk quota is full and a part of the chain is unread
 	adLatency time.Duration // how long the last ad of a walk took to load
 	limit     depthLimit    // limits of the last explicit sync; limit.from is cleared when a walk reaches it
 

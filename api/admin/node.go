@@ -47,7 +47,7 @@ const (
 	FrozenByPercent FrozenBy = "percent"
 	// FrozenByFree means that free space fell below the reserve.
 	FrozenByFree FrozenBy = "free"
-	// FrozenByQuota means that the store reached FreezePercent of its quota.
+	// FrozenByQuota means that the data directory reached FreezePercent of its quota.
 	FrozenByQuota FrozenBy = "quota"
 	// FrozenByRequest means that an operator or an assigner requested the freeze.
 	FrozenByRequest FrozenBy = "request"
@@ -98,7 +98,7 @@ type NodeStatus struct {
 	FreezeSeconds *float64 `json:",omitempty"`
 	// Disks lists the file systems that the indexer writes to, starting with that of the data directory.
 	Disks []Disk
-	// StoredBytes is the size of the store on disk. QuotaBytes is its limit, or 0 if there is none.
+	// StoredBytes is the size of the store on disk. QuotaBytes is the limit of the data directory, or 0 if there is none.
 	StoredBytes int64
 	QuotaBytes  int64 `json:",omitzero"`
 	// MultihashesPerSecond is the ingest rate over the last minute.

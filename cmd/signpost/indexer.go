@@ -102,7 +102,7 @@ func indexerCommand() *cli.Command {
 			missMaxAgeFlag(),
 			denylistFlag(),
 			freezeFlag(),
-			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: "+
+			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the whole data directory, such as 500GiB: "+
 				"the indexer freezes when usage reaches --freeze-at percent of this quota; 0 for the entire disk"),
 			stringFlag(flagDiskReserve, reserveAuto, "`BYTES` to keep free on the store's disk: below this, "+
 				"the indexer ingests no new content (doc/manual/pool.md); 0 for none, auto for 4 times --store-memory plus 256MiB"),

@@ -52,6 +52,18 @@ type Inventory interface {
 	// Retrying reports whether single advertisements of a publisher, whose content is missing, are being reprocessed.
 	Retrying(publisher peer.ID) bool
 
+	// Quota returns the store's disk quota.
+	Quota() Quota
+
+	// HasRecord reports whether the store has a record with metadata for a provider and context ID.
+	HasRecord(provider peer.ID, contextID []byte) (bool, error)
+
+	// ApplyUnrecorded removes or updates an existing record and provider. It does not change the publisher's progress.
+	ApplyUnrecorded(ad UnrecordedAd) error
+
+	// SetFreezeReason durably replaces the reason for which the store is frozen. It does nothing if the store is not frozen.
+	SetFreezeReason(why string) error
+
 	// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
 	// or if the height is exact because it was counted from the first advertisement.
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)

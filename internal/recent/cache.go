@@ -25,7 +25,7 @@ const MaxBytes = 1 << 30
 
 const (
 	// Records wait in memory for flushDelay, or until there are flushBytes of them. Beyond maxQueueBytes they are dropped, so
-	// that a slow disk never delays ingest.
+	// that a slow disk never delays ingest. A small size limit lowers both thresholds.
 	flushDelay    = 200 * time.Millisecond
 	flushBytes    = 1 << 20
 	maxQueueBytes = 16 << 20
@@ -144,7 +144,7 @@ func (c *Cache) add(publisher peer.ID, k kind, id cid.Cid, data []byte) {
 	defer c.queueMu.Unlock()
 	q := &c.queue
 	from := len(q.data)
-	if from+len(data) > maxQueueBytes {
+	if int64(from+len(data)) > min(maxQueueBytes, c.limit.Load()/2) {
 		c.dropped.Add(float64(len(data)))
 		return
 	}
@@ -153,7 +153,7 @@ func (c *Cache) add(publisher peer.ID, k kind, id cid.Cid, data []byte) {
 	if from == 0 {
 		wait.Wake(c.queued)
 	}
-	if len(q.data) >= flushBytes {
+	if int64(len(q.data)) >= min(flushBytes, c.limit.Load()/8) {
 		wait.Wake(c.urgent)
 	}
 }
@@ -197,7 +197,7 @@ type writer struct {
 	grouped []byte
 }
 
-// flush writes the queued records, with one write for each publisher, and then enforces the limits.
+// flush writes the queued records, with one write for each publisher. It makes room first, so that the cache stays within its limit.
 func (c *Cache) flush(w *writer) {
 	c.queueMu.Lock()
 	q := c.queue
@@ -230,6 +230,9 @@ func (c *Cache) flush(w *writer) {
 				head = q.data[s.from:s.to]
 			}
 		}
+		if c.bytes+int64(len(data)) > c.limit.Load() {
+			c.evict(int64(len(q.data))) // room for the whole queue, because each eviction sorts the publishers
+		}
 		err := c.write(publisher, data, head)
 		level := c.writeFailures.Level(err, slog.LevelWarn)
 		if err != nil {
@@ -237,7 +240,7 @@ func (c *Cache) flush(w *writer) {
 			c.log.Log(context.Background(), level, "cannot keep recent blocks for other replicas", "err", err)
 		}
 	}
-	c.evict()
+	c.evict(0)
 	if len(byPublisher) > 0 {
 		c.publish(byPublisher)
 	}

@@ -155,9 +155,9 @@ func (c *Cache) openNewest(publisher peer.ID) (*chain, *os.File, error) {
 	return ch, out, nil
 }
 
-// evict deletes the oldest files of the largest publishers until the cache is within its limit.
-func (c *Cache) evict() {
-	limit := max(c.limit.Load(), 0)
+// evict deletes the oldest files of the largest publishers until the cache is within its limit, with room for further bytes.
+func (c *Cache) evict(room int64) {
+	limit := max(c.limit.Load()-room, 0)
 	for c.bytes > limit {
 		largest := slices.SortedFunc(maps.Keys(c.chains), func(a, b peer.ID) int {
 			x, y := c.chains[a], c.chains[b]

@@ -4,6 +4,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/signpost-index/signpost/store/internal/database"
 )
 
 // indexMetrics holds the metrics of an index.
@@ -70,6 +72,20 @@ func (x *Index) DiskBytes() uint64 {
 	}
 	defer x.releaseOpen()
 	return x.diskBytes(x.db.Metrics())
+}
+
+// LiveBytes is like DiskBytes, without temporary files. LiveBytes is internal to Signpost, and may change.
+func (x *Index) LiveBytes() int64 {
+	if x.acquireOpen() != nil {
+		return 0
+	}
+	defer x.releaseOpen()
+	// Read the pages first. A concurrent compaction of buckets into pages is then not counted twice.
+	var pages int64
+	for _, p := range x.meta.Load().files() {
+		pages += int64(p.bytes)
+	}
+	return pages + database.LiveBytes(x.db.Metrics())
 }
 
 func (x *Index) diskBytes(m *pebble.Metrics) uint64 {

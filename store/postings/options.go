@@ -43,6 +43,7 @@ func (x *Index) pebbleOptions() *pebble.Options {
 		L0CompactionThreshold: 6,       // means three sublevels, because Pebble counts each sublevel twice
 		L0StopWritesThreshold: 1000,    // ingestion ignores this limit; see waitForCompaction
 		LBaseMaxBytes:         max(8<<20, x.cfg.MemoryBytes/3*2),
+		MaxManifestFileSize:   database.ManifestBytes,
 		// Each open file uses about 16 KiB of memory.
 		MaxOpenFiles: int(min(4096, max(128, x.cfg.MemoryBytes>>16))),
 		// A missing file is handled like a corrupt one, instead of failing Open.

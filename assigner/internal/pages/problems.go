@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
@@ -95,6 +96,8 @@ func (ps *Pages) remedyFor(k pool.Seen, texts problemText) string {
 	unfreeze, remove := advice.PoolUnfreeze.With(k.Host()), advice.PoolRemove.With(k.Host())
 	switch {
 	case texts == joining:
+	case texts == frozenFull && k.Facts.Node.FrozenBy == admin.FrozenByQuota: // the indexer resumes automatically
+		return advice.MakeRoom(string(admin.FrozenByQuota)) + "; or " + ps.AddIndexer()
 	case texts == frozenFull:
 		return advice.MakeRoom(string(k.Facts.Node.FrozenBy)) + ", and then run " + unfreeze + "; or " + ps.AddIndexer()
 	case texts == frozenByOperator, texts == frozenWithRoom:

@@ -178,6 +178,9 @@ func (f *Facts) Room() int64 {
 			percent = f.Node.FreezePercent
 		}
 		least(float64(f.Node.QuotaBytes)*percent/100 - float64(f.Node.StoredBytes))
+		if f.Node.UsageOf() == "quota" { // this usage includes the space that is reserved for compactions
+			least(float64(f.Node.QuotaBytes) * (percent - f.Node.Usage) / 100)
+		}
 	}
 	return room
 }

@@ -118,6 +118,9 @@ func (c *Copier) publishStranded() {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
+	if bulk.InventoryOf(c.cfg.Store).Quota().Full() { // a merge records every advertisement
+		return nil, next
+	}
 	for _, id := range c.foundUnavailable() {
 		if !view.MayHave(id) || !c.cfg.Policy.Replicates(id) {
 			continue

@@ -2,6 +2,7 @@ package diskwatch
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -55,11 +56,28 @@ func (w *Watch) freeze(why string) error {
 	return nil
 }
 
-// Freeze freezes the indexer for an operator or the assigner, unless it is already frozen.
+// storedCause returns the cause that was stored with the freeze, or "" if the indexer is not frozen.
+func (w *Watch) storedCause() admin.FrozenBy {
+	_, reason := w.store.FrozenSince()
+	by, _, _ := strings.Cut(reason, ": ")
+	return admin.FrozenBy(by)
+}
+
+// replaceReason stores another reason for the current freeze. The caller holds mu.
+func (w *Watch) replaceReason(why string) error {
+	w.quotaRaised = false
+	return w.inventory.SetFreezeReason(why)
+}
+
+// Freeze freezes the indexer for an operator or the assigner. It replaces a freeze that Resume could end.
 func (w *Watch) Freeze() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.freeze(string(admin.FrozenByRequest) + ": an operator requested the freeze")
+	const why = string(admin.FrozenByRequest) + ": an operator requested the freeze"
+	if by := w.storedCause(); by == admin.FrozenByQuota || by == admin.FrozenByMaintenance {
+		return w.replaceReason(why)
+	}
+	return w.freeze(why)
 }
 
 // Unfreeze unfreezes the indexer. It fails during a maintenance hold, if the usage of a volume cannot be measured, or
@@ -68,6 +86,11 @@ func (w *Watch) Unfreeze() error {
 	w.measure()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return w.unfreeze()
+}
+
+// unfreeze implements Unfreeze. The caller holds mu.
+func (w *Watch) unfreeze() error {
 	if !w.store.Frozen() {
 		return nil
 	}
@@ -86,6 +109,33 @@ func (w *Watch) Unfreeze() error {
 	if err := w.store.Unfreeze(); err != nil {
 		return err
 	}
-	w.log.Warn("unfrozen on request: ingesting new content again")
+	w.quotaRaised = false
+	w.log.Warn("unfrozen: ingesting new content again")
 	return nil
+}
+
+// Resume ends a freeze that was temporary, and reports whether it did. A freeze is temporary if it was for a maintenance hold that has
+// expired, or for a quota that has been raised since.
+func (w *Watch) Resume() (bool, error) {
+	temporary := func() bool {
+		return w.hold.remaining(time.Now()) == 0 && (w.quotaRaised || w.storedCause() == admin.FrozenByMaintenance)
+	}
+	w.mu.Lock()
+	due := temporary()
+	w.mu.Unlock()
+	if !due {
+		return false, nil
+	}
+	w.measure()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !temporary() {
+		return false, nil
+	}
+	err := w.unfreeze()
+	if why := w.freezeReason(); strings.HasPrefix(why, string(admin.FrozenByQuota)) {
+		// The restart is over, and only a larger quota can end this freeze.
+		err = errors.Join(err, w.replaceReason(why))
+	}
+	return err == nil, err
 }

@@ -21,9 +21,10 @@ type volume struct {
 	mirror  bool   // only the mirror depends on it, so it never freezes the indexer
 	minFree uint64 // bytes that must stay free (the reserve); 0 for a quota
 
-	usage  disk.UsageStat // in bytes
-	known  bool           // usage was measured
-	growth growth.Forecast
+	usage    disk.UsageStat // in bytes
+	reserved uint64         // the part of the usage of a quota that is reserved for compactions
+	known    bool           // usage was measured
+	growth   growth.Forecast
 
 	measuring *measurement // nil unless a measurement is running
 	err       error        // error of the last completed measurement
@@ -67,8 +68,8 @@ func (v *volume) bytesUntilLimit(limit float64) float64 {
 // configured percentage or the reserve, whichever is reached first.
 func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 	if v.quota {
-		return admin.FrozenByQuota, fmt.Sprintf("the store uses %s, %.1f %% of the %s quota, and the limit is %g %%",
-			humanize.IBytes(v.usage.Used), v.percent(), humanize.IBytes(v.usage.Total), limit)
+		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%",
+			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaPhrase(v.usage.Total), limit)
 	}
 	free := humanize.IBytes(v.usage.Free)
 	if _, byReserve := v.bounds().Limit(limit); byReserve {

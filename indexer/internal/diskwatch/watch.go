@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/shirou/gopsutil/v4/disk"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -35,16 +36,23 @@ type Store interface {
 	FrozenSince() (at time.Time, why string)
 	FreezeFor(at time.Time, why string) error
 	Unfreeze() error
-	DiskUsage() int64
+}
+
+// Inventory is the part of bulk.Inventory that a Watch needs.
+type Inventory interface {
+	Quota() bulk.Quota
+	SetFreezeReason(why string) error
 }
 
 // Config configures a Watch.
 type Config struct {
 	Store         Store
+	Inventory     Inventory
 	DataDir       string
+	CacheDirs     []string      // the directories in DataDir that stay within CacheLimit
 	MirrorDir     string        // empty unless the indexer writes a mirror to a local directory
 	ReserveBytes  uint64        // the space that must stay free on the store's file system
-	QuotaBytes    int64         // the limit of the store's size; 0 for none
+	QuotaBytes    int64         // the limit of the size of DataDir; 0 for none
 	FreezePercent float64       // negative if the indexer never freezes automatically
 	RestartHold   time.Duration // the length of a hold with RestartReason
 	Log           *slog.Logger
@@ -53,21 +61,25 @@ type Config struct {
 
 // Watch measures disk usage, and freezes and unfreezes the indexer. It is safe for concurrent use.
 type Watch struct {
-	store   Store
-	log     *slog.Logger
-	stat    func(dir string) (*disk.UsageStat, error)
-	metrics *watchMetrics
+	store     Store
+	inventory Inventory
+	quota     *quotaMeter // nil if there is no quota
+	log       *slog.Logger
+	stat      func(dir string) (*disk.UsageStat, error)
+	metrics   *watchMetrics
 
 	mu      wait.Mutex // serializes decisions; never held during a measurement
 	limit   float64    // in percent; negative for no limit
 	volumes []*volume
 	hold    hold
+	// quotaRaised is set while the indexer is frozen for a quota that only an earlier process had.
+	quotaRaised bool
 
 	last atomic.Pointer[report] // before the first check, its percent is -1
 }
 
-// Open finds the volumes to monitor, and reads the maintenance hold that an earlier process stored. Nothing is measured
-// until Run is called.
+// Open finds the volumes to monitor, and reads the maintenance hold that an earlier process stored. Only the quota is
+// measured before Run is called.
 func Open(cfg Config) (*Watch, error) {
 	written := []*volume{
 		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
@@ -80,18 +92,22 @@ func Open(cfg Config) (*Watch, error) {
 	if cfg.MirrorDir != "" {
 		volumes = append(volumes, &volume{dirs: []string{cfg.MirrorDir}, mirror: true, minFree: mirrorMinFree})
 	}
-	if cfg.QuotaBytes > 0 {
-		quota := &volume{dirs: []string{cfg.DataDir}, quota: true, usage: disk.UsageStat{Total: uint64(cfg.QuotaBytes)}}
-		volumes = append(volumes, quota)
-	}
 	w := &Watch{
-		store:   cfg.Store,
-		log:     cfg.Log,
-		stat:    disk.Usage,
-		metrics: newMetrics(cfg.Registerer),
-		limit:   cfg.FreezePercent,
-		volumes: volumes,
+		store:     cfg.Store,
+		inventory: cfg.Inventory,
+		log:       cfg.Log,
+		stat:      disk.Usage,
+		metrics:   newMetrics(cfg.Registerer),
+		limit:     cfg.FreezePercent,
+		volumes:   volumes,
 	}
+	var quota *volume
+	if cfg.QuotaBytes > 0 {
+		w.quota = newQuotaMeter(cfg)
+		quota = &volume{dirs: []string{cfg.DataDir}, quota: true, usage: *w.quota.measure(w.limit)}
+		w.volumes = append(w.volumes, quota)
+	}
+	w.quotaRaised = w.quotaWasRaised(quota)
 	w.metrics.limit.Set(w.limit)
 	w.last.Store(&report{percent: -1, limit: w.limit})
 	path := filepath.Join(cfg.DataDir, holdFile)
@@ -175,11 +191,8 @@ func (w *Watch) startMeasurement(v *volume) {
 	v.measuring = m
 	stat := w.stat
 	if v.quota {
-		total := v.usage.Total
-		stat = func(string) (*disk.UsageStat, error) {
-			used := uint64(max(w.store.DiskUsage(), 0))
-			return &disk.UsageStat{Total: total, Used: used, Free: total - min(used, total)}, nil
-		}
+		limit := w.limit
+		stat = func(string) (*disk.UsageStat, error) { return w.quota.measure(limit), nil }
 	}
 	go func() {
 		defer close(m.done)
@@ -188,6 +201,9 @@ func (w *Watch) startMeasurement(v *volume) {
 		defer w.mu.Unlock()
 		v.measuring = nil
 		v.err = err
+		if v.quota {
+			v.reserved = uint64(w.quota.reserved)
+		}
 		if err == nil {
 			v.usage = *usage
 			v.known = true

@@ -20,6 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
+	"github.com/signpost-index/signpost/internal/bulk"
 )
 
 const gib = 1 << 30
@@ -63,7 +64,19 @@ func (f *fakeStore) Unfreeze() error {
 	return nil
 }
 
-func (f *fakeStore) DiskUsage() int64 { return f.stored }
+func (f *fakeStore) SetFreezeReason(why string) error { return f.FreezeFor(f.frozen, why) }
+
+func (f *fakeStore) Quota() bulk.Quota { return fakeQuota{store: f} }
+
+// fakeQuota reports the size of a fakeStore, and enforces nothing.
+type fakeQuota struct {
+	bulk.Quota
+	store *fakeStore
+}
+
+func (fakeQuota) SetLimits(bulk.QuotaLimits) {}
+
+func (q fakeQuota) Usage() (needed, reserved int64) { return q.store.stored, q.store.stored / 8 }
 
 // testWatch returns a Watch for a simulated 100 GiB disk. The used callback returns the disk's current usage in percent.
 func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, *fakeStore, *strings.Builder) {
@@ -73,7 +86,7 @@ func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, 
 		volumes = []*volume{{dirs: []string{"/data"}, minFree: gib}}
 	}
 	w := &Watch{
-		store: l, limit: limit, volumes: volumes, log: slog.New(slog.NewTextHandler(log, nil)),
+		store: l, inventory: l, limit: limit, volumes: volumes, log: slog.New(slog.NewTextHandler(log, nil)),
 		stat: func(string) (*psdisk.UsageStat, error) {
 			u := uint64(used() * gib)
 			return &psdisk.UsageStat{Used: u, Free: 100*gib - u, Total: 100 * gib}, nil
@@ -199,7 +212,7 @@ func TestFreezeAtEachLimit(t *testing.T) {
 		{"percent", 95, 95, 0, []*volume{disk(gib)}, "percent: /data is 95.0 % full with 5.0 GiB free, and the limit is 95 %"},
 		{"free bytes", 95, 90, 0, []*volume{disk(11 * gib)}, "free: /data has 10 GiB free, and the reserve is 11 GiB"},
 		{"quota", 95, 10, 96 * gib / 10, []*volume{disk(gib), quota(10 * gib)},
-			"quota: the store uses 9.6 GiB, 96.0 % of the 10 GiB quota, and the limit is 95 %"},
+			"quota: 8.4 GiB of data and 1.2 GiB reserved for compactions are 96.0 % of the 10 GiB quota, and the limit is 95 %"},
 		{"another file system", 50, 60, 0, []*volume{{dirs: []string{"/mirror"}}}, "percent: /mirror is 60.0 % full with 40 GiB free, and the limit is 50 %"},
 		{"never by itself", -1, 100, 20 * gib, []*volume{disk(gib), quota(10 * gib)}, ""},
 		{"at all of it", 100, 99.99, 0, []*volume{disk(0)}, ""},
@@ -208,6 +221,7 @@ func TestFreezeAtEachLimit(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			w, l, _ := testWatch(tc.limit, func() float64 { return tc.used }, tc.volumes...)
 			l.stored = tc.stored
+			w.quota = newQuotaMeter(Config{Inventory: l, DataDir: t.TempDir(), QuotaBytes: 10 * gib})
 			w.check()
 			if diff := cmp.Diff(tc.want, l.why); diff != "" {
 				t.Errorf("why (-want +got):\n%s", diff)

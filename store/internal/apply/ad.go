@@ -59,7 +59,8 @@ func Begin(s *state.State, ad records.Ad) (*AdWriter, error) {
 // Put adds multihashes to the ad's record. It is idempotent, and does not retain mhs or its elements.
 //
 // If Put returns ErrFrozen, ErrNoSpace or ErrInvalid (for example, because a multihash is too long), nothing
-// was added. After ErrFailed, the caller must restart the ad with Begin.
+// was added, except that a disk quota may have admitted some of the multihashes.
+// After ErrFailed, the caller must restart the ad with Begin.
 func (w *AdWriter) Put(mhs []multihash.Multihash) error {
 	if err := w.enter(); err != nil {
 		return err

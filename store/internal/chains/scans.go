@@ -6,6 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -18,6 +19,9 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 		return err
 	}
 	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error {
+		if len(ads) > 0 && c.s.Quota.Full() {
+			return bulk.ErrQuotaFull
+		}
 		if err := addVisited(t, publisher, ads); err != nil {
 			return err
 		}

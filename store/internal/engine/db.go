@@ -29,6 +29,7 @@ type DB struct {
 	Config    Config
 	Disk      *Disk
 	Space     *space
+	Quota     *quota
 	lock      *pebble.Lock
 	Rows      *pebble.DB
 	blocks    *pebble.Cache // block cache of Rows
@@ -47,7 +48,7 @@ type DB struct {
 	ChangeLog        changelog.Log
 
 	load  func() error // loads the in-memory state of the layers above; called on open and after each recovery
-	tasks []*Task      // background tasks: those of the layers above, and log truncation
+	tasks []*Task      // background tasks: those of the layers above, log truncation and the quota
 
 	lifecycle   sync.RWMutex
 	closed      bool
@@ -88,6 +89,7 @@ func New(cfg Config) *DB {
 	s := &DB{Config: cfg, Metrics: newMetrics(), tail: newTail(), recovered: make(chan struct{})}
 	s.RecordLog.ring = make([]atomic.Uint64, cfg.MemoryBytes/memoryPerLogEntry)
 	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
+	s.Quota = &quota{s: s}
 	s.Syncer = &syncer{s: s, syncNow: make(chan struct{}, 1), syncShortly: make(chan struct{}, 1), durableChanged: make(chan struct{})}
 	return s
 }
@@ -110,7 +112,8 @@ func (s *DB) Open(loadState func() error, tasks ...*Task) (err error) {
 	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // a read-only file system needs no lock
 		return err
 	}
-	s.load, s.tasks = loadState, append(tasks, s.newTruncationTask())
+	quotaTask := NewTask("cannot shrink the store to fit its quota; will retry", s.Quota.Refresh)
+	s.load, s.tasks = loadState, append(tasks, s.newTruncationTask(), quotaTask)
 	if err := s.openLocked(); err != nil {
 		return errors.Join(err, s.unlock())
 	}

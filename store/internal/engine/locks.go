@@ -10,7 +10,7 @@ import (
 //
 //  1. lifecycle (Enter, EnterWrite, Write) keeps the databases open. Every method that uses them holds it for reading.
 //     Close and recovery hold it for writing.
-//  2. truncation (WithoutTruncation) keeps the log from being truncated.
+//  2. truncation (WithoutTruncation) keeps the log from being truncated. The locks of the quota (quota.go) precede it.
 //  3. The transaction lock, txMu (Transact, BetweenTransactions), serializes transactions on rows.
 //  4. The view lock (ReadView, WriteView) protects the in-memory state that is read outside transactions.
 //

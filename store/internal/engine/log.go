@@ -60,17 +60,18 @@ func (s *DB) logRows(b *pebble.Batch) error {
 	if _, err := s.Log.Append(KindRows, head[:], b.Repr()); err != nil {
 		return err
 	}
+	s.Quota.written.Add(int64(b.Len()))
 	s.rowSeq = seq
 	return s.Rows.Apply(b, pebble.NoSync)
 }
 
 // LogPostings appends the hashes for one record ID to the log and adds them to the index. It blocks while the
-// index's memtables are full.
+// index's memtables are full. If the quota has room for only some of the hashes, it returns ErrFrozen.
 func (s *DB) LogPostings(id uint64, hs []postings.Hash) error {
 	var head [8]byte
 	binary.BigEndian.PutUint64(head[:], id)
-	for frame := range slices.Chunk(hs, hashesPerFrame) {
-		if err := s.putLogged(id, head[:], frame); err != nil {
+	for frame := range slices.Chunk(hs, min(hashesPerFrame, s.Quota.StepBytes()/len(postings.Hash{}))) {
+		if err := s.Quota.PutContent(func() error { return s.putLogged(id, head[:], frame) }); err != nil {
 			return err
 		}
 		s.Syncer.noteWrite(len(frame) * len(postings.Hash{}))
@@ -85,6 +86,7 @@ func (s *DB) putLogged(id uint64, head []byte, hs []postings.Hash) error {
 	if err != nil {
 		return err
 	}
+	s.Quota.written.Add(int64(len(hs) * len(postings.Hash{})))
 	err = s.Index.Put(uint64(pos), id, hs)
 	s.Watches.countPostings(hs) // even a failed Index.Put may have added some postings
 	if err != nil {
@@ -105,6 +107,9 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	if number, err = s.Index.Load(ps); err != nil {
 		return 0, err
 	}
+	bytes := int64(len(ps) * len(postings.Hash{}))
+	s.Quota.loaded.Add(bytes)
+	s.Quota.written.Add(bytes)
 	hs := make([]postings.Hash, len(ps))
 	for i := range ps {
 		hs[i] = ps[i].Hash

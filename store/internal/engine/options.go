@@ -28,6 +28,7 @@ func (s *DB) PebbleOptions() *pebble.Options {
 		L0CompactionThreshold:       4,
 		L0StopWritesThreshold:       24,
 		LBaseMaxBytes:               256 << 20,
+		MaxManifestFileSize:         database.ManifestBytes,
 		MaxOpenFiles:                openFiles(s.Config.MemoryBytes),
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 	}

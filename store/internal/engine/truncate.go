@@ -35,6 +35,7 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 	s.truncation.Lock()
 	defer s.truncation.Unlock()
 	if force {
+		loaded := s.Quota.loaded.Load()
 		// Start a new segment, so that the current one can be dropped too.
 		if s.Log.Size() >= smallLog {
 			if err := s.Log.Rotate(); err != nil {
@@ -46,6 +47,7 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 		if err := errors.Join(s.putLogged(0, make([]byte, 8), nil), s.Index.Flush(ctx)); err != nil {
 			return err
 		}
+		s.Quota.loaded.Add(-loaded)
 	}
 	s.txMu.Lock()
 	rows := s.Log.Next() // every batch below this position has been applied to the row database

@@ -186,7 +186,7 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
 	}
 	return l.runWrite("put postings into", func() error {
-		for part := range slices.Chunk(ps, putPostings) {
+		for part := range slices.Chunk(ps, min(putPostings, l.s.Quota.StepBytes()/len(postings.Hash{}))) {
 			l.s.AwaitFollowers()
 			err := l.s.Admit("", len(part)*len(postings.Hash{}), func() error {
 				number, err := l.s.LoadPostings(part)
@@ -217,7 +217,7 @@ func (l *loader) storeCursor() error {
 	if l.next.cursor == nil {
 		return nil
 	}
-	_, err := l.s.Update(func(t *state.Tx) error { return l.setCursor(t, l.next.cursor) })
+	err := l.s.UpdateWithoutWaiting(func(t *state.Tx) error { return l.setCursor(t, l.next.cursor) })
 	if err == nil {
 		l.cursor, l.next.cursor = l.next.cursor, nil
 	}

@@ -205,5 +205,5 @@ func compact(ctx context.Context, s *state.State) error {
 	if err := s.Index.Compact(ctx); err != nil {
 		return err
 	}
-	return s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, true)
+	return errors.Join(s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, true), s.Quota.Refresh(ctx))
 }

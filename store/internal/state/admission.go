@@ -13,6 +13,9 @@ import (
 // Admit calls putFn if the store accepts content of the given size from a publisher. Otherwise it returns ErrFrozen or
 // ErrNoSpace. While putFn runs, the store cannot freeze, and cannot close the publisher for handoff.
 func (s *State) Admit(publisher peer.ID, bytes int, putFn func() error) error {
+	if err := s.Quota.AdmitContent(); err != nil {
+		return err
+	}
 	s.admission.RLock()
 	defer s.admission.RUnlock()
 	if !s.Takes(publisher) {

@@ -23,11 +23,26 @@ type Tx struct {
 // Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
 // changed. The result is visible immediately, and becomes durable with the next sync.
 func (s *State) Update(fn func(*Tx) error) (seq engine.Seq, err error) {
-	err = s.Transact(func() (err error) {
-		seq, err = s.update(fn)
+	for admitted := false; !admitted; {
+		s.Quota.AwaitBudget()
+		err = s.Transact(func() (err error) {
+			admitted = !s.Quota.Exhausted() // other transactions may have used the budget in the meantime
+			if admitted {
+				seq, err = s.update(fn)
+			}
+			return err
+		})
+	}
+	return seq, err
+}
+
+// UpdateWithoutWaiting is like Update, but does not wait for the disk quota, which may truncate the log. It is for small transactions
+// within WithoutTruncation.
+func (s *State) UpdateWithoutWaiting(fn func(*Tx) error) error {
+	return s.Transact(func() error {
+		_, err := s.update(fn)
 		return err
 	})
-	return seq, err
 }
 
 // update implements Update. The caller must hold the transaction lock.

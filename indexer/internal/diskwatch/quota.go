@@ -1,0 +1,142 @@
+package diskwatch
+
+import (
+	"io/fs"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/bulk"
+)
+
+// This file divides the quota of the data directory. The store gets what the other files leave, and enforces that limit itself. The
+// caches get a share of what the store does not need yet, so they never cause a freeze.
+
+const (
+	// Each cache may use 1/cacheDivisor of the space that is left until the freeze, and at least 1/minCacheDivisor of the quota. The
+	// share is small enough that the store can fill up faster than the caches shrink.
+	cacheDivisor    = 16
+	minCacheDivisor = 256
+	// overheadBytes covers the store's directories and small files, which it does not count.
+	overheadBytes = 96 << 10
+	// walkPauseFactor is the pause between two walks of the data directory, as a multiple of the duration of a walk.
+	walkPauseFactor = 100
+)
+
+// cacheBytes returns the size limit of each cache, given the quota and the bytes that are left until the freeze.
+func cacheBytes(quota, room float64) int64 {
+	return int64(max(min(room, quota)/cacheDivisor, quota/minCacheDivisor))
+}
+
+// quotaMeter measures the usage of the quota. Only one measurement runs at a time.
+type quotaMeter struct {
+	store    bulk.Quota
+	bytes    int64
+	dataDir  string
+	excluded []string // directories that the walk leaves out
+	caches   int64    // number of caches
+
+	otherBytes int64 // size of the files outside the excluded directories
+	nextWalk   time.Time
+	reserved   int64 // the part of the usage that is reserved for compactions
+}
+
+func newQuotaMeter(cfg Config) *quotaMeter {
+	return &quotaMeter{
+		store:    cfg.Inventory.Quota(),
+		bytes:    cfg.QuotaBytes,
+		dataDir:  cfg.DataDir,
+		excluded: append([]string{filepath.Join(cfg.DataDir, "store"), cfg.MirrorDir}, cfg.CacheDirs...),
+		caches:   int64(len(cfg.CacheDirs)),
+	}
+}
+
+// measure returns the usage without the caches, and updates the store's limits. limit is the percentage at which the indexer freezes.
+func (m *quotaMeter) measure(limit float64) *disk.UsageStat {
+	if start := time.Now(); !start.Before(m.nextWalk) {
+		m.otherBytes = overheadBytes + directoryBytes(m.dataDir, m.excluded)
+		m.nextWalk = start.Add(min(walkPauseFactor*time.Since(start), time.Minute))
+	}
+	m.store.SetLimits(m.storeLimits(limit))
+	needed, reserved := m.store.Usage()
+	m.reserved = reserved
+	used := needed + m.otherBytes
+	return &disk.UsageStat{Total: uint64(m.bytes), Used: uint64(used), Free: uint64(max(m.bytes-used, 0))}
+}
+
+func (m *quotaMeter) storeLimits(limit float64) bulk.QuotaLimits {
+	const unlimited = math.MaxInt64 / 4
+	if limit < 0 || m.bytes > unlimited {
+		return bulk.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
+	}
+	needed, _ := m.store.Usage()
+	total := m.bytes - m.otherBytes
+	content := int64(math.Ceil(float64(m.bytes)*limit/100)) - m.otherBytes
+	caches := m.caches * cacheBytes(float64(m.bytes), float64(content-needed))
+	return bulk.QuotaLimits{Content: content, Chains: (content + total) / 2, Total: total - caches}
+}
+
+// directoryBytes returns the disk space of a directory without the excluded subdirectories. It ignores what it cannot read, such as
+// lost+found. It also ignores files with several links, which a checkpoint shares with the store.
+func directoryBytes(dir string, excluded []string) (bytes int64) {
+	var skipped []fs.FileInfo
+	for _, path := range excluded {
+		if info, err := os.Stat(path); err == nil {
+			skipped = append(skipped, info)
+		}
+	}
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, entry fs.DirEntry, walkErr error) error {
+		if walkErr != nil {
+			return nil
+		}
+		info, err := entry.Info()
+		if err != nil {
+			return nil
+		}
+		if info.IsDir() && slices.ContainsFunc(skipped, func(s fs.FileInfo) bool { return os.SameFile(s, info) }) {
+			return fs.SkipDir
+		}
+		if stat, ok := info.Sys().(*syscall.Stat_t); ok && (info.IsDir() || stat.Nlink == 1) {
+			bytes += max(info.Size(), stat.Blocks*512)
+		}
+		return nil
+	})
+	return bytes
+}
+
+// CacheLimit returns the share of the quota that each of Config.CacheDirs may use now, in bytes.
+func (w *Watch) CacheLimit() int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, v := range w.volumes {
+		if v.quota {
+			return cacheBytes(v.size(), v.bytesUntilLimit(w.limit))
+		}
+	}
+	return math.MaxInt64
+}
+
+// quotaPhrase names a quota in the stored reason of a freeze. All releases have used these words.
+func quotaPhrase(bytes uint64) string { return "of the " + humanize.IBytes(bytes) + " quota" }
+
+// quotaWasRaised reports whether an earlier process froze at a quota that no longer applies. v is the current quota, or nil. With an
+// unchanged quota it requires ample room, because a compaction after the freeze usually frees a little.
+func (w *Watch) quotaWasRaised(v *volume) bool {
+	if w.storedCause() != admin.FrozenByQuota {
+		return false
+	}
+	if v == nil {
+		return true
+	}
+	_, reason := w.store.FrozenSince()
+	room := v.bytesUntilLimit(w.limit)
+	return room > 0 && !strings.Contains(reason, quotaPhrase(v.usage.Total)) || room >= nearPart*v.size()
+}

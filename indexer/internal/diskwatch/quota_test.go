@@ -1,0 +1,80 @@
+package diskwatch
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/shirou/gopsutil/v4/disk"
+)
+
+// startWithQuota opens a Watch on an empty disk, and does what an indexer does after its start.
+func startWithQuota(t *testing.T, store *fakeStore, quota int64) *Watch {
+	t.Helper()
+	dir := t.TempDir()
+	mkdirErr := os.Mkdir(filepath.Join(dir, "store"), 0o700)
+	w, err := Open(Config{
+		Store: store, Inventory: store, DataDir: dir, QuotaBytes: quota, FreezePercent: 95,
+		Log: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry(),
+	})
+	if err := errors.Join(mkdirErr, err); err != nil {
+		t.Fatal(err)
+	}
+	w.SetStat(func(string) (*disk.UsageStat, error) { return &disk.UsageStat{Free: 1000 * gib}, nil })
+	w.check()
+	_, _ = w.Resume() // the callers check the frozen state
+	return w
+}
+
+func TestRestartEndsOnlyAFreezeForASmallerQuota(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before string // the reason for a freeze that precedes the full quota
+		manual bool   // an operator also freezes the full indexer
+		quota  int64
+		frozen bool
+	}{
+		"larger":           {quota: 101 * gib},
+		"none":             {},
+		"same":             {quota: 100 * gib, frozen: true},
+		"smaller":          {quota: 50 * gib, frozen: true},
+		"manual before":    {before: "request: test", quota: 200 * gib, frozen: true},
+		"manual afterward": {manual: true, quota: 200 * gib, frozen: true},
+		"full in a hold":   {before: "maintenance: test", quota: 100 * gib, frozen: true},
+	} {
+		store := &fakeStore{stored: 96 * gib}
+		if tc.before != "" {
+			store.frozen, store.why = time.Now(), tc.before
+		}
+		if w := startWithQuota(t, store, 100*gib); tc.manual {
+			if err := w.Freeze(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		store.stored = 94 * gib // a compaction has freed a little
+		startWithQuota(t, store, tc.quota)
+		if store.Frozen() != tc.frozen {
+			t.Errorf("%s: frozen is %v (%s), want %v", name, store.Frozen(), store.why, tc.frozen)
+		}
+	}
+}
+
+func TestQuotaCountsOtherFilesButNotCaches(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"store", "recent", "quarantine"} {
+		path := filepath.Join(dir, name)
+		if err := errors.Join(os.Mkdir(path, 0o700), os.WriteFile(filepath.Join(path, "file"), make([]byte, 1<<20), 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Link(filepath.Join(dir, "store", "file"), filepath.Join(dir, "checkpoint")); err != nil {
+		t.Fatal(err)
+	}
+	m := newQuotaMeter(Config{Inventory: &fakeStore{}, DataDir: dir, CacheDirs: []string{filepath.Join(dir, "recent")}, QuotaBytes: gib})
+	if used := m.measure(95).Used; used>>20 != 1 {
+		t.Errorf("got %d bytes, want about 1 MiB", used)
+	}
+}

@@ -1,0 +1,213 @@
+package ingest
+
+// This file applies removals and updates while the disk quota is full.
+//
+// A walk records every advertisement, even in a frozen store, so its disk usage grows with the chain. When the store has no room for
+// that, the worker skims the unread sections of the chain instead. It applies removals, metadata and addresses to the existing records,
+// and keeps its progress only in memory. The stored progress does not change, so ordinary walks read the same sections when there is
+// room again.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store"
+)
+
+// maxSkimUpdates limits the records and providers that one section updates, at about 50 bytes of memory each.
+const maxSkimUpdates = 500_000
+
+// skim is the progress of skimming one chain.
+type skim struct {
+	recovered <-chan struct{}         // closed if the store may have lost what was applied
+	head      cid.Cid                 // the last head that got a section
+	cursors   map[store.Position]bool // the unfinished walks that got a section
+	sections  []*section              // the unfinished sections, in the order in which they were added
+}
+
+// section is a part of a chain that is skimmed from its newest ad to its oldest.
+//
+// The ads below the cursor of a walk get the positions that the walk will give them. The positions of the ads above all known ones
+// depend on a future head. They share the lowest free position, so an update must not be applied after a newer one.
+type section struct {
+	next     cid.Cid
+	pos      store.Position // of next
+	fromHead bool           // the ads share one position
+	stop     cid.Cid        // the previous head, if fromHead is set
+	started  bool
+	trouble  store.Trouble
+
+	overtaken bool              // a newer section has started, so this one applies only removals
+	contexts  map[[16]byte]bool // the records whose metadata a newer ad has set
+	providers map[peer.ID]bool  // the providers whose addresses a newer ad has set
+}
+
+// startSkim returns the worker's skim. It starts from scratch if there is none, or if the store has recovered from a failure.
+func (s *session) startSkim() *skim {
+	if s.w.skim == nil || s.w.skim.recovered != s.recovered {
+		s.w.skim = &skim{recovered: s.recovered, cursors: make(map[store.Position]bool)}
+	}
+	return s.w.skim
+}
+
+// endSkim ends skimming, and requests a sync that records the skimmed heads.
+func (w *worker) endSkim() {
+	if w.skim != nil {
+		w.skim = nil
+		w.requeue(syncRequest{}, time.Now())
+	}
+}
+
+// skimFromHead schedules the ads from a new head back to the previous one.
+func (s *session) skimFromHead(head cid.Cid, depth int) error {
+	k, st := s.startSkim(), s.i.cfg.Store
+	scans, err := s.loadStopAds()
+	if err != nil {
+		return err
+	}
+	if known, err := s.isKnown(head); err != nil || known || head == k.head {
+		return err
+	}
+	top, err := st.Top(s.publisher)
+	if err != nil {
+		return err
+	}
+	if len(scans) == 0 { // store one cursor, so that the chain is not reported as completely read
+		return st.AddScanned(s.publisher, nil, 0, &store.Scan{Next: head, Pos: top + positionStride, Depth: depth})
+	}
+	if n := len(k.sections); n > 0 && k.sections[n-1].fromHead && !k.sections[n-1].started {
+		k.sections[n-1].next, k.sections[n-1].trouble = head, store.Trouble{}
+	} else if err := s.addSection(&section{next: head, pos: top + 1, fromHead: true, stop: k.head}); err != nil {
+		return err
+	}
+	k.head = head
+	return nil
+}
+
+// addSection schedules a section, unless the store has no older ad that the section could affect.
+func (s *session) addSection(sec *section) error {
+	if _, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, sec.pos); err != nil || !ok {
+		return err
+	}
+	sec.contexts, sec.providers = make(map[[16]byte]bool), make(map[peer.ID]bool)
+	k := s.w.skim
+	if len(k.sections) > maxScans {
+		k.sections = slices.Delete(k.sections, 0, 1)
+	}
+	k.sections = append(k.sections, sec)
+	return nil
+}
+
+// skimOnce works on the first section that is due, and reports whether there was one.
+func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
+	scans, err := s.loadStopAds()
+	if err != nil || len(scans) == 0 && s.w.skim == nil {
+		return false, err
+	}
+	k := s.startSkim()
+	for _, sc := range scans {
+		if !k.cursors[sc.Pos] {
+			if err := s.addSection(&section{next: sc.Next, pos: sc.Pos}); err != nil {
+				return false, err
+			}
+			k.cursors[sc.Pos] = true
+		}
+	}
+	n := slices.IndexFunc(k.sections, func(sec *section) bool { return !sec.trouble.Next.After(time.Now()) })
+	if n < 0 {
+		return false, nil
+	}
+	for _, older := range k.sections[:n] {
+		older.overtaken = older.overtaken || older.fromHead && k.sections[n].fromHead
+	}
+	done, err := k.sections[n].run(ctx, s)
+	if done {
+		k.sections = slices.Delete(k.sections, n, n+1)
+	}
+	return true, err
+}
+
+// run skims until the section is done, an ad cannot be loaded, or the session has other work.
+func (sec *section) run(ctx context.Context, s *session) (done bool, err error) {
+	s.prefetcher.unlistedAds = 0
+	stopsAt := func(ad cid.Cid) (bool, error) {
+		if !ad.Defined() || ad == sec.stop {
+			return true, nil
+		}
+		return s.isKnown(ad)
+	}
+	for n := 0; !done && (n < minWalkAds || !s.shouldYield()); n++ {
+		ad, _, err := s.prefetcher.loadAd(ctx, sec.next, stopsAt)
+		if err != nil {
+			return false, sec.handleLoadError(ctx, s, err)
+		}
+		s.chargeQuota(1, 0)
+		if err := sec.apply(s, ad); err != nil {
+			return false, err
+		}
+		if done, err = stopsAt(ad.PreviousID); err != nil {
+			return false, err
+		}
+		sec.next, sec.started, sec.trouble = ad.PreviousID, true, store.Trouble{}
+		if !sec.fromHead {
+			sec.pos--
+		}
+	}
+	return done, nil
+}
+
+// handleLoadError schedules a retry of the section. It returns only errors that end the session.
+func (sec *section) handleLoadError(ctx context.Context, s *session, err error) error {
+	kind, now := kindOf(err), time.Now()
+	if ctx.Err() != nil || kind == kindLocal {
+		return errors.Join(err, ctx.Err())
+	}
+	sec.trouble = nextTrouble(sec.trouble, err, kind, now, s.i.cfg.RetryMin, s.i.cfg.RetryMax)
+	return s.i.cfg.Store.SetError(s.publisher, "looking for removals: "+err.Error(), now)
+}
+
+// apply applies the ad at sec.next to the existing records. It ignores an invalid ad, which a later walk will reject.
+func (sec *section) apply(s *session, ad *schema.Advertisement) error {
+	provider, err := ad.ProviderID()
+	if err != nil || ad.CheckIngest() != nil {
+		return nil
+	}
+	held, err := s.i.inventory.HasRecord(provider, ad.ContextID)
+	if err != nil {
+		return err
+	}
+	change := bulk.UnrecordedAd{
+		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Remove: held && ad.IsRm,
+	}
+	if !sec.overtaken && len(sec.contexts)+len(sec.providers) < maxSkimUpdates {
+		if held && !ad.IsRm && !sec.contexts[contextOf(ad)] {
+			change.Metadata = ad.Metadata
+		}
+		if !sec.providers[provider] {
+			change.Addrs = validAddrs(ad.Addresses)
+		}
+	}
+	if !change.Remove && len(change.Metadata) == 0 && len(change.Addrs) == 0 {
+		return nil
+	}
+	if _, err := s.validateAd(ad); err != nil {
+		return nil
+	}
+	if err := s.i.inventory.ApplyUnrecorded(change); err != nil {
+		return err
+	}
+	if len(change.Metadata) > 0 {
+		sec.contexts[contextOf(ad)] = true
+	}
+	if len(change.Addrs) > 0 {
+		sec.providers[provider] = true
+	}
+	return nil
+}

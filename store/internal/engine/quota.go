@@ -1,0 +1,191 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store/internal/database"
+)
+
+// This file keeps the store within a disk quota. Polling the size would not suffice: ingest can write many megabytes between two
+// polls, and flushes and compactions need further space after the last write.
+//
+//  1. The usage is the size of the tables, plus a reserve in which compactions can rewrite them.
+//  2. Each measurement grants writers a budget that fits even after it has been flushed and compacted. The writer that finds the budget
+//     exhausted measures again, and the others wait. Far from the limits, the background task always renews the budget first.
+//  3. Near a limit, a measurement empties the log. It also compacts a small store before it concludes that the limit is reached.
+//  4. At the limits, the store rejects content, and then newly found advertisements. Other writes, such as removals, are never rejected.
+
+const (
+	// logExpansion is the disk space that one logged byte may need: itself, two bytes in a sparse table, and two in that table's copy.
+	logExpansion = 5
+	// smallStoreBytes is the size up to which a single compaction may rewrite the whole store.
+	smallStoreBytes = 512 << 20
+	// The usage may pass a limit by 1/overshootDivisor of the quota. Otherwise the budgets would shrink without ever reaching it.
+	overshootDivisor = 64
+	// The smallest budget is 1/stepDivisor of the quota, within these bounds.
+	stepDivisor  = 256
+	minStepBytes = 4 << 10
+	maxStepBytes = 16 << 20
+	// A small store is compacted again only when it has grown by 1/regrowthDivisor, and by minRegrowthBytes.
+	regrowthDivisor  = 16
+	minRegrowthBytes = 16 << 10
+)
+
+// compactionBytes estimates the most space that the running compactions of a store need. In a large store, they rewrite a few
+// hundred megabytes of tables, and one of the 256 regions of the index.
+func compactionBytes(tables int64) int64 { return min(tables, smallStoreBytes+tables/128) }
+
+// footprint is a measurement of the store, in bytes.
+type footprint struct {
+	tables    int64
+	unflushed int64 // the log, and bulk loads that may still be in memory
+}
+
+// reserve exceeds what compactions need, so that a full store has room to log removals.
+func (f footprint) reserve() int64 { return compactionBytes(f.tables) * 5 / 4 }
+
+func (f footprint) usage() int64 { return f.tables + f.reserve() }
+
+// budget returns the number of bytes that may be logged before the next measurement.
+func (f footprint) budget(limits *bulk.QuotaLimits) int64 {
+	room := limits.Total - f.tables - compactionBytes(f.tables)
+	for _, limit := range []int64{limits.Content, limits.Chains} {
+		if f.usage() < limit {
+			room = min(room, limit-f.usage()+limits.Total/overshootDivisor)
+		}
+	}
+	return room/logExpansion - f.unflushed
+}
+
+// quota implements bulk.Quota.
+type quota struct {
+	s      *DB
+	limits atomic.Pointer[bulk.QuotaLimits] // nil if there is no quota
+	last   atomic.Pointer[footprint]
+
+	written    atomic.Int64 // bytes logged or loaded so far
+	writeUntil atomic.Int64 // the value of written at which the budget is exhausted
+	loaded     atomic.Int64 // bytes that have bypassed the log since it was last emptied
+	noContent  atomic.Bool
+	full       atomic.Bool
+
+	putting   wait.Mutex // serializes writers of postings, so that only one can overdraw the budget
+	measuring wait.Mutex
+	compacted int64 // the smallest size of the tables since the last compaction; guarded by measuring
+}
+
+// SetLimits implements bulk.Quota.
+func (q *quota) SetLimits(limits bulk.QuotaLimits) {
+	if q.limits.Swap(&limits) == nil && q.s.Enter() == nil {
+		defer q.s.Exit()
+		q.AwaitBudget()
+	}
+}
+
+// Usage implements bulk.Quota.
+func (q *quota) Usage() (needed, reserved int64) {
+	f := q.last.Load()
+	if f == nil {
+		return 0, 0
+	}
+	return f.usage() + f.unflushed, f.reserve()
+}
+
+// Full implements bulk.Quota.
+func (q *quota) Full() bool { return q.full.Load() }
+
+// StepBytes implements bulk.Quota.
+func (q *quota) StepBytes() int {
+	limits := q.limits.Load()
+	if limits == nil {
+		return maxStepBytes
+	}
+	return int(min(max(limits.Total/stepDivisor, minStepBytes), maxStepBytes))
+}
+
+// Exhausted reports whether a writer must call AwaitBudget.
+func (q *quota) Exhausted() bool {
+	return q.limits.Load() != nil && q.written.Load() >= q.writeUntil.Load()
+}
+
+// AwaitBudget renews the budget if it is exhausted. The caller must have called Enter, and must hold no other lock of the engine.
+func (q *quota) AwaitBudget() {
+	if !q.Exhausted() {
+		return
+	}
+	q.measuring.Lock()
+	defer q.measuring.Unlock()
+	if q.Exhausted() {
+		_ = q.renew(context.Background()) // the write reports a failed disk, and the databases report damage
+	}
+}
+
+// AdmitContent is like AwaitBudget, and returns ErrFrozen if there is no room for content.
+func (q *quota) AdmitContent() error {
+	q.AwaitBudget()
+	if q.noContent.Load() {
+		return ErrFrozen
+	}
+	return nil
+}
+
+// PutContent calls put, which must write at most StepBytes of postings, if AdmitContent allows it.
+func (q *quota) PutContent(put func() error) error {
+	if q.limits.Load() == nil {
+		return put()
+	}
+	q.putting.Lock()
+	defer q.putting.Unlock()
+	if err := q.AdmitContent(); err != nil {
+		return err
+	}
+	return put()
+}
+
+// Refresh measures the store now, if it has a quota.
+func (q *quota) Refresh(ctx context.Context) error {
+	if q.limits.Load() == nil {
+		return nil
+	}
+	q.measuring.Lock()
+	defer q.measuring.Unlock()
+	return q.renew(ctx)
+}
+
+// renew measures the store, shrinks it if necessary, and grants a new budget, even after an error. The caller holds q.measuring.
+func (q *quota) renew(ctx context.Context) (err error) {
+	s, limits, step := q.s, q.limits.Load(), int64(q.StepBytes())
+	f, written := q.measure()
+	if q.compacted == 0 || f.tables < q.compacted {
+		q.compacted = f.tables
+	}
+	if f.budget(limits) < step && f.unflushed >= step/2 && s.Disk.Err() == nil {
+		err = errors.Join(s.Log.Rotate(), s.TruncateLog(ctx, true))
+		f, written = q.measure()
+	}
+	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
+	if grown && f.usage()+f.unflushed >= limits.Content && f.tables <= smallStoreBytes && s.Disk.Err() == nil {
+		err = errors.Join(err, s.Index.Compact(ctx), s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false))
+		f, written = q.measure()
+		q.compacted = f.tables
+	}
+	q.last.Store(&f)
+	q.noContent.Store(f.usage() >= limits.Content)
+	q.full.Store(f.usage() >= limits.Chains || q.full.Load() && q.noContent.Load())
+	q.writeUntil.Store(written + max(f.budget(limits), step))
+	return err
+}
+
+// measure returns the store's footprint, and a value of q.written that the footprint includes.
+func (q *quota) measure() (f footprint, written int64) {
+	written = q.written.Load()
+	_ = q.s.Log.Flush() // Size omits buffered frames; the next write reports an error
+	memtables := OffHeapBytes(q.s.Config.MemoryBytes)
+	f.unflushed = q.s.Log.Size() + min(q.loaded.Load(), memtables)
+	f.tables = database.LiveBytes(q.s.Rows.Metrics()) + q.s.Index.LiveBytes()
+	return f, written
+}
