@@ -2,6 +2,7 @@ package ingest
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -19,8 +20,8 @@ const (
 	minQuotaPause = 10 * time.Second
 )
 
-// Allowance is the ingest quota of each publisher, as an hourly rate. Zero means no limit. A publisher may use one
-// minute's worth in a burst.
+// Allowance is the ingest quota of each publisher, as an hourly rate. Zero means no limit. A publisher may use a whole
+// hour's worth in a burst, and the quota then refills continuously.
 type Allowance struct {
 	AdsAnHour   int64 // new ads per hour
 	BytesAnHour int64 // bytes fetched per hour
@@ -66,20 +67,36 @@ func (a *allowances) charge(publisher peer.ID, ads, bytes int64) error {
 		}
 		r := u.limiter.ReserveN(now, int(min(u.n, int64(u.limiter.Burst()))))
 		if d := r.DelayFrom(now); d > 0 {
-			until := now.Add(max(d, minQuotaPause))
-			return &overAllowance{fmt.Errorf(
-				"%w of %d %s per hour; ingest resumes at %s", errOverBudget, u.limit, u.what, until.UTC().Format(time.RFC3339)), until}
+			return newOverAllowance(u.limit, u.what, d)
 		}
 	}
 	return nil
 }
 
+// checkAds returns an *overAllowance if the publisher's quota has no room for another ad. It charges nothing.
+func (a *allowances) checkAds(publisher peer.ID) error {
+	if a.limit.AdsAnHour <= 0 {
+		return nil
+	}
+	missing := 1 - a.byPublisher.Of(publisher).ads.Tokens()
+	if missing <= 0 {
+		return nil
+	}
+	return newOverAllowance(a.limit.AdsAnHour, "ads", time.Duration(missing/float64(a.limit.AdsAnHour)*float64(time.Hour)))
+}
+
+func newOverAllowance(limit int64, unit string, pause time.Duration) error {
+	until := time.Now().Add(max(pause, minQuotaPause))
+	err := fmt.Errorf("%w of %d %s per hour; ingest resumes at %s", errOverBudget, limit, unit, until.UTC().Format(time.RFC3339))
+	return &overAllowance{err, until}
+}
+
 // hourlyLimiter returns a limiter that allows n tokens per hour. If n is not positive, there is no limit. The burst
-// size is one minute's worth of tokens, but at least minBurst, so that the largest single item can pass.
+// size is one hour's worth of tokens, but at least minBurst, so that the largest single item can pass.
 func hourlyLimiter(n, minBurst int64) *rate.Limiter {
 	limit := rate.Limit(float64(n) / time.Hour.Seconds())
 	if n <= 0 {
 		limit = rate.Inf
 	}
-	return rate.NewLimiter(limit, int(max(n/int64(time.Hour/time.Minute), minBurst)))
+	return rate.NewLimiter(limit, int(min(max(n, minBurst), math.MaxInt)))
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestQuotaIsAnAverage checks that a publisher may use one minute's quota in a burst, but cannot exceed the average rate over an
-// hour.
+// TestQuotaIsAnAverage checks that a publisher may use one hour's quota in a burst, and then cannot exceed the average rate.
 func TestQuotaIsAnAverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAllowances(Allowance{AdsAnHour: 3600})
@@ -30,9 +29,9 @@ func TestQuotaIsAnAverage(t *testing.T) {
 				t.Fatalf("another publisher pays too: %v", err)
 			}
 		}
-		// The upper bound allows for the initial burst of 60 ads, and for one extra ad per pause.
-		if ads < 3600 || ads > 3600+60+400 {
-			t.Errorf("%d ads in an hour, want some 3600", ads)
+		// The bounds allow for the initial burst, and for one extra ad per pause.
+		if ads < 2*3600-20 || ads > 2*3600+400 {
+			t.Errorf("%d ads in an hour, want about 7200", ads)
 		}
 	})
 }
@@ -52,12 +51,12 @@ func TestQuotaOfBytesAdmitsCompleteBlock(t *testing.T) {
 func TestQuotaPausesPublisherWithReason(t *testing.T) {
 	c, ads := longChain(t, 40)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // one minute's quota allows a burst of 10 ads
+	n.i.allowances = newAllowances(Allowance{AdsAnHour: 10})
 	n.know(c)
 	n.notify(c, c.head)
 	n.until("the pause has a reason", func() bool {
 		text, _ := n.store.PublisherError(c.id())
-		return strings.Contains(text, "exceeded its quota of 600 ads per hour")
+		return strings.Contains(text, "exceeded its quota of 10 ads per hour")
 	})
 	for range 5 {
 		n.notify(c, c.head)
@@ -78,7 +77,24 @@ func TestQuotaPausesPublisherWithReason(t *testing.T) {
 	if st, ok, err := n.store.AdState(ads[0]); err != nil || ok {
 		t.Errorf("the oldest ad is %v, %v", st.Verdict, err)
 	}
-	if p := n.store.Progress(c.id()); p.Pending+p.AppliedCount == 0 {
-		t.Error("nothing was taken on before the pause")
+	if p := n.store.Progress(c.id()); p.Pending != 0 || p.AppliedCount != 10 {
+		t.Errorf("got %d applied and %d pending ads, want all 10 within the quota applied", p.AppliedCount, p.Pending)
+	}
+}
+
+func TestPublisherWithinItsHourlyQuotaIsNotPaused(t *testing.T) {
+	c, _ := longChain(t, 40)
+	n := openNode(t, vfs.NewMem(), c)
+	n.i.allowances = newAllowances(Allowance{AdsAnHour: 40})
+	n.sync(c)
+	if mark := n.store.Progress(c.id()).Mark.Ad; mark != c.head {
+		t.Errorf("the checkpoint is %v, want the head", mark)
+	}
+
+	a := newAllowances(Allowance{BytesAnHour: 100 << 20})
+	for used := range 100 {
+		if err := a.charge("p", 0, 1<<20); err != nil {
+			t.Fatalf("after %d of 100 MiB: %v", used, err)
+		}
 	}
 }

@@ -143,6 +143,9 @@ func (w *walk) run(ctx context.Context) error {
 		case n >= minWalkAds && s.shouldYield():
 			return w.flush(ctx, false)
 		}
+		if over := s.i.allowances.checkAds(s.publisher); over != nil {
+			return w.pause(ctx, over)
+		}
 		ad, block, err := w.load(loading, interrupt)
 		if err != nil && loading.Err() != nil && ctx.Err() == nil {
 			return w.flush(ctx, false)
@@ -157,6 +160,16 @@ func (w *walk) run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// pause ends a walk whose publisher has used up its quota of ads. The session still applies the ads that are within the quota. A walk
+// from the head does not fail its sync request: it leaves a cursor, and the walk that resumes there reports the pause.
+func (w *walk) pause(ctx context.Context, over error) error {
+	if err := w.flush(ctx, false); err != nil || w.fromHead {
+		return err
+	}
+	w.s.i.metrics.overAllowance.Inc()
+	return unreachableError{over}
 }
 
 // scanBatchAds returns the number of ads that a walk stores at a time. It is below scanBatch only if the disk quota is small.
