@@ -28,19 +28,29 @@ var errMirrorSkipped = errors.New("the mirror is too slow")
 // mirrorGate keeps reads of Config.MirrorFrom from delaying ingest. It accounts for the time that is wasted on errors,
 // misses and slow responses, and bypasses the mirror while that time exceeds a budget. A bypassed mirror that still
 // works remains in use for publishers that fail.
+//
+// Errors and slow responses concern the whole mirror, so all publishers share one budget for them. A missing or corrupt file says
+// nothing about other chains. Each publisher has its own budget for those, which a hit restores.
 type mirrorGate struct {
-	mu        sync.Mutex
-	overdue   int       // abandoned reads that are still running
-	opensAt   time.Time // when the wasted time is within the budget again
-	chargedTo time.Time // concurrent reads are charged only once for the time before this
-	failed    bool      // the last read failed
-	slow      bool      // the last read took longer than mirrorWait
+	mu      sync.Mutex // also guards the publishers' budgets
+	shared  wasteBudget
+	overdue int  // abandoned reads that are still running
+	failed  bool // the last read failed
+	slow    bool // the last read took longer than mirrorWait
 }
 
-func (g *mirrorGate) isOpen() bool {
+// wasteBudget accounts for wasted time. The zero value is a full budget.
+type wasteBudget struct {
+	opensAt   time.Time // when the wasted time is within the budget again
+	chargedTo time.Time // concurrent reads are charged only once for the time before this
+}
+
+// isOpen reports whether the mirror is used for the publisher that has the given budget.
+func (g *mirrorGate) isOpen(misses *wasteBudget) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.overdue == 0 && !time.Now().Before(g.opensAt)
+	now := time.Now()
+	return g.overdue == 0 && !now.Before(g.shared.opensAt) && !now.Before(misses.opensAt)
 }
 
 // works reports whether the mirror is expected to respond, however slowly.
@@ -50,23 +60,24 @@ func (g *mirrorGate) works() bool {
 	return !g.failed && (g.slow || g.overdue == 0)
 }
 
-// charge records the time since start as wasted. The caller holds mu.
-func (g *mirrorGate) charge(start time.Time) {
+// charge records the time since start as wasted.
+func (b *wasteBudget) charge(start time.Time) {
 	now := time.Now()
-	wasted := min(now.Sub(start), now.Sub(g.chargedTo), mirrorWait)
+	wasted := min(now.Sub(start), now.Sub(b.chargedTo), mirrorWait)
 	if wasted <= 0 {
 		return
 	}
-	g.chargedTo = now
-	if earliest := now.Add(-mirrorWasteShare * mirrorWasteBurst); g.opensAt.Before(earliest) {
-		g.opensAt = earliest
+	b.chargedTo = now
+	if earliest := now.Add(-mirrorWasteShare * mirrorWasteBurst); b.opensAt.Before(earliest) {
+		b.opensAt = earliest
 	}
-	g.opensAt = g.opensAt.Add(mirrorWasteShare * wasted)
+	b.opensAt = b.opensAt.Add(mirrorWasteShare * wasted)
 }
 
 // mirrorRead is one read of a block from the mirror.
 type mirrorRead struct {
 	get     func() ([]byte, error)
+	misses  *wasteBudget  // the publisher's budget
 	needed  bool          // the publisher has failed
 	healthy time.Duration // a successful read wastes only the time beyond this
 }
@@ -77,7 +88,7 @@ func (g *mirrorGate) read(ctx context.Context, r mirrorRead) ([]byte, error) {
 	limit := mirrorWait
 	if r.needed && g.works() {
 		limit = mirrorLongWait
-	} else if !g.isOpen() {
+	} else if !g.isOpen(r.misses) {
 		return nil, errMirrorSkipped
 	}
 	var block []byte
@@ -93,8 +104,7 @@ func (g *mirrorGate) read(ctx context.Context, r mirrorRead) ([]byte, error) {
 		if abandoned {
 			g.overdue--
 		}
-		responded := err == nil || errors.Is(err, mirror.ErrNotFound) || errors.Is(err, mirror.ErrCorrupt)
-		g.failed = !responded || errors.Is(err, mirror.ErrSuspended)
+		g.failed = err != nil && !isMirrorMiss(err)
 		g.slow = time.Since(start) >= mirrorWait
 	}()
 	select {
@@ -110,13 +120,21 @@ func (g *mirrorGate) read(ctx context.Context, r mirrorRead) ([]byte, error) {
 		abandoned = true
 		g.overdue++
 		g.failed = g.failed || limit == mirrorLongWait
-		g.charge(start)
+		g.shared.charge(start)
 		return nil, fmt.Errorf("%w: no block within %s", errMirrorSkipped, limit)
 	case limit == mirrorLongWait: // there was no faster source
 	case err == nil:
-		g.charge(start.Add(r.healthy))
+		g.shared.charge(start.Add(r.healthy))
+		*r.misses = wasteBudget{}
+	case isMirrorMiss(err):
+		r.misses.charge(start)
 	default:
-		g.charge(start)
+		g.shared.charge(start)
 	}
 	return block, err
+}
+
+// isMirrorMiss reports whether the mirror has responded, but has no usable file.
+func isMirrorMiss(err error) bool {
+	return (errors.Is(err, mirror.ErrNotFound) || errors.Is(err, mirror.ErrCorrupt)) && !errors.Is(err, mirror.ErrSuspended)
 }

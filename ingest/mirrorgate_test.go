@@ -22,7 +22,7 @@ func TestMirrorGateLimitsTheDelayOfIngest(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var gate mirrorGate
-			r := mirrorRead{healthy: mirrorAdTime, get: func() ([]byte, error) {
+			r := mirrorRead{healthy: mirrorAdTime, misses: new(wasteBudget), get: func() ([]byte, error) {
 				time.Sleep(tc.delay)
 				return nil, tc.err
 			}}
@@ -41,8 +41,32 @@ func TestMirrorGateLimitsTheDelayOfIngest(t *testing.T) {
 				t.Errorf("%s: got %v, want the block that the publisher does not serve", name, err)
 			}
 			time.Sleep(2 * time.Hour)
-			if !gate.isOpen() {
+			if !gate.isOpen(r.misses) {
 				t.Errorf("%s: the mirror is never tried again", name)
+			}
+		})
+	}
+}
+
+// One chain is missing from the mirror. Another lacks every second file, because storetheindex does not mirror ads without entries.
+func TestMirrorMissesDoNotHideTheFilesThatExist(t *testing.T) {
+	for _, miss := range []error{mirror.ErrNotFound, mirror.ErrCorrupt} {
+		synctest.Test(t, func(t *testing.T) {
+			var gate mirrorGate
+			var missing, mirrored wasteBudget
+			read := func(chain *wasteBudget, result error) error {
+				_, err := gate.read(t.Context(), mirrorRead{healthy: mirrorAdTime, misses: chain, get: func() ([]byte, error) {
+					time.Sleep(50 * time.Millisecond)
+					return nil, result
+				}})
+				return err
+			}
+			for n := range 1000 {
+				_ = read(&missing, miss)
+				_ = read(&mirrored, miss)
+				if err := read(&mirrored, nil); err != nil {
+					t.Fatalf("file %d: got %v, want it from the mirror", n, err)
+				}
 			}
 		})
 	}

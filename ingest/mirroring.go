@@ -140,7 +140,7 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, error) {
 // readMirror reads block c through the gate, and records the result. A missing file is not a failure.
 func (s *session) readMirror(ctx context.Context, c cid.Cid, r mirrorRead) ([]byte, error) {
 	i := s.i
-	r.needed = s.needsMirror.Load()
+	r.needed, r.misses = s.needsMirror.Load(), &s.st.mirrorMisses
 	block, err := i.mirrorGate.read(ctx, r)
 	switch {
 	case err == nil:
@@ -182,7 +182,7 @@ func (s *session) fetchMirrored(
 // not used.
 func (s *session) prefersMirror() bool {
 	i := s.i
-	return i.cfg.MirrorFrom != nil && i.mirrorGate.works() && (s.needsMirror.Load() || i.mirrorGate.isOpen())
+	return i.cfg.MirrorFrom != nil && i.mirrorGate.works() && (s.needsMirror.Load() || i.mirrorGate.isOpen(&s.st.mirrorMisses))
 }
 
 // mirrorHead queues an update of the head of the publisher's chain in the mirror. The head is the newest ad that is done

@@ -140,7 +140,7 @@ func TestMirrorThatIsBypassedStillServesWhatThePublisherLost(t *testing.T) {
 		c.withhold(lost)
 		n := openNode(t, vfs.NewMem(), c)
 		n.i.cfg.MirrorFrom = from
-		n.i.mirrorGate.opensAt = time.Now().Add(time.Hour)
+		n.i.mirrorGate.shared.opensAt = time.Now().Add(time.Hour)
 		n.sync(c)
 		n.wantFound(testMultihashes(t, "a", 30), "a")
 	}
