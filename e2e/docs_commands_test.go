@@ -180,7 +180,7 @@ func (s *sandbox) read(out string) {
 	}
 }
 
-var poolCommand = regexp.MustCompile(`(signpost pool .*) --data DIR`)
+var poolCommand = regexp.MustCompile(`(signpost (?:pool|policy) .*|--whole-pool) --data DIR`)
 
 // forSeparateDaemons rewrites commands that assume "signpost serve" so that they work with separate daemons. It follows "Commands for
 // separate daemons" in doc/reference/pools.md. The --data flag needs a join token, which the pools of these tests do not have.

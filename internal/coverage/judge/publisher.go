@@ -60,6 +60,9 @@ func Publisher(readings []Reading, numUnreported int, admissions ...Admission) J
 	if o.Finds == Some || numUnreported == 0 {
 		j.Finds = o.Finds
 	}
+	if o.Deleted && o.Finds != Some {
+		j.Finds = None // frontends hide what an unresponsive indexer still has
+	}
 	if !j.State.Found() && o.Walking {
 		j.Gap, j.Missing = true, 0
 	}
@@ -194,6 +197,7 @@ func combinedObstacles(readings []Reading) (all admin.Obstacles) {
 		}
 		all.ByPolicy = all.ByPolicy || o.ByPolicy
 		all.Hidden = all.Hidden || o.Hidden
+		all.Deleted = all.Deleted || o.Deleted
 		all.Responds = all.Responds || o.Responds
 		all.Walking = all.Walking || o.Walking
 		all.Retrying = all.Retrying || o.Retrying
