@@ -23,7 +23,6 @@ var notUnderServe = map[string]string{
 	"signpost import /var": "it needs the data of storetheindex, and calls no pool; e2e/interop runs it",
 	"signpost ad skip":     "it needs a stuck advertisement; TestCommandsFindTheRightMember runs it on three machines",
 	"signpost ad requeue":  "it needs a skipped advertisement; TestCommandsFindTheRightMember runs it on three machines",
-	"signpost announce …":  "it abbreviates the command of providers.md",
 }
 
 var (
