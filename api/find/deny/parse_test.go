@@ -209,8 +209,8 @@ func TestParseManualExample(t *testing.T) {
 	if m == nil {
 		t.Fatal("no example")
 	}
-	if got := parsed(t, string(m[1])).counts(); got != (counts{2, 1, 1, 1}) {
-		t.Errorf("%v", got)
+	if got := parsed(t, string(m[1])).counts(); got != (counts{2, 1, 0, 0}) {
+		t.Errorf("got the counts %v, want two multihashes and one double hash", got)
 	}
 }
 

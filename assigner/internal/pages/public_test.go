@@ -80,7 +80,8 @@ func TestPublicViewHasOnlyListedFields(t *testing.T) {
 		strings.Join(hidden[page.Pool](t), " "): ".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups " +
 			".Assigners.PartialShare .Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Measured " +
 			".Planned .Problems .Proposals .Rest .Spare .Steps.Last .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
-			".Vitals.AskedSlowest .Vitals.AskedSlowestSeconds .Vitals.FailedShare .Vitals.FailureCause .Vitals.PartialShare",
+			".Vitals.AskedSlowest .Vitals.AskedSlowestSeconds .Vitals.FailedShare .Vitals.FailureCause .Vitals.FallbackHits " +
+			".Vitals.LocalHits .Vitals.PartialShare",
 		strings.Join(hidden[page.Detail](t), " "): ".Actions .Bound .Explained .Next .Refused .Underway .Whole .Wished",
 		strings.Join(hidden[page.Turn](t), " "):   ".By .Reason",
 	} {
