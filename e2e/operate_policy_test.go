@@ -42,23 +42,6 @@ func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
 	}
 }
 
-// Content stays indexed when its delegation ends, so it must still be able to move.
-func TestEndOfADelegationDoesNotStallADrain(t *testing.T) {
-	t.Parallel()
-	p, agent, customer := startPool(t, workDir(t), 2), newChain(t, "agent"), newChain(t, "customer").id
-	agent.addFor(customer, "delegated")
-	commandOK(t, "policy", "publish", customer.String(), agent.id.String(), "--admin", p.admin)
-	agent.announce(p.announce)
-	p.awaitState(t, agent.id, "indexed", "Clients find all of its content.")
-	commandOK(t, "policy", "publish", customer.String(), "--reset", "--admin", p.admin)
-	if err := containsText(command(t, "store", "remove-provider", customer.String(), "--admin", p.admin).stderr, "add --whole-pool"); err != nil {
-		t.Error(err)
-	}
-	commandOK(t, "pool", "drain", p.owner(t, agent.id).ID, "--admin", p.admin)
-	eventually(t, "the drain ends", func() error { return containsText(p.command(t, "list").stdout, " drained ") })
-	awaitFound(t, p.frontend, "delegated")
-}
-
 func TestAlertsWhenPoliciesDiffer(t *testing.T) {
 	t.Parallel()
 	p := &pool{dir: workDir(t)}
@@ -73,6 +56,9 @@ func TestAlertsWhenPoliciesDiffer(t *testing.T) {
 		commandOK(t, "policy", "block", provider, "--admin", strict.Admin)
 	}, map[string]string{"assigner": "policy-differs"})
 	f.fires(t, p.dir, map[string][]string{"SignpostPolicyDiffers": {"assigner"}})
+	if err := containsText(command(t, "store", "remove-provider", provider, "--admin", p.admin).stderr, "add --whole-pool"); err != nil {
+		t.Error(err)
+	}
 	commandOK(t, "policy", "block", provider, "--admin", p.admin)
 	o.untilHealthy()
 }

@@ -7,9 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -122,5 +126,27 @@ func TestOwnPolicyOfAnIndexerStaysUntilThePoolAllows(t *testing.T) {
 		w.do("wait 10s")
 		w.must(i1.finds(p.live()...))
 		w.must(expect(w.differingRules() == "", "got %q, want no difference", w.differingRules()))
+	})
+}
+
+// Content stays indexed when its delegation ends. A new owner would reject its advertisements, so it must wait for a copy.
+func TestDrainKeepsTheContentOfAnEndedDelegation(t *testing.T) {
+	run(t, "indexers=1 replicas=1 assigners=1 frontends=1", func(w *world) {
+		agent, customer, operator := w.publisher("p1"), w.publisher("p2"), w.primary().operator()
+		w.ok(operator.ChangeProvider(w.ctx, customer.id, "delegate", []peer.ID{agent.id}, assigner.Wish{}))
+		key := digest("delegated")
+		block, err := (&schema.EntryChunk{Entries: []multihash.Multihash{key}}).Encode(schema.DagCBOR)
+		w.must(err)
+		// The model expects each publisher to be its own provider, so it must ignore this record.
+		r := &record{publisher: customer, name: "delegated", multihashes: []multihash.Multihash{key}, unspecified: true}
+		agent.push(r, schema.Advertisement{Provider: customer.id.String(), Entries: agent.blocks.Put(block, schema.DagCBOR), Metadata: bitswap})
+		w.do("publish p1 1; wait 20s; at a1 add i2; wait 10s; cut i2 i1")
+		w.ok(operator.ChangeProvider(w.ctx, customer.id, "undelegate", nil, assigner.Wish{}))
+
+		w.machine("i1").drain()
+		w.do("wait 1m; mend i2")
+		w.machine("i1").retire(2 * time.Minute)
+		w.do("wait 10s")
+		w.must(w.machine("f1").answers(key, http.StatusOK, nil))
 	})
 }

@@ -71,11 +71,12 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		return cp
 	}
 	all, anyFailed := c.AskMembers(ctx, AskTimeout, wanted)
+	forbidden, findable := c.forbiddenContent(wanted)
 	had := make(map[peer.ID]bool)
 	for n, from := range all {
 		slow := slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
-			if slow && p.Left == 0 && !c.PublisherUnavailable(p.Publisher) {
+			if slow && p.Left == 0 && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
 				continue // fetching from the publisher is faster than copying
 			}
 			if had[p.Publisher] = true; n == 0 {
@@ -90,6 +91,7 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		case ctx.Err() != nil || w.OnlyLeft && anyFailed: // a member that did not respond may have the content, so wait
 		case had[w.Publisher]:
 			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, true)
+		case findable[w.Publisher] && anyFailed: // fetching would drop content that lookups find at a member that did not respond
 		case w.OnlyLeft:
 			err = bulk.Of(c.cfg.Store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
 		default:
@@ -106,6 +108,22 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		c.planFailures.End()
 	}
 	return cp
+}
+
+// forbiddenContent returns the publishers with a provider whose advertisements the policy now rejects, so that only a copy keeps its
+// content. findable has those for which such a provider is not blocked.
+func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map[peer.ID]bool) {
+	forbidden, findable = make(map[peer.ID]bool), make(map[peer.ID]bool)
+	providers, _ := c.cfg.Store.ProvidersByPublisher() // health reports an unreadable store
+	for _, p := range wanted {
+		for _, provider := range providers[p.Publisher] {
+			if !c.cfg.Policy.MayPublish(p.Publisher, provider) {
+				forbidden[p.Publisher] = true
+				findable[p.Publisher] = findable[p.Publisher] || c.cfg.Policy.Allowed(provider)
+			}
+		}
+	}
+	return forbidden, findable
 }
 
 // slowerThanFetching reports whether copying the content that a pool member offers would take longer than fetching it
