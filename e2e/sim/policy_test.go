@@ -18,7 +18,7 @@ const blockedWithin = 10 * time.Second
 type poolBlock struct {
 	since   time.Time
 	deletes bool
-	// witnesses has the indexers that were working at that time, and their processes.
+	// witnesses has the indexers that had been working for a while at that time, and their processes.
 	witnesses map[*machine]*process
 }
 
@@ -35,7 +35,7 @@ func (w *world) blockInPool(c *assigner.Client, p *publisher, action string) {
 	defer w.mu.Unlock()
 	p.block = &poolBlock{since: time.Now(), deletes: action == "delete", witnesses: make(map[*machine]*process)}
 	for _, m := range w.members() {
-		if !w.isImpaired(m) && !w.isCutOff(m) {
+		if !w.isImpaired(m) && min(time.Since(m.impaired), time.Since(m.proc.started)) > blockedWithin {
 			p.block.witnesses[m] = m.proc
 		}
 	}
