@@ -287,6 +287,16 @@ func (s *session) laneLimit() int {
 	return limit + s.fresh
 }
 
+// quotaLanes returns the limit that the disk quota puts on the number of lanes. Ads that are unfinished at a freeze take up space but
+// cannot be found, so they must be a small part of the quota. The limit has no effect from a quota of 4 GiB. The caller must hold mu.
+func (s *session) quotaLanes() int {
+	const (
+		steps    = 8 // a 32nd of the quota
+		minLanes = 2 // so that one slow ad does not stop the others
+	)
+	return max(minLanes, steps*s.i.diskQuota.StepBytes()/max(s.weight, 1))
+}
+
 // addLanes starts more lanes (goroutines that apply ads) if there is work for them.
 func (s *session) addLanes(ctx context.Context) {
 	if s.pub.Load() == nil || s.repair != nil {
@@ -294,7 +304,7 @@ func (s *session) addLanes(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.lanes < s.laneLimit() && s.feed.needsLane(s.lanes) && ctx.Err() == nil {
+	for s.lanes < min(s.laneLimit(), s.quotaLanes()) && s.feed.needsLane(s.lanes) && ctx.Err() == nil {
 		extra := s.lanes > 0
 		if extra && !s.i.lanes.TryAcquire(1) {
 			return // the limit across all publishers is reached
@@ -314,7 +324,7 @@ func (s *session) addLanes(ctx context.Context) {
 func (s *session) nextBatchSize(left bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !left || s.lanes > s.laneLimit() {
+	if !left || s.lanes > min(s.laneLimit(), s.quotaLanes()) {
 		s.lanes--
 		return 0
 	}
