@@ -27,14 +27,15 @@ const (
 
 // ready is the JSON line that a daemon prints when it is ready.
 type ready struct {
-	Ready  bool
-	ID     string
-	Find   string
-	Ingest string
-	Admin  string
-	HTTP   string
-	Relay  string
-	P2P    []string
+	Ready   bool
+	ID      string
+	Find    string
+	Ingest  string
+	Admin   string
+	HTTP    string
+	Relay   string
+	Metrics string
+	P2P     []string
 }
 
 // peerInfo returns the ID and addresses of the daemon's libp2p host.
