@@ -161,8 +161,15 @@ func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
 	}
 	var good []checkedRole
 	for _, s := range all {
-		if err := s.Explain(s.Role.Check(s.Ctx)); err != nil {
+		err := s.Role.Check(s.Ctx)
+		if err == nil {
+			err = checkStart(s.Ctx)
+		}
+		if err := s.Explain(err); err != nil {
 			return fmt.Errorf("%s: %w", s.Role.Name, err)
+		}
+		for _, note := range doubtfulLimits(s.Ctx) {
+			fmt.Fprintf(c.App.ErrWriter, "note: %s: %s\n", s.Role.Name, note)
 		}
 		good = append(good, checkedRole{s.Role.Name, s.Given(), len(s.Command.Flags)})
 	}

@@ -313,6 +313,9 @@ func indexerLive(ix *indexer.Indexer, cfg indexer.Config) settings.Live {
 func (s *service) prepareIndexer(cfg *indexer.Config, inPool bool) (err error) {
 	c := s.c
 	cfg.DataDir, cfg.Logger, cfg.LogLevel = c.String(flagData), s.log, s.level
+	for _, note := range doubtfulLimits(c) {
+		s.log.Warn("check this setting", "problem", note)
+	}
 	setMemory := func() { limitMemory(goMemory(*cfg)) }
 	if cfg.Denylist, err = s.denylist(setMemory); err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/libp2p/go-libp2p/core/crypto"
+
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -18,51 +20,29 @@ var ErrRemoved = errors.New("this machine was removed from the pool; to join aga
 // Open founds a pool, joins one, or resumes a membership, and serves the pool port until Close. It does not change the pool: Run
 // publishes this machine's address and settings.
 func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
-	saved, d, err := readState(cfg.Dir)
-	isMember := d != nil
-	if errors.Is(err, errDamagedState) {
-		if _, tokenErr := os.Stat(cfg.tokenPath()); tokenErr != nil {
-			return nil, fmt.Errorf("%w; join the pool again with --join and --token-file", err)
-		}
-		cfg.Log.Warn("joining the pool again", "err", err)
-		saved = state{}
-	} else if err != nil {
-		return nil, err
-	}
-	d, isNewToken, err := cfg.startingDirectory(d)
+	files, err := cfg.readFiles()
 	if err != nil {
 		return nil, err
 	}
-	key, isNew, err := readIdentity(cfg.Dir)
+	m, err := newMember(cfg, files.key, files.directory)
 	if err != nil {
 		return nil, err
 	}
-	if isMember && isNew {
-		return nil, fmt.Errorf("%s is missing; restore it, or join with an empty data directory", filepath.Join(cfg.Dir, identityFile))
-	}
-	secret, err := cfg.readIndexSecret()
-	if err != nil {
-		return nil, err
-	}
-	m, err := newMember(cfg, key, d)
-	if err != nil {
-		return nil, err
-	}
-	m.saved = saved
-	m.secret.Store(&secret)
+	m.saved = files.saved
+	m.secret.Store(&files.secret)
 	if cfg.Listener != nil {
 		m.serve(ctx)
 	}
 	switch {
-	case isMember:
+	case files.isMember:
 		err = m.resume(ctx)
-	case isNewToken:
+	case files.isNewToken:
 		err = m.foundAlone(ctx)
 	default:
 		err = m.join(ctx)
 	}
 	if err == nil && cfg.Listener != nil {
-		err = m.saveMembership(isMember)
+		err = m.saveMembership(files.isMember)
 	}
 	if err != nil {
 		return nil, errors.Join(err, m.Close())
@@ -73,6 +53,50 @@ func Open(ctx context.Context, cfg Config) (_ *Member, err error) {
 	}
 	m.running.Store(true)
 	return m, nil
+}
+
+// Check returns the error that Open would find in the machine's files. It creates nothing, and contacts no other machine.
+func (cfg Config) Check() error {
+	_, err := cfg.readFiles()
+	return err
+}
+
+// startingFiles is what a machine knows before it contacts others.
+type startingFiles struct {
+	saved                state
+	directory            *Directory
+	key                  crypto.PrivKey
+	secret               []byte
+	isMember, isNewToken bool
+}
+
+func (cfg Config) readFiles() (f startingFiles, err error) {
+	f.saved, f.directory, err = readState(cfg.Dir)
+	f.isMember = f.directory != nil
+	if errors.Is(err, errDamagedState) {
+		if _, tokenErr := os.Stat(cfg.tokenPath()); tokenErr != nil {
+			return f, fmt.Errorf("%w; join the pool again with --join and --token-file", err)
+		}
+		cfg.Log.Warn("joining the pool again", "err", err)
+		f.saved = state{}
+	} else if err != nil {
+		return f, err
+	}
+	if f.directory, f.isNewToken, err = cfg.startingDirectory(f.directory); err != nil {
+		return f, err
+	}
+	var isNewKey bool
+	if f.key, isNewKey, err = readIdentity(cfg.Dir); err != nil {
+		return f, err
+	}
+	if f.isMember && isNewKey {
+		return f, fmt.Errorf("%s is missing; restore it, or join with an empty data directory", filepath.Join(cfg.Dir, identityFile))
+	}
+	f.secret, err = cfg.readIndexSecret()
+	if err == nil && f.isMember && f.secret == nil {
+		err = fmt.Errorf("%s is missing; copy it from another member", cfg.SecretFile)
+	}
+	return f, err
 }
 
 func (cfg Config) tokenPath() string {
@@ -114,9 +138,6 @@ func (cfg Config) startingDirectory(saved *Directory) (d *Directory, isNewToken 
 
 // resume learns what has changed while the machine was down. It does not need any other machine to respond.
 func (m *Member) resume(ctx context.Context) error {
-	if m.IndexSecret() == nil {
-		return fmt.Errorf("%s is missing; copy it from another member", m.cfg.SecretFile)
-	}
 	before := m.Directory()
 	listening, cancel := context.WithTimeout(ctx, contactWait)
 	defer cancel()
