@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
@@ -22,7 +23,7 @@ import (
 // client for connecting to publishers.
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
-		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a},
+		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a}, Enforcer: followingSite{a},
 		Frozen: func() bool { return pages.IngestStopped(a.pool.Members(time.Now())) },
 		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
@@ -43,7 +44,7 @@ func (a *Assigner) openFollower() (err error) {
 }
 
 // followingSite gives package follow access to the pool, so that the pool can keep up with other indexes. It implements
-// follow.Site.
+// follow.Site and follow.Enforcer.
 type followingSite struct{ a *Assigner }
 
 func (s followingSite) Active() bool { return s.a.active() }
@@ -75,6 +76,27 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 		}
 		return p
 	}
+}
+
+func (s followingSite) ChangeDecisions(change func(map[string]string)) error {
+	return s.a.intents.ChangeValues(poolpolicy.UnselectedPrefix, func(values map[string]string) error {
+		change(values)
+		return nil
+	})
+}
+
+func (s followingSite) Stops(publisher peer.ID) bool { return s.a.intents.Policy().Stops(publisher) }
+
+func (s followingSite) HasPublisher(publisher peer.ID) bool {
+	return len(s.a.pool.Having(publisher)) > 0
+}
+
+func (s followingSite) KnowsPublishers() bool {
+	return s.a.pool.Complete() && pool.Unread(s.a.pool.Members(time.Now())) == 0
+}
+
+func (s followingSite) MayHaveProvider(provider peer.ID) bool {
+	return !s.a.intents.Policy().Deletes(provider)
 }
 
 // furthestOwner returns the report of the owner that has progressed furthest in the publisher's chain, or nil if there

@@ -268,6 +268,7 @@ func (a *Assigner) openAnnounces() (err error) {
 			return all
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
+		Heard:   func(publisher peer.ID) { a.follower.NoteAnnounce(publisher) },
 		Allowed: func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
 		Journal: journal, CallTimeout: a.cfg.CallTimeout,
 		Links:  announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},

@@ -138,7 +138,7 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 		{"unfreeze", 0, "ingests new content again"},
 	}
 	// TestManualUnderServe runs these, which take long or can be run only once.
-	covered := []string{"health", "pool page", "pool upgrade", "pool reindex", "store remove-provider"}
+	covered := []string{"store remove-unfollowed", "health", "pool page", "pool upgrade", "pool reindex", "store remove-provider"}
 	stranger := newChain(t, "stranger").id
 	for _, test := range tests {
 		covered = append(covered, test.line)

@@ -169,6 +169,7 @@ func (ix *Indexer) openCheckpoints() *operator.CheckpointManager {
 
 func (ix *Indexer) newIntake() *intake.Receiver {
 	return intake.New(intake.Config{
+		Heard:      func(publisher peer.ID) { ix.follower.NoteAnnounce(publisher) },
 		Store:      ix.store,
 		Policy:     ix.policy,
 		Liveness:   ix.liveness,
@@ -188,10 +189,14 @@ func (ix *Indexer) newReader() *reading.Reader {
 // newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.
 func (ix *Indexer) newFollower() (*follow.Follower, error) {
 	site := &followSite{store: ix.store, policy: ix.policy, reader: ix.reader, lag: ix.lag, intake: ix.intake}
-	return follow.New(follow.Config{
-		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Only: ix.cfg.FollowOnly, Site: site, Head: follow.HeadsFrom(ix.client),
+	cfg := follow.Config{
+		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: site, Head: follow.HeadsFrom(ix.client),
 		Frozen: ix.store.Frozen, Logger: ix.log, Registerer: ix.registry,
-	})
+	}
+	if !ix.cfg.AssignedOnly {
+		cfg.Only, cfg.Enforcer = ix.cfg.FollowOnly, ix.followOnly
+	}
+	return follow.New(cfg)
 }
 
 func (ix *Indexer) newStatus() *chainstatus.Source {

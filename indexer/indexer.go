@@ -90,6 +90,7 @@ type Indexer struct {
 	client      *ipnisync.Client
 	gossip      *gossip.Node
 	follower    *follow.Follower
+	followOnly  *followOnly
 	fallback    *fallback.Fallback // nil without Config.Fallback
 	registry    *prometheus.Registry
 	disk        *diskwatch.Watch
@@ -280,6 +281,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.intake = ix.newIntake()
 	ix.reader = ix.newReader()
+	ix.followOnly = ix.openFollowOnly()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}
@@ -347,6 +349,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(ix.afterPolicy(ctx, ix.ingester.Run))
 	g.Go(ix.afterPolicy(ctx, ix.copier.Run))
 	g.Go(func() error { return ix.follower.Run(ctx) })
+	if len(ix.cfg.FollowOnly) > 0 {
+		g.Go(func() error { return ix.followOnly.awaitDecisions(ctx) })
+	}
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.followPoolPolicy(ctx) })

@@ -1,6 +1,10 @@
 package admin
 
-import "time"
+import (
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
 
 // Followed describes an upstream index whose publishers an indexer or a pool also ingests (--follow), and how far that
 // ingestion has caught up.
@@ -34,6 +38,8 @@ type Followed struct {
 	// InitialSync is the progress of the first sync after startup. It is nil once that sync has caught up with the
 	// upstream index's first provider list.
 	InitialSync *InitialSync `json:",omitempty"`
+	// Selection is nil without --follow-only. It concerns all upstream indexes together, and is set only for the first.
+	Selection *FollowSelection `json:",omitempty"`
 }
 
 // InitialSync estimates the progress of the first sync with an upstream index.
@@ -44,4 +50,16 @@ type InitialSync struct {
 	// FinishedAds is the number of advertisements that are done.
 	TotalUnknown bool   `json:",omitzero"`
 	FinishedAds  uint64 `json:",omitzero"`
+}
+
+// FollowSelection describes the effect of --follow-only.
+type FollowSelection struct {
+	// Complete is true if all upstream indexes and local indexers have been read. Otherwise the lists may be empty.
+	Complete bool
+	// Unmatched lists the IDs that select no publisher of any upstream index.
+	Unmatched []peer.ID `json:",omitempty"`
+	// Stopped is the number of stored publishers that are no longer ingested, because they are not selected.
+	Stopped int `json:",omitzero"`
+	// Removable lists up to 10,000 of their providers whose content has not been deleted.
+	Removable []peer.ID `json:",omitempty"`
 }

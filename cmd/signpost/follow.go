@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -96,6 +97,13 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		}
 		if f.Error != "" {
 			t.Line("  failing: %s", s.Cause(f.Error))
+		}
+		if problem := follow.DescribeUnmatched(f.Selection); problem != "" {
+			t.Line("  %s", problem)
+		}
+		if f.Selection != nil && len(f.Selection.Removable) > 0 {
+			t.Line("  --%s has stopped %s; to free the space, run %s",
+				flagFollowOnly, text.Count(f.Selection.Stopped, "publisher"), advice.StoreRemoveUnfollowed.With())
 		}
 		if f.Invalid > 0 {
 			t.Line("  skipped %s in the provider list", text.Count(f.Invalid, "invalid record"))

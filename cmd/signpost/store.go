@@ -64,6 +64,7 @@ func storeCommand() *cli.Command {
 					"Without --whole-pool, this affects one indexer, which still ingests what the provider publishes\n"+
 					"later. To prevent that, block the provider first: signpost policy block.",
 				runRemoveProvider, wholePoolFlag(), reasonFlag()),
+			removeUnfollowedCommand(),
 		},
 	}
 }

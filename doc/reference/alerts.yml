@@ -200,8 +200,8 @@ groups:
         annotations:
           code: follow-failing
           doc: doc/reference/health.md#follow-failing
-          summary: "an index given in --follow is down, empty or invalid, so changes may be missed"
-          remedy: "check the URL in --follow and the network; indexed content is kept, and the daemon retries automatically"
+          summary: "an index given in --follow is down, empty or invalid, or lacks an ID in --follow-only"
+          remedy: "check --follow, --follow-only and the network; indexed content is kept, and the daemon retries automatically"
       - alert: SignpostFollowBehind
         expr: signpost_health_condition{code="follow-behind"} == 1
         for: 2m

@@ -11,6 +11,8 @@ var (
 	Health = define(anyDaemon, "health")
 	States = define(anyDaemon, "status --state all")
 
+	StoreRemoveUnfollowed = define(anyDaemon, "store remove-unfollowed")
+
 	PolicyAllow       = define(assigner, "policy allow PROVIDER")
 	PoolAdd           = define(assigner, "pool add find=URL ingest=URL admin=URL")
 	PoolAddWithToken  = define(assigner, "pool add find=URL ingest=URL admin=URL token-file=FILE")

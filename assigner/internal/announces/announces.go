@@ -63,6 +63,8 @@ type Config struct {
 	// Having returns the indexers to which the publisher is assigned, including former owners that still store its
 	// content.
 	Having func(publisher peer.ID) []Indexer
+	// Heard is called for each announce before Allowed. It may be nil.
+	Heard func(publisher peer.ID)
 	// Allowed returns false if the operator denies the publisher.
 	Allowed     func(publisher peer.ID) bool
 	Standby     *Standby
@@ -201,6 +203,9 @@ func (t *Table) Hear(_ context.Context, an message.Announce) error {
 func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m := t.cfg.Metrics
 	m.received(an.Direct)
+	if t.cfg.Heard != nil {
+		t.cfg.Heard(an.Publisher.ID)
+	}
 	if !t.cfg.Allowed(an.Publisher.ID) {
 		m.refused.Inc()
 		t.rememberDenied(an)

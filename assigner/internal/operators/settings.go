@@ -237,6 +237,8 @@ func policy(r *request) setting {
 		summary += ", and nothing more is fetched from it"
 	} else if r.o.Requests.Policy().Blocks(id) {
 		summary = fmt.Sprintf("publisher %s is not denied, but it stays blocked until you run %s", id, advice.PolicyAllow.With(id))
+	} else if r.o.Requests.Policy().Stops(id) {
+		summary = fmt.Sprintf("publisher %s is not denied, but it stays stopped until you add it to --follow-only", id)
 	}
 	return setting{
 		needsApproval: true, summary: summary,

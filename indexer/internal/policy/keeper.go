@@ -144,10 +144,28 @@ func (k *Keeper) setPool(pool *poolpolicy.Policy) {
 		return
 	}
 	after, _ := combine(before.own, pool) // both have been validated
+	after.stopped = before.stopped
 	k.current.Store(after)
 	k.cfg.Changed(Change{before, after})
 	k.cfg.Log.Info("the pool's policy has changed", "blocked", len(pool.Blocked()), "delegations", len(pool.Delegations()))
 }
+
+// SetStopped replaces the publishers from which the indexer fetches nothing because of --follow-only, apart from those in the pool's
+// policy. Their content stays visible. The list is not stored.
+func (k *Keeper) SetStopped(publishers []peer.ID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	before := k.current.Load()
+	after := *before
+	after.stopped = peerSet(publishers)
+	if !maps.Equal(before.stopped, after.stopped) {
+		k.current.Store(&after)
+		k.cfg.Changed(Change{before, &after})
+	}
+}
+
+// Stops reports whether the last call of SetStopped included a publisher.
+func (k *Keeper) Stops(publisher peer.ID) bool { return k.current.Load().stopped[publisher] }
 
 // SetRules replaces the indexer's own rules. It rejects rules with more than admin.MaxPolicyEntries peers.
 func (k *Keeper) SetRules(rules admin.Policy) error {
@@ -182,6 +200,7 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	if err := k.cfg.Store.SetPolicy(b); err != nil {
 		return err
 	}
+	after.stopped = before.stopped
 	k.current.Store(after)
 	k.cfg.Changed(Change{before, after})
 	k.cfg.Log.Warn("policy changed on request", "policy", string(b[:min(len(b), 1000)]))

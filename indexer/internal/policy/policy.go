@@ -16,6 +16,7 @@ type policy struct {
 	rules         admin.Policy // in effect
 	own           admin.Policy // the part of rules that is stored at this indexer
 	pool          *poolpolicy.Policy
+	stopped       map[peer.ID]bool // see Keeper.SetStopped
 	allowExcept   map[peer.ID]bool
 	publishExcept map[peer.ID]bool
 	publishers    map[peer.ID]publisherSet // by provider
@@ -102,7 +103,9 @@ func (p *policy) allowed(id peer.ID) bool {
 }
 
 // fetches reports whether the indexer may fetch from a publisher.
-func (p *policy) fetches(id peer.ID) bool { return p.allowed(id) && !p.pool.Denies(id) }
+func (p *policy) fetches(id peer.ID) bool {
+	return p.allowed(id) && !p.pool.Denies(id) && !p.stopped[id]
+}
 
 // mayPublish reports whether id, the publisher of a chain or the signer of an ad,
 // may publish for provider.

@@ -8,8 +8,9 @@
 //	except PUBLISHER    the key; under "policy deny", followed by " (allowed)"
 //	block PROVIDER      "hide" or "delete"
 //	delegate PROVIDER   "to", followed by the publishers
+//	unselected ...      see UnselectedPrefix
 //
-// Older releases store and pass on the last two kinds without interpreting them. Those kinds are not lines of the intents file, because
+// Older releases store and pass on the last three kinds without interpreting them. Those kinds are not lines of the intents file, because
 // an older assigner rejects a file with an unknown keyword.
 //
 // Assigners send the entries to the indexers, which apply them. An indexer can miss a change, so frontends also remove blocked providers
@@ -58,6 +59,7 @@ type Policy struct {
 	denyByDefault bool
 	except        map[peer.ID]bool
 	blocks        map[peer.ID]string // Hide or Delete
+	stopped       map[peer.ID]bool
 	delegations   []admin.PublisherList
 
 	encode  sync.Once
@@ -70,10 +72,11 @@ func Of(state poolstate.Set) *Policy {
 		entries:       make(poolstate.Set),
 		denyByDefault: state[defaultKey].Value == denyByDefault,
 		except:        make(map[peer.ID]bool),
+		stopped:       make(map[peer.ID]bool),
 		blocks:        make(map[peer.ID]string),
 	}
 	for key, e := range state {
-		if key == defaultKey || p.addRule(key, e.Value) {
+		if key == defaultKey || key == SelectionKey || p.addRule(key, e.Value) {
 			p.entries[key] = e
 		}
 	}
@@ -91,7 +94,7 @@ func Of(state poolstate.Set) *Policy {
 func (p *Policy) addRule(key, value string) bool {
 	kind, subject, _ := strings.Cut(key, " ")
 	prefix := kind + " "
-	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix {
+	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix && prefix != UnselectedPrefix {
 		return false
 	}
 	id, err := peer.Decode(subject)
@@ -100,6 +103,10 @@ func (p *Policy) addRule(key, value string) bool {
 	}
 	switch {
 	case value == "":
+	case prefix == UnselectedPrefix:
+		if value == Stopped {
+			p.stopped[id] = true
+		}
 	case prefix == BlockPrefix:
 		p.blocks[id] = value
 	case prefix == DelegatePrefix:
@@ -121,12 +128,12 @@ func (p *Policy) Digest() string { return p.digest }
 
 // IsEmpty reports whether the policy has no rule.
 func (p *Policy) IsEmpty() bool {
-	return !p.denyByDefault && len(p.except)+len(p.blocks)+len(p.delegations) == 0
+	return !p.denyByDefault && len(p.except)+len(p.blocks)+len(p.delegations)+len(p.stopped) == 0
 }
 
-// Denies reports whether the pool must fetch nothing from a publisher, because it is denied or blocked.
+// Denies reports whether the pool must fetch nothing from a publisher, because it is denied, blocked or stopped.
 func (p *Policy) Denies(publisher peer.ID) bool {
-	return p.denyByDefault != p.except[publisher] || p.Blocks(publisher)
+	return p.denyByDefault != p.except[publisher] || p.Blocks(publisher) || p.Stops(publisher)
 }
 
 // Blocks reports whether lookups must omit a provider.
@@ -135,9 +142,10 @@ func (p *Policy) Blocks(provider peer.ID) bool { return p.blocks[provider] != ""
 // Deletes reports whether indexers must delete a provider's content. Such a provider is also blocked.
 func (p *Policy) Deletes(provider peer.ID) bool { return p.blocks[provider] == Delete }
 
-// Named returns the peers that are denied, allowed or blocked individually, in any order and possibly twice.
+// Named returns the peers that are denied, allowed, blocked or stopped individually, in any order and possibly twice.
 func (p *Policy) Named() []peer.ID {
-	return slices.AppendSeq(slices.Collect(maps.Keys(p.except)), maps.Keys(p.blocks))
+	named := slices.AppendSeq(slices.Collect(maps.Keys(p.except)), maps.Keys(p.blocks))
+	return slices.AppendSeq(named, maps.Keys(p.stopped))
 }
 
 // Blocked returns the blocked providers in sorted order.

@@ -91,6 +91,7 @@ func Open(cfg Config) (*Node, error) {
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
 		ix.Admin, ix.Access = cfg.Member.Listener(membership.Admin), access
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
+		ix.FollowOnly = settings.FollowOnly
 		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
 		n.indexer.hooks = hooks.Indexer{
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),

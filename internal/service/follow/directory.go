@@ -99,6 +99,17 @@ func (d *directory) appendPeers(ids []peer.ID) []peer.ID {
 	return slices.AppendSeq(slices.AppendSeq(ids, maps.Keys(d.publishers)), maps.Keys(d.chainless))
 }
 
+// addTo adds the publishers and their providers to listed.
+func (d *directory) addTo(listed providersByPublisher) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	for publisher, e := range d.publishers {
+		for _, p := range e.hint.providers {
+			listed[publisher] = append(listed[publisher], p.id)
+		}
+	}
+}
+
 // Admission returns what the follower knows about a publisher or provider, or the zero value if no index lists it.
 func (f *Follower) Admission(id peer.ID) (a judge.Admission) {
 	for _, t := range f.trackers {
@@ -106,6 +117,7 @@ func (f *Follower) Admission(id peer.ID) (a judge.Admission) {
 			a = judge.Merge(a, t.directory.admission(id, f.site))
 		}
 	}
+	a.Denied = len(f.selector.only) > 0 && f.selector.enforcer.Stops(id)
 	return a
 }
 

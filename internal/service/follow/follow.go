@@ -116,6 +116,7 @@ type Config struct {
 	Interval   time.Duration // 0 means DefaultInterval
 	Only       []peer.ID     // if not empty, only these publishers, and those of these providers, are followed
 	Site       Site
+	Enforcer   Enforcer // required if Only is not empty
 	Head       HeadFunc
 	Frozen     func() bool           // reports whether the site has stopped ingesting; may be nil
 	Logger     *slog.Logger          // may be nil
@@ -163,6 +164,7 @@ func PublicURLs(urls []string) []string {
 // independently. It is safe for concurrent use.
 type Follower struct {
 	site     Site
+	selector *selector
 	sources  []*source
 	trackers []*tracker // trackers[i] belongs to sources[i]
 }
@@ -177,7 +179,7 @@ func New(cfg Config) (*Follower, error) {
 	if len(cfg.Only) > 0 {
 		cfg.Site = selectiveSite{cfg.Site, cfg.Only}
 	}
-	f := &Follower{site: cfg.Site}
+	f := &Follower{site: cfg.Site, selector: newSelector(cfg)}
 	m := newFollowMetrics(cfg.Registerer)
 	for _, base := range bases {
 		f.sources = append(f.sources, newSource(base, cmp.Or(cfg.Interval, DefaultInterval)))
@@ -194,6 +196,9 @@ func (f *Follower) Run(ctx context.Context) error {
 		wg.Go(func() { f.sources[n].run(ctx, f.site.Active, updates) })
 		wg.Go(func() { t.run(ctx, updates) })
 	}
+	if f.selector.enforcer != nil {
+		wg.Go(func() { f.runSelector(ctx) })
+	}
 	wg.Wait()
 	return nil
 }
@@ -206,6 +211,9 @@ func (f *Follower) Status() (all []admin.Followed) {
 	}
 	for _, t := range f.trackers {
 		all = append(all, *t.status.Load())
+	}
+	if len(f.selector.only) > 0 {
+		all[0].Selection = f.selector.status.Load()
 	}
 	return all
 }

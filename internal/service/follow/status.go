@@ -170,7 +170,7 @@ func (f *Follower) Checks() []health.Check {
 		}}
 	}
 	return []health.Check{
-		check(health.FollowFailing, func(s admin.Followed) string { return s.Error }),
+		check(health.FollowFailing, func(s admin.Followed) string { return cmp.Or(s.Error, DescribeUnmatched(s.Selection)) }),
 		check(health.FollowBehind, describeLag),
 	}
 }
