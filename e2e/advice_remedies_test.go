@@ -104,7 +104,7 @@ func remedyFullDisk(t *testing.T, d *deployment, ix *deployedIndexer) {
 	d.awaitCondition(t, health.Frozen, "--disk-reserve")
 	d.relaxLimit(t, ix, health.NoSpace, "--disk-reserve")
 	d.awaitCleared(t, health.NoSpace)
-	followAdvice(t, d.relaxLimit(t, ix, health.Frozen, "--disk-quota"), "unfreeze")
+	d.relaxLimit(t, ix, health.Frozen, "--disk-quota") // the indexer then resumes automatically
 	d.awaitCleared(t, health.Frozen)
 }
 

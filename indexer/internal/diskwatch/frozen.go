@@ -45,7 +45,12 @@ func (w *Watch) Frozen() (s State) {
 }
 
 // freeze freezes the indexer, unless it is already frozen. The caller holds mu.
+// If only the quota keeps it frozen after its disk was full, the quota becomes the reason, so that a larger one ends the freeze.
 func (w *Watch) freeze(why string) error {
+	by := w.storedCause()
+	if (by == admin.FrozenByPercent || by == admin.FrozenByFree) && strings.HasPrefix(why, string(admin.FrozenByQuota)) {
+		return w.replaceReason(why)
+	}
 	if w.store.Frozen() {
 		return nil
 	}

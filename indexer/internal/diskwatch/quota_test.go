@@ -43,6 +43,7 @@ func TestRestartEndsOnlyAFreezeForASmallerQuota(t *testing.T) {
 		"smaller":          {quota: 50 * gib, frozen: true},
 		"manual before":    {before: "request: test", quota: 200 * gib, frozen: true},
 		"manual afterward": {manual: true, quota: 200 * gib, frozen: true},
+		"full disk before": {before: "free: test", quota: 200 * gib},
 		"full in a hold":   {before: "maintenance: test", quota: 100 * gib, frozen: true},
 	} {
 		store := &fakeStore{stored: 96 * gib}
