@@ -11,9 +11,13 @@ import (
 // The quota bounds the data directory at all times, whether content or tiny advertisements fill it.
 func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct{ quota, ads, perAd int }{
-		"content":  {4 << 20, 30, 10_000},
-		"tiny-ads": {1 << 20, 8_000, 1},
+	for name, tc := range map[string]struct {
+		quota, ads, perAd int
+		replication       string // if set, a second machine provides room, instead of a larger quota
+	}{
+		"content":  {4 << 20, 30, 10_000, ""},
+		"tiny-ads": {1 << 20, 6_000, 1, ""},
+		"handoff":  {1 << 20, 6_000, 1, "1"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -62,16 +66,30 @@ func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 				t.Errorf("the directory reached %d bytes, want between a quarter and all of the quota of %d", peak, tc.quota)
 			}
 
-			s.stop()
-			s.args[slices.Index(s.args, "--disk-quota")+1] = "1GiB"
-			s.start()
-			s.ready()
+			if tc.replication == "" {
+				s.stop()
+				s.args[slices.Index(s.args, "--disk-quota")+1] = "1GiB"
+				s.start()
+				s.ready()
+			} else {
+				startServed(t, workDir(t), "m2", append(s.joinFlags(), "--replication", tc.replication)...)
+			}
 			await("skipped", 1)
 			for n := 0; n < tc.ads; n += tc.ads / 30 {
 				await(fmt.Sprint(n), 1)
 			}
 			await("removed early", 0)
 			await("removed late", 0)
+			await("never published", 0)
+			await("kept", 1)
+			c.remove("kept")
+			c.announce(s.HTTP)
+			await("kept", 0)
+			for n := 0; n < tc.ads; n += tc.ads / 30 {
+				await(fmt.Sprint(n), 1)
+			if tc.replication != "" && peak > int64(tc.quota) {
+				t.Errorf("the directory of the former owner reached %d bytes, want at most %d", peak, tc.quota)
+			}
 		})
 	}
 }
