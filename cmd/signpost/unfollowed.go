@@ -68,7 +68,7 @@ func removeUnfollowed(c *cli.Context, following []admin.Followed, remove func([]
 	case done.DryRun:
 		done.Text = "block and delete " + count + ": " + strings.Join(text.All(selection.Removable), ", ")
 	default:
-		done.Text = "blocked and deleted " + count
+		done.Text = "blocked and deleted " + count + "; the blocks also hide their results from --fallback"
 		if done.Note, err = remove(selection.Removable); err != nil {
 			return err
 		}
