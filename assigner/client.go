@@ -209,6 +209,7 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 //
 //   - "block" stops ingesting the provider's content, and omits it from lookup results.
 //   - "delete" blocks the provider, and deletes its content.
+//   - "evict" is like "delete", but does not apply to the results of a fallback index.
 //   - "allow" lifts the pool's block, and those of single indexers.
 //   - "delegate" lets only the given publishers publish for the provider, apart from itself. The other actions take no publishers.
 //   - "undelegate" restores the default rule for who may publish for the provider.

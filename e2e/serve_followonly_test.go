@@ -89,6 +89,14 @@ func TestFollowOnlyAddedLater(t *testing.T) {
 			awaitLookup(direct, "old", http.StatusOK)
 			awaitLookup(wanted, "old", http.StatusOK)
 			awaitText([]string{"store", "status", "--json"}, `"Postings":4`)
+
+			// Freeing space is no reason to hide the provider in the results of another index, but a block is.
+			daemon.stop()
+			args = slices.Concat(args, []string{"--fallback", followed.Find})
+			startWithOnly(wanted.id.String())
+			awaitLookup(other, "old", http.StatusOK)
+			commandOK(t, slices.Concat([]string{"policy", "block", other.id.String()}, access)...)
+			awaitLookup(other, "old", http.StatusNotFound)
 		})
 	}
 }

@@ -65,7 +65,7 @@ func (ix *Indexer) openFallback() error {
 		return nil
 	}
 	ix.fallback = fallback.New(fallback.Config{
-		Rate: ix.cfg.FallbackRate, Allows: ix.policy.Allowed, AllowPrivate: ix.cfg.AllowPrivate, Denylist: ix.cfg.Denylist,
+		Rate: ix.cfg.FallbackRate, Allows: ix.policy.AllowedFromFallback, AllowPrivate: ix.cfg.AllowPrivate, Denylist: ix.cfg.Denylist,
 		Logger: ix.log, Registerer: ix.registry,
 	})
 	ix.closers = append(ix.closers, func() error {

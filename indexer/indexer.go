@@ -274,7 +274,7 @@ func (ix *Indexer) open() error {
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
 	if ix.cfg.hooks.PolicyOpened != nil {
-		ix.cfg.hooks.PolicyOpened(ix.policy.Allowed)
+		ix.cfg.hooks.PolicyOpened(ix.policy.AllowedFromFallback)
 	}
 	if err := ix.openFallback(); err != nil {
 		return err

@@ -24,7 +24,7 @@ func (f *Frontend) allows(provider peer.ID) bool {
 	if allows := f.cfg.hooks.Allows; allows != nil && !allows(provider) {
 		return false
 	}
-	return !f.policy.Current().Blocks(provider)
+	return !f.policy.Current().Bans(provider)
 }
 
 // fallbackURL returns the frontend's own fallback, or else that of the pool.

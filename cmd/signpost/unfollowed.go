@@ -24,7 +24,7 @@ const deletionsWithin = time.Minute
 func removeUnfollowedCommand() *cli.Command {
 	return providerCommand("remove-unfollowed", "free the space of the publishers that --follow-only has stopped", "",
 		"store remove-unfollowed --dry-run\n\n"+
-			"This blocks their providers, deletes their content in the whole pool, and compacts the stores.",
+			"This deletes the content of their providers in the whole pool, and compacts the stores.",
 		runRemoveUnfollowed, boolFlag(flagDryRun, "only list the providers"), reasonFlag())
 }
 
@@ -66,9 +66,9 @@ func removeUnfollowed(c *cli.Context, following []admin.Followed, remove func([]
 	case len(selection.Removable) == 0:
 		done.Text = "nothing to remove: no stopped publisher has content"
 	case done.DryRun:
-		done.Text = "block and delete " + count + ": " + strings.Join(text.All(selection.Removable), ", ")
+		done.Text = "delete " + count + ": " + strings.Join(text.All(selection.Removable), ", ")
 	default:
-		done.Text = "blocked and deleted " + count + "; the blocks also hide their results from --fallback"
+		done.Text = "deleted " + count
 		if done.Note, err = remove(selection.Removable); err != nil {
 			return err
 		}
@@ -78,9 +78,6 @@ func removeUnfollowed(c *cli.Context, following []admin.Followed, remove func([]
 
 func removeFromIndexer(ctx context.Context, client *admin.Client, providers []peer.ID) (note string, err error) {
 	for _, id := range providers {
-		if err := client.Block(ctx, id); err != nil {
-			return "", err
-		}
 		if err := client.RemoveProvider(ctx, id); err != nil && !errors.Is(err, admin.ErrNotFound) {
 			return "", err
 		}
@@ -94,7 +91,7 @@ func removeFromIndexer(ctx context.Context, client *admin.Client, providers []pe
 
 func removeFromPool(c *cli.Context, pool *assigner.Client, providers []peer.ID) (note string, err error) {
 	for _, id := range providers {
-		if _, err := pool.ChangeProvider(c.Context, id, "delete", nil, requestOrigin(c)); err != nil {
+		if _, err := pool.ChangeProvider(c.Context, id, "evict", nil, requestOrigin(c)); err != nil {
 			return "", explainAdminError(c, "assigner", err)
 		}
 	}

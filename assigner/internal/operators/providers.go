@@ -58,6 +58,10 @@ func parseProviderRule(r *request) providerRule {
 		rule.value = poolpolicy.Delete
 		rule.summary = fmt.Sprintf("blocked %s in the whole pool, and every indexer deletes its content", id)
 		rule.applyTo = func(ctx context.Context, ix ownRules) error { return blockAndRemove(ctx, ix, id) }
+	case "evict":
+		rule.value = poolpolicy.Evict
+		rule.summary = fmt.Sprintf("every indexer blocks %s and deletes its content, but --fallback still finds it", id)
+		rule.applyTo = func(ctx context.Context, ix ownRules) error { return blockAndRemove(ctx, ix, id) }
 	case "allow":
 		rule.summary = fmt.Sprintf("allowed %s in the whole pool", id)
 		if r.o.Requests.Policy().Deletes(id) {
@@ -78,7 +82,7 @@ func parseProviderRule(r *request) providerRule {
 		rule.summary = fmt.Sprintf("the default rule decides who may publish for provider %s, in the whole pool", id)
 		rule.applyTo = func(ctx context.Context, ix ownRules) error { return replacePublishers(ctx, ix, id) }
 	default:
-		r.invalid("action=%.40q: want block, delete, allow, delegate or undelegate", action)
+		r.invalid("action=%.40q: want block, delete, evict, allow, delegate or undelegate", action)
 	}
 	return rule
 }
@@ -103,8 +107,8 @@ func (rule providerRule) store(values map[string]string) error {
 		delete(values, key)
 		return nil
 	}
-	if values[key] == poolpolicy.Delete {
-		return nil // a repeated block must not cancel the deletion at an indexer that is down
+	if rule.prefix == poolpolicy.BlockPrefix {
+		rule.value = poolpolicy.AddBlock(values[key], rule.value)
 	}
 	values[key] = rule.value
 	size := 0

@@ -86,6 +86,12 @@ func Open(cfg Config) (*Keeper, error) {
 // Allowed reports whether the rules accept a peer as a publisher or provider.
 func (k *Keeper) Allowed(id peer.ID) bool { return k.current.Load().allowed(id) }
 
+// AllowedFromFallback reports whether lookups may return a provider that another index has found.
+func (k *Keeper) AllowedFromFallback(provider peer.ID) bool {
+	p := k.current.Load()
+	return p.own.Allow != p.ownExcept[provider] && !p.pool.Bans(provider)
+}
+
 // MayPublish reports whether id, the publisher of a chain or the signer of an ad, may publish for provider.
 func (k *Keeper) MayPublish(id, provider peer.ID) bool {
 	return k.current.Load().mayPublish(id, provider)

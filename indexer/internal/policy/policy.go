@@ -18,6 +18,7 @@ type policy struct {
 	pool          *poolpolicy.Policy
 	stopped       map[peer.ID]bool // see Keeper.SetStopped
 	allowExcept   map[peer.ID]bool
+	ownExcept     map[peer.ID]bool // own.AllowExcept
 	publishExcept map[peer.ID]bool
 	publishers    map[peer.ID]publisherSet // by provider
 	digest        func() string
@@ -39,7 +40,7 @@ func combine(own admin.Policy, pool *poolpolicy.Policy) (*policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.own, p.pool = own, pool
+	p.own, p.ownExcept, p.pool = own, peerSet(own.AllowExcept), pool
 	return p, nil
 }
 
@@ -48,6 +49,7 @@ func newPolicy(rules admin.Policy) (*policy, error) {
 	p := &policy{
 		rules:       rules,
 		own:         rules,
+		ownExcept:   peerSet(rules.AllowExcept),
 		pool:        new(poolpolicy.Policy),
 		allowExcept: peerSet(rules.AllowExcept), publishExcept: peerSet(rules.PublishExcept),
 		publishers: make(map[peer.ID]publisherSet),

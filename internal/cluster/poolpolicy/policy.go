@@ -6,7 +6,7 @@
 //	key                 value
 //	policy              "policy deny", if publishers are denied by default
 //	except PUBLISHER    the key; under "policy deny", followed by " (allowed)"
-//	block PROVIDER      "hide" or "delete"
+//	block PROVIDER      "hide", "delete" or "evict"
 //	delegate PROVIDER   "to", followed by the publishers
 //	unselected ...      see UnselectedPrefix
 //
@@ -41,6 +41,7 @@ const (
 	BlockPrefix = "block "
 	Hide        = "hide"
 	Delete      = "delete"
+	Evict       = "evict" // like Delete, but only to free space
 
 	DelegatePrefix = "delegate "
 	delegateWord   = "to" // keeps an empty list from being a tombstone
@@ -58,7 +59,7 @@ type Policy struct {
 
 	denyByDefault bool
 	except        map[peer.ID]bool
-	blocks        map[peer.ID]string // Hide or Delete
+	blocks        map[peer.ID]string // Hide, Delete or Evict
 	stopped       map[peer.ID]bool
 	delegations   []admin.PublisherList
 
@@ -140,7 +141,23 @@ func (p *Policy) Denies(publisher peer.ID) bool {
 func (p *Policy) Blocks(provider peer.ID) bool { return p.blocks[provider] != "" }
 
 // Deletes reports whether indexers must delete a provider's content. Such a provider is also blocked.
-func (p *Policy) Deletes(provider peer.ID) bool { return p.blocks[provider] == Delete }
+func (p *Policy) Deletes(provider peer.ID) bool {
+	return p.blocks[provider] == Delete || p.blocks[provider] == Evict
+}
+
+// Bans reports whether lookups must omit a provider even from the results of another index.
+func (p *Policy) Bans(provider peer.ID) bool {
+	return p.Blocks(provider) && p.blocks[provider] != Evict
+}
+
+// AddBlock returns the value of an entry with BlockPrefix after a further command. A command neither lifts a ban, nor cancels a deletion
+// that an absent indexer has yet to make.
+func AddBlock(current, added string) string {
+	if current == "" || current == added {
+		return added
+	}
+	return Delete
+}
 
 // Named returns the peers that are denied, allowed, blocked or stopped individually, in any order and possibly twice.
 func (p *Policy) Named() []peer.ID {
