@@ -16,8 +16,9 @@ func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 		replication       string // if set, a second machine provides room, instead of a larger quota
 	}{
 		"content":  {4 << 20, 30, 10_000, ""},
-		"tiny-ads": {1 << 20, 6_000, 1, ""},
+		"tiny-ads": {1 << 20, 40_000, 1, ""},
 		"handoff":  {1 << 20, 6_000, 1, "1"},
+		"replica":  {1 << 20, 6_000, 1, "2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
