@@ -178,11 +178,14 @@ func (m *threatMachine) testAnnounceQuota(t *testing.T) {
 		addrs = append(addrs, addrOf(t, fmt.Sprintf("%s/%0200d", url, n)))
 	}
 	const count = 4000 // about 14 MiB, and the quota is at most 8 MiB
+	// Other tests close the idle connections of the shared client, which can break a request whose response has no body.
+	own := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}, Timeout: patience}
+	defer own.CloseIdleConnections()
 	senders, ctx := errgroup.WithContext(t.Context())
 	senders.SetLimit(32)
 	for n := 0; n < count && ctx.Err() == nil; n++ {
 		a := forgedAnnounce(t, 10+n, addrs...)
-		senders.Go(func() error { return announce.NewSender(client).Send(t.Context(), s.HTTP, a) })
+		senders.Go(func() error { return announce.NewSender(own).Send(t.Context(), s.HTTP, a) })
 	}
 	err := senders.Wait()
 	if refusal, ok := errors.AsType[*announce.StatusError](err); !ok || refusal.Code != http.StatusServiceUnavailable {
