@@ -3,7 +3,7 @@
 // Frontends can do without an indexer while the others have its content. A rolling restart preserves that condition from both sides:
 //
 //   - A stopping indexer ingests no more, and keeps answering lookups until the others have caught up with it.
-//   - A starting indexer is not ready until it has caught up with the others.
+//   - A starting indexer is not ready until it has caught up with the others, and frontends have seen that.
 //
 // Both waits are limited. They affect only availability, because frontends compare the replicas themselves.
 package restart
@@ -32,6 +32,8 @@ const (
 	// for a merge, and the second is less than the time that signpost pool upgrade allows.
 	stalledAfter  = 45 * time.Second
 	catchUpWithin = 4 * time.Minute
+	// seenWithin is how long frontends normally need to see that an indexer has caught up.
+	seenWithin = holdings.CoverageAge + holdings.PollEvery
 	// replacedWithin is how long a stopping indexer waits for the others.
 	replacedWithin = 20 * time.Second
 )
@@ -67,13 +69,18 @@ func (p Pool) CatchUp(ctx context.Context) {
 	// The targets stay fixed, because a replica of a busy publisher may never be level with another.
 	targets := s.contentOfReadyMembers()
 	start, progressedAt, progress := time.Now(), time.Now(), uint64(0)
+	wasBehind := false
 	for s.own.canIngest() {
 		targets = slices.DeleteFunc(targets, func(target holdings.Replica) bool {
 			return !p.Allowed(target.Publisher) || !s.mustReach(target, time.Since(start), startedEmpty)
 		})
 		if len(targets) == 0 {
+			if wasBehind {
+				p.awaitFrontends(ctx, s)
+			}
 			return
 		}
+		wasBehind = true
 		if current := s.own.progress(targets); current != progress {
 			progress, progressedAt = current, time.Now()
 		}
@@ -85,6 +92,16 @@ func (p Pool) CatchUp(ctx context.Context) {
 		if !wait.For(ctx, s.pause) {
 			return
 		}
+		s = p.survey(ctx)
+	}
+}
+
+// awaitFrontends gives frontends the time to see that this indexer has caught up. Until then, they want another replica to confirm its
+// results, which fails for new content once that replica stops. It waits only while another member is ready.
+func (p Pool) awaitFrontends(ctx context.Context, s survey) {
+	ctx, cancel := context.WithTimeout(ctx, seenWithin)
+	defer cancel()
+	for slices.ContainsFunc(s.others, member.isReady) && wait.For(ctx, s.pause) {
 		s = p.survey(ctx)
 	}
 }
