@@ -45,7 +45,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -224,6 +224,12 @@ ifneq ($(OTHER),)
 	rm -rf bin/other
 endif
 	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
+
+rehearsal: export CGO_ENABLED := 0
+rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a machine; FLAGS=-h lists the options
+	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
+	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./rehearsal
+	bin/bench/rehearsal $(FLAGS)
 
 # build-older builds bin/signpost-older from the commit in its argument.
 define build-older

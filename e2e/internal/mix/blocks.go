@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -23,17 +25,24 @@ type blockRef struct {
 	chunk int // -1 for the advertisement itself
 }
 
-// AppendBlock appends the advertisement or entry chunk with the given CID to dst, and reports whether it exists.
+// AppendBlock appends the advertisement or entry chunk with the given CID to dst, and reports whether its
+// publisher serves it.
 func (w *Workload) AppendBlock(dst []byte, c cid.Cid) ([]byte, bool) {
 	ref, ok := w.blocks[c]
 	switch {
-	case !ok:
+	case !ok, w.Ads[ref.ad].withheld, w.Ads[ref.ad].entriesWithheld && ref.chunk >= 0:
 		return dst, false
 	case ref.chunk < 0:
 		return append(dst, w.Ads[ref.ad].block...), true
 	default:
 		return w.appendChunk(dst, ref.ad, ref.chunk), true
 	}
+}
+
+// IsBacklogAd reports whether c is the CID of an advertisement in the backlog.
+func (w *Workload) IsBacklogAd(c cid.Cid) bool {
+	ref, ok := w.blocks[c]
+	return ok && ref.chunk < 0 && ref.ad < w.Backlog.To
 }
 
 // SignedHead returns the encoded head of the chain whose newest advertisement is n.
@@ -50,25 +59,46 @@ func (w *Workload) encode() error {
 	if err := w.generateKeys(); err != nil {
 		return err
 	}
-	w.blocks = make(map[cid.Cid]blockRef)
-	heads := make([]cid.Cid, len(w.Publishers))
-	var buf []byte
+	chains := make([][]int, len(w.Publishers))
 	for n := range w.Ads {
+		chains[w.Ads[n].Publisher] = append(chains[w.Ads[n].Publisher], n)
+	}
+	var encoders errgroup.Group
+	encoders.SetLimit(runtime.NumCPU())
+	for _, chain := range chains {
+		encoders.Go(func() error { return w.encodeChain(chain) })
+	}
+	if err := encoders.Wait(); err != nil {
+		return err
+	}
+	w.blocks = make(map[cid.Cid]blockRef)
+	for n := range w.Ads {
+		w.blocks[w.Ads[n].CID] = blockRef{n, -1}
+		for chunk, link := range w.Ads[n].chunks {
+			w.blocks[link] = blockRef{n, chunk}
+		}
+	}
+	return nil
+}
+
+// encodeChain encodes the advertisements of one publisher, whose indexes are in ascending order.
+func (w *Workload) encodeChain(chain []int) error {
+	var head cid.Cid
+	var buf []byte
+	for _, n := range chain {
 		ad := &w.Ads[n]
 		ad.chunks = make([]cid.Cid, (ad.Entries()+chunkEntries-1)/chunkEntries)
 		for chunk := range slices.Backward(ad.chunks) { // each chunk links to the next
 			buf = w.appendChunk(buf[:0], n, chunk)
 			ad.chunks[chunk] = schema.LinkOf(schema.DagJSON, buf)
-			w.blocks[ad.chunks[chunk]] = blockRef{n, chunk}
 		}
-		block, err := w.encodeAd(n, heads[ad.Publisher])
+		block, err := w.encodeAd(n, head)
 		if err != nil {
 			return fmt.Errorf("encode advertisement %d: %w", n, err)
 		}
 		ad.block = block
 		ad.CID = schema.LinkOf(schema.DagJSON, block)
-		w.blocks[ad.CID] = blockRef{n, -1}
-		heads[ad.Publisher] = ad.CID
+		head = ad.CID
 	}
 	return nil
 }

@@ -61,7 +61,7 @@ func (w *Workload) NextLookup(rnd *rand.Rand) Key {
 		if rank%popularRankStep == 0 && rank/popularRankStep <= uint64(len(w.popular)) {
 			key = popularKeys + Key(rank/popularRankStep-1)
 		}
-		for _, n := range w.adsOf(key) {
+		for _, n := range w.AdsOf(key) {
 			if w.protocolAt(n, w.Backlog.To) != absent {
 				return key
 			}
@@ -91,4 +91,12 @@ func splitMix(n uint64) uint64 {
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
+}
+
+// KeyShowing returns a key whose records show the effect of advertisement n.
+func (w *Workload) KeyShowing(n int) Key {
+	if w.Ads[n].Kind == Content {
+		return OwnKey(n)
+	}
+	return OwnKey(w.Ads[n].target)
 }

@@ -45,6 +45,7 @@ const (
 	Healthy Health = iota
 	Slow           // responds after a delay
 	Dead           // announces, but never responds
+	Broken         // responds to requests for some blocks with 404
 )
 
 // Publisher is the publisher of one chain, and the provider of its content.
@@ -73,6 +74,8 @@ type Ad struct {
 
 	target   int // for a removal or update, the index of the advertisement that it changes
 	protocol protocol
+	// A broken publisher withholds the advertisement itself, or only its entries.
+	withheld, entriesWithheld bool
 	// A content advertisement has three kinds of entries, in this order: popular keys, ordinary keys (one for each of
 	// its slots; see layout), and one key that is unique to it (see OwnKey).
 	popular          []Key
@@ -114,13 +117,26 @@ func Production(seed uint64, size int) (*Workload, error) {
 	return w, w.encode()
 }
 
+// FirstSync returns the production mix with a backlog of about the given number of entries, followed by liveAds advertisements. A
+// third of its unhealthy publishers are broken.
+func FirstSync(seed uint64, entries, liveAds int) (*Workload, error) {
+	const entriesPerAd = 1750 // slightly below the mean, so that the backlog is not too small
+	backlog := max(entries/entriesPerAd, MinSize, liveAds/2)
+	w := plan(seed, backlog+liveAds, liveAds/2, []Health{Slow, Dead, Broken})
+	return w, w.encode()
+}
+
 // planProduction decides everything about the production mix, but encodes no blocks.
 func planProduction(seed uint64, size int) *Workload {
+	return plan(seed, size, min(maxLiveAds, size/5), []Health{Slow, Dead})
+}
+
+// plan plans size advertisements, of which each live phase has live. The unhealthy publishers have the given faults in equal shares.
+func plan(seed uint64, size, live int, faults []Health) *Workload {
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	live := min(maxLiveAds, size/5)
 	w := &Workload{
 		seed:       seed,
-		Publishers: productionPublishers(min(maxPublishers, size/4)),
+		Publishers: productionPublishers(min(maxPublishers, size/4), faults),
 		Backlog:    Phase{0, size - 2*live},
 		Live:       [2]Phase{{size - 2*live, size - live}, {size - live, size}},
 	}
@@ -129,6 +145,7 @@ func planProduction(seed uint64, size int) *Workload {
 	for _, phase := range []Phase{w.Backlog, w.Live[0], w.Live[1]} {
 		w.assignSizes(rnd, phase)
 	}
+	w.withholdBlocks()
 	w.assignPopular(rnd)
 	w.assignSlots(productionRecordCounts(rnd))
 	return w
@@ -154,14 +171,14 @@ func (w *Workload) Entries(p Phase) int {
 	return total
 }
 
-// productionPublishers returns n publishers, of which one sixth are slow and one sixth are dead. The largest 5 % are
+// productionPublishers returns n publishers, of which a third have one of the faults. The largest 5 % are
 // always healthy, because a long chain from a slow publisher would determine the duration of the whole benchmark.
-func productionPublishers(n int) []Publisher {
+func productionPublishers(n int, faults []Health) []Publisher {
 	publishers := make([]Publisher, n)
 	first := max(churner+1, n/20)
 	unhealthy := n / 3
 	for k := range unhealthy {
-		publishers[first+k*(n-first)/unhealthy].Health = []Health{Slow, Dead}[k%2]
+		publishers[first+k*(n-first)/unhealthy].Health = faults[k%len(faults)]
 	}
 	return publishers
 }
@@ -251,6 +268,24 @@ func (w *Workload) assignSizes(rnd *rand.Rand, p Phase) {
 		ad.protocol = gateway
 		if ad.slots > 0 {
 			ad.protocol = []protocol{graphsync, bitswap, gateway}[rank%3]
+		}
+	}
+}
+
+// withholdBlocks decides what broken publishers do not serve. Every second one has lost the first advertisement of its chain, and the
+// others have lost the entries of every fifth advertisement.
+func (w *Workload) withholdBlocks() {
+	heights := make([]int, len(w.Publishers))
+	for n := range w.Ads {
+		ad := &w.Ads[n]
+		if w.Publishers[ad.Publisher].Health != Broken {
+			continue
+		}
+		heights[ad.Publisher]++
+		if ad.Publisher%2 == 0 {
+			ad.withheld = heights[ad.Publisher] == 1
+		} else {
+			ad.entriesWithheld = heights[ad.Publisher]%5 == 2
 		}
 	}
 }

@@ -74,7 +74,7 @@ func TestProductionRecordCounts(t *testing.T) {
 	const samples = 20_000
 	var one, few, many int
 	for range samples {
-		switch records := len(w.adsOf(w.RandomKey(rnd))); {
+		switch records := len(w.AdsOf(w.RandomKey(rnd))); {
 		case records == 1:
 			one++
 		case records <= 10:

@@ -35,7 +35,7 @@ type Record struct {
 // Records returns the records of a key after all advertisements have been applied, the oldest first.
 func (w *Workload) Records(key Key) []Record {
 	var records []Record
-	for _, n := range w.adsOf(key) {
+	for _, n := range w.AdsOf(key) {
 		if p := w.protocolAt(n, len(w.Ads)); p != absent {
 			records = append(records, Record{w.Ads[n].Publisher, w.contextID(n), w.metadata(n, p)})
 		}
@@ -47,14 +47,49 @@ func (w *Workload) Records(key Key) []Record {
 // has applied all advertisements before the phase, and any subset of those in the phase. The answer must contain the
 // publishers that map to true, and may contain those that map to false.
 func (w *Workload) Providers(key Key, filter Filter, during Phase) map[int]bool {
+	return w.ProvidersAt(key, filter, during.Stage)
+}
+
+// Stage is what a client knows about the state of an advertisement at an index.
+type Stage int
+
+const (
+	Unpublished Stage = iota // the index cannot have it
+	Published                // the index may have applied it
+	Applied                  // the index must have applied it
+)
+
+// Stage returns the stage of advertisement n during the phase.
+func (p Phase) Stage(n int) Stage {
+	switch {
+	case n < p.From:
+		return Applied
+	case n < p.To:
+		return Published
+	default:
+		return Unpublished
+	}
+}
+
+// ProvidersAt is like Providers, for an index that applies the advertisements in any order.
+func (w *Workload) ProvidersAt(key Key, filter Filter, stage func(n int) Stage) map[int]bool {
 	providers := make(map[int]bool)
-	for _, n := range w.adsOf(key) {
-		matches := func(applied int) bool { return w.protocolAt(n, applied)&protocol(filter) != 0 }
-		before, after := matches(during.From), matches(during.To)
-		meanwhile := during.From <= n && n < during.To && matches(n+1)
-		if before || after || meanwhile {
-			publisher := w.Ads[n].Publisher
-			providers[publisher] = providers[publisher] || before && after
+	for _, n := range w.AdsOf(key) {
+		ad := &w.Ads[n]
+		added, changed := stage(n), Unpublished
+		if ad.ChangedBy != 0 {
+			changed = stage(ad.ChangedBy)
+		}
+		matchesBefore := w.protocolAt(n, n+1)&protocol(filter) != 0
+		matchesAfter := w.protocolAt(n, len(w.Ads))&protocol(filter) != 0
+		switch changed {
+		case Unpublished:
+			matchesAfter = matchesBefore
+		case Applied:
+			matchesBefore = matchesAfter
+		}
+		if added != Unpublished && (matchesBefore || matchesAfter) {
+			providers[ad.Publisher] = providers[ad.Publisher] || added == Applied && matchesBefore && matchesAfter
 		}
 	}
 	return providers
@@ -71,9 +106,9 @@ func (w *Workload) LiveEntries() int {
 	return total
 }
 
-// adsOf returns the indexes of the advertisements that contain a key, in ascending order. The caller must not modify
+// AdsOf returns the indexes of the advertisements that contain a key, in ascending order. The caller must not modify
 // the result.
-func (w *Workload) adsOf(key Key) []int {
+func (w *Workload) AdsOf(key Key) []int {
 	switch {
 	case key >= absentKeys:
 		return nil
@@ -95,7 +130,7 @@ func (w *Workload) adsOf(key Key) []int {
 func (w *Workload) protocolAt(n, applied int) protocol {
 	ad := &w.Ads[n]
 	switch {
-	case n >= applied:
+	case n >= applied, ad.withheld, ad.entriesWithheld:
 		return absent
 	case ad.ChangedBy == 0 || ad.ChangedBy >= applied:
 		return ad.protocol

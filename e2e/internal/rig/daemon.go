@@ -1,0 +1,146 @@
+package rig
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Daemon is a child process.
+type Daemon struct {
+	name   string
+	cmd    *exec.Cmd
+	exited chan struct{}
+}
+
+// Command returns a command that ignores the user's SIGNPOST_ environment variables. The argument home becomes the
+// command's home directory, and the directory for the files of storetheindex and indexstar.
+func Command(home, binary string, args ...string) *exec.Cmd {
+	cmd := exec.Command(binary, args...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SIGNPOST_") })
+	cmd.Env = append(cmd.Env, "HOME="+home, "STORETHEINDEX_PATH="+home, "INDEXSTAR_PATH="+home)
+	return cmd
+}
+
+// StartDaemon starts cmd and appends its output to logFile.
+func StartDaemon(name string, cmd *exec.Cmd, logFile string) (*Daemon, error) {
+	out, err := os.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	defer out.Close()
+	cmd.Stdout = out
+	cmd.Stderr = out
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	d := &Daemon{name: name, cmd: cmd, exited: make(chan struct{})}
+	go func() {
+		_ = cmd.Wait() // the Alive method reports an unexpected exit
+		close(d.exited)
+	}()
+	return d, nil
+}
+
+// Alive returns an error if the daemon has exited.
+func (d *Daemon) Alive() error {
+	select {
+	case <-d.exited:
+		return fmt.Errorf("%s has exited: %s", d.name, d.cmd.ProcessState)
+	default:
+		return nil
+	}
+}
+
+// Kill kills the daemon, and waits for its exit.
+func (d *Daemon) Kill() {
+	_ = d.cmd.Process.Kill() // fails only if it has already exited
+	<-d.exited
+}
+
+func (d *Daemon) readProc(file string) ([]byte, error) {
+	if err := d.Alive(); err != nil {
+		return nil, err
+	}
+	return os.ReadFile(fmt.Sprintf("/proc/%d/%s", d.cmd.Process.Pid, file))
+}
+
+// CPU returns the user and system time that the daemon has used.
+func (d *Daemon) CPU() (time.Duration, error) {
+	const tick = 10 * time.Millisecond // the unit of times in /proc
+	stat, err := d.readProc("stat")
+	if err != nil {
+		return 0, err
+	}
+	// The command name, in parentheses, may contain spaces. utime and stime are the 12th and 13th fields after it.
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	var total time.Duration
+	for _, field := range fields[11:13] {
+		ticks, err := strconv.ParseInt(field, 10, 64)
+		if err != nil {
+			return 0, err
+		}
+		total += time.Duration(ticks) * tick
+	}
+	return total, nil
+}
+
+// PeakMemory returns the largest resident set size that the daemon has had, in bytes.
+func (d *Daemon) PeakMemory() (int64, error) {
+	kib, err := d.procNumber("status", "VmHWM:")
+	return kib << 10, err
+}
+
+// Memory returns the daemon's resident set size, in bytes.
+func (d *Daemon) Memory() (int64, error) {
+	kib, err := d.procNumber("status", "VmRSS:")
+	return kib << 10, err
+}
+
+// Written returns the number of bytes that the daemon has written to files.
+func (d *Daemon) Written() (int64, error) { return d.procNumber("io", "\nwrite_bytes:") }
+
+// procNumber returns the number that follows the label in one of the daemon's files in /proc.
+func (d *Daemon) procNumber(file, label string) (int64, error) {
+	text, err := d.readProc(file)
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := strings.Cut(string(text), label)
+	var number int64
+	if _, err := fmt.Sscan(value, &number); err != nil {
+		return 0, fmt.Errorf("read %q of %s: %w", label, d.name, err)
+	}
+	return number, nil
+}
+
+// DiskUse returns the total size of the files below dir, and the part of it that is in logs. Those are the write-ahead logs, and
+// the recent blocks that the indexers of a pool keep for each other. The size of both is limited.
+func DiskUse(dir string) (total, logs int64, err error) {
+	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = entry.Info()
+		}
+		if os.IsNotExist(err) { // a compaction has just deleted the file
+			return nil
+		}
+		if err != nil || !info.Mode().IsRegular() {
+			return err
+		}
+		total += info.Size()
+		isRecent := strings.Contains(strings.TrimPrefix(path, dir), "/recent/")
+		if ext := filepath.Ext(path); ext == ".log" || ext == ".wal" || isRecent {
+			logs += info.Size()
+		}
+		return nil
+	})
+	return total, logs, err
+}

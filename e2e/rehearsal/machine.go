@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/mix"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+// machine is a process of signpost serve. Each has its own loopback address, and fixed ports, so that a rehearsal can continue.
+type machine struct {
+	*rig.Daemon
+	number  int
+	dir     string
+	url     string // of the public port
+	checker *rig.Checker
+	// ready is whether a load balancer would use the machine.
+	ready     atomic.Bool
+	destroyed atomic.Bool
+	totals    sample // since the start of the process
+}
+
+func machineAddr(number, port int) string { return fmt.Sprintf("127.2.0.%d:%d", number, port) }
+
+func machineDir(opts options, number int) string {
+	return filepath.Join(opts.dir, fmt.Sprintf("machine-%d", number))
+}
+
+const (
+	publicPort  = 13000
+	poolPort    = 13002
+	metricsPort = 13003
+)
+
+// startMachine starts a machine with the default settings, except for its addresses.
+func startMachine(opts options, number int, w *mix.Workload) (_ *machine, err error) {
+	m := &machine{number: number, dir: machineDir(opts, number), url: "http://" + machineAddr(number, publicPort)}
+	m.checker = rig.NewChecker(w, m.url)
+	args := []string{
+		"serve", "--data", m.dir, "--listen", machineAddr(number, publicPort), "--listen-pool", machineAddr(number, poolPort),
+		"--listen-metrics", machineAddr(number, metricsPort), "--allow-private", "--follow", "http://" + followedAddr,
+	}
+	if joined, _ := membership.HasPeers(m.dir); number > 1 && !joined {
+		args = append(args, "--join", machineAddr(1, poolPort), "--token-file", filepath.Join(machineDir(opts, 1), membership.TokenFile))
+	}
+	m.Daemon, err = rig.StartDaemon(filepath.Base(m.dir), rig.Command(opts.dir, opts.binary, args...), m.dir+".log")
+	return m, err
+}
+
+// awaitListening waits until the machine responds. It may not be ready yet.
+func (m *machine) awaitListening(ctx context.Context) error {
+	return rig.Poll(ctx, rig.Patience, "the start of "+m.url, func() (bool, error) {
+		_, _, err := rig.Get(ctx, m.url+"/health", "")
+		return err == nil, m.Alive()
+	})
+}
+
+func (m *machine) checkReady(ctx context.Context) {
+	resp, _, err := rig.Get(ctx, m.url+"/health", "")
+	m.ready.Store(err == nil && resp.StatusCode == http.StatusOK)
+}
+
+// metrics are the lines of a Prometheus exposition.
+type metrics []string
+
+// sum adds up the series of a metric whose labels contain all of the given texts.
+func (lines metrics) sum(name string, labels ...string) (total float64) {
+	for _, line := range lines {
+		if !strings.HasPrefix(line, name+"{") && !strings.HasPrefix(line, name+" ") {
+			continue
+		}
+		if slices.ContainsFunc(labels, func(label string) bool { return !strings.Contains(line, label) }) {
+			continue
+		}
+		value, _ := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+		total += value
+	}
+	return total
+}
+
+func (lines metrics) isPrimary() bool {
+	return lines.sum("signpost_assigner_indexers") > 0 && lines.sum("signpost_assigner_passive") == 0
+}
+
+// measure adds what the machine has used since the last call to s, and returns the machine's metrics.
+func (m *machine) measure(ctx context.Context, s *sample) (metrics, error) {
+	_, body, getErr := rig.Get(ctx, "http://"+machineAddr(m.number, metricsPort)+"/metrics", "")
+	cpu, cpuErr := m.CPU()
+	written, writtenErr := m.Written()
+	memory, memoryErr := m.Memory()
+	peak, peakErr := m.PeakMemory()
+	disk, _, diskErr := rig.DiskUse(m.dir)
+	if err := errors.Join(getErr, cpuErr, writtenErr, memoryErr, peakErr, diskErr); err != nil {
+		return nil, err
+	}
+	lines := metrics(strings.Split(string(body), "\n"))
+	totals := sample{CPU: cpu, Written: written, Ingested: int64(lines.sum("signpost_ingest_multihashes_total"))}
+	s.CPU += totals.CPU - m.totals.CPU
+	s.Written += totals.Written - m.totals.Written
+	s.Ingested += totals.Ingested - m.totals.Ingested
+	s.Memory = max(s.Memory, memory)
+	s.PeakMemory = max(s.PeakMemory, peak)
+	s.Disk = max(s.Disk, disk)
+	m.totals = totals
+	return lines, nil
+}
+
+// saveProfiles saves profiles until the machine exits. Their names contain the time of their start.
+func (m *machine) saveProfiles(ctx context.Context) {
+	for ctx.Err() == nil && m.Alive() == nil {
+		if err := errors.Join(m.saveProfile(ctx, "cpu", "profile?seconds=30"), m.saveProfile(ctx, "heap", "heap")); err != nil {
+			log.Printf("profiles of machine %d end: %v", m.number, err)
+			return
+		}
+	}
+}
+
+func (m *machine) saveProfile(ctx context.Context, kind, route string) error {
+	file := fmt.Sprintf("%s-%s-%s.pprof", m.dir, kind, time.Now().Format("150405"))
+	member, err := membership.NewClient(m.dir)
+	if err != nil {
+		return err
+	}
+	defer member.HTTP.CloseIdleConnections()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, member.Local.URL(membership.Admin)+"/debug/pprof/"+route, nil)
+	if err != nil {
+		return err
+	}
+	resp, err := member.HTTP.Do(req)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	profile, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err
+	}
+	if resp.StatusCode != http.StatusOK {
+		return fmt.Errorf("status %d: %.200s", resp.StatusCode, profile)
+	}
+	return os.WriteFile(file, profile, 0o644)
+}
