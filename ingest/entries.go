@@ -48,6 +48,7 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 		if at.chunks >= maxEntryChunks {
 			return reject("more than %d entry chunks", maxEntryChunks)
 		}
+		l.express = l.express && at.chunks < expressChunks
 		next, err := l.fetchChunk(ctx, at, put)
 		if err != nil {
 			return err
@@ -120,6 +121,8 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 	if err != nil || kind != schema.KindHAMT {
 		return entryError(notChunk)
 	}
+	l.express = false // the size of a HAMT is unknown
+
 	last := ipnihttp.Block{} // released when the walk requests the next block
 	defer func() { last.Release() }()
 	fetch := func(ctx context.Context, c cid.Cid, _ []cid.Cid) ([]byte, error) {
@@ -160,7 +163,8 @@ func (l *lane) keep(c cid.Cid, block []byte) {
 
 // entryBlock fetches an entries block from the mirror or the publisher. The caller must release it.
 func (l *lane) entryBlock(ctx context.Context, c cid.Cid) (ipnihttp.Block, error) {
-	return l.fetchMirrored(ctx, c, ipnihttp.HintEntryChunk, l.file.entryBlock)
+	shared, _ := l.share()
+	return l.fetchMirrored(ctx, c, ipnihttp.HintEntryChunk, shared.memory, l.file.entryBlock)
 }
 
 // entryError turns permanent decoding errors into rejections. If a block matches its CID but cannot be decoded,

@@ -91,7 +91,7 @@ func (s *session) servesOtherBlocks(ctx context.Context, failure error) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	block, err := s.fetch(ctx, ad, ipnihttp.HintAdvertisement)
+	block, err := s.fetch(ctx, ad, ipnihttp.HintAdvertisement, s.i.memory)
 	block.Release()
 	return err == nil
 }

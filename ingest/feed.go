@@ -129,23 +129,41 @@ func (f *feed) beginWrite() {
 }
 
 // push queues the ads that a walk has written to disk since it called feed.beginWrite. The jobs are in the order in
-// which they should be applied. If atFront is true, they go to the front of the queue. Ads that do not fit in memory
-// are read from the backlog later.
+// which they should be applied. If atFront is true, they go to the front of the queue. If the queue is then too long,
+// its last ads are read from the backlog later.
 func (f *feed) push(jobs []job, atFront bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = false
-	n := 0
-	for ; n < len(jobs) && len(f.fresh)+n < maxFresh && f.freshBytes+jobs[n].bytes <= maxFreshBytes; n++ {
-		f.freshBytes += jobs[n].bytes
-	}
-	f.missed = f.missed || n < len(jobs)
 	if atFront {
-		f.fresh = append(jobs[:n:n], f.fresh...)
+		f.fresh = slices.Insert(f.fresh, 0, jobs...)
 	} else {
-		f.fresh = append(f.fresh, jobs[:n]...)
+		f.fresh = append(f.fresh, jobs...)
+	}
+	for _, j := range jobs {
+		f.freshBytes += j.bytes
+	}
+	for len(f.fresh) > maxFresh || f.freshBytes > maxFreshBytes {
+		last := len(f.fresh) - 1
+		f.freshBytes -= f.fresh[last].bytes
+		f.fresh = slices.Delete(f.fresh, last, last+1)
+		f.missed = true
 	}
 	f.wakeLanes()
+}
+
+// claim hands out an ad that a walk has just written to disk, even if the feed is closed. The caller must call feed.done for it.
+func (f *feed) claim(j job) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.busy[j.Pos] = &busyAd{}
+}
+
+// inProgress returns the number of ads that are being applied, and a channel that is closed at the latest when none is left.
+func (f *feed) inProgress() (int, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.busy), f.changed
 }
 
 // putBack returns ads that a lane has received but not attempted.

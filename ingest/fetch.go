@@ -11,13 +11,13 @@ import (
 )
 
 // fetch fetches one block. The caller must release it.
-func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipnihttp.Block, error) {
+func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint, memory *ipnihttp.Budget) (ipnihttp.Block, error) {
 	p := s.pub.Load()
 	if p == nil {
 		return ipnihttp.Block{}, ErrUnknownPublisher
 	}
 	start := time.Now()
-	block, err := p.Fetch(ctx, c, hint, s.i.memory)
+	block, err := p.Fetch(ctx, c, hint, memory)
 	if err != nil {
 		return ipnihttp.Block{}, err
 	}
@@ -97,7 +97,7 @@ func (s *session) chargeQuota(ads, bytes int64) {
 // loadAd returns a decoded ad and its block, from the mirror or the publisher. It checks the hash, but not the
 // signature.
 func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement, []byte, error) {
-	block, err := s.fetchMirrored(ctx, c, ipnihttp.HintAdvertisement, s.mirrorAd)
+	block, err := s.fetchMirrored(ctx, c, ipnihttp.HintAdvertisement, s.i.memory, s.mirrorAd)
 	if err != nil {
 		return nil, nil, err // err already includes the ad's URL
 	}
@@ -110,14 +110,17 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 // slot, which slows the walk down. Otherwise the queue would overflow, and the dropped ads would have to be fetched
 // again.
 //
-// A short walk queues few ads, so it never waits for a CPU slot behind other publishers.
+// A short walk queues few ads, so it never waits for a CPU slot behind other publishers. Neither does a walk that delays new ads.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
-	if s.feed.hasMany() {
-		turn, err := s.i.cpuSlots.acquire(ctx, &s.used)
-		if err != nil {
-			return nil, err
+	if s.feed.hasMany() && !s.readsNewAds.Load() && !s.w.hasNewRequest() {
+		turn := s.i.cpuSlots.request(&s.used)
+		defer turn.withdraw()
+		select {
+		case <-turn.ready:
+		case <-s.w.wake: // the scanner also polls for sync requests
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
-		defer turn.release()
 	}
 	return schema.DecodeAdvertisement(c, block)
 }

@@ -36,7 +36,6 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
@@ -92,6 +91,8 @@ const (
 	// maxAllLanes limits the number of lanes (goroutines that apply ads) across all publishers. The first lane of each
 	// publisher is not counted.
 	maxAllLanes = 2048
+	// maxAllExpressLanes limits the express lanes across all publishers; see express.go.
+	maxAllExpressLanes = 1024
 )
 
 // Ingester syncs publishers. It is safe for concurrent use.
@@ -108,11 +109,12 @@ type Ingester struct {
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
 	// because an attacker can announce any number of such publishers.
 	unverifiedSlots *slots
-	cpuSlots        *slots              // limits how many goroutines do CPU-bound work at a time
-	lanes           *semaphore.Weighted // see maxAllLanes
-	memory          *ipnihttp.Budget    // memory for the blocks being processed
-	buffers         sync.Pool           // of *chunkBuffers
-	stages          *stageBook
+	capacity
+	express      capacity            // for express lanes
+	lanes        *semaphore.Weighted // see maxAllLanes
+	expressLanes *semaphore.Weighted // see maxAllExpressLanes
+	buffers      sync.Pool           // of *chunkBuffers
+	stages       *stageBook
 	// allowances tracks each publisher's usage of Config.Allowance.
 	allowances  *allowances
 	limits      *tryLimits
@@ -171,9 +173,10 @@ func Open(cfg Config) (*Ingester, error) {
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),
 		slots:           newSlots(maxSessions, sessionTimeSlice),
 		unverifiedSlots: newSlots(maxUnverifiedSessions, sessionTimeSlice),
-		cpuSlots:        newSlots(max(cfg.Processors, 2)+spareCPUSlots, cpuTimeSlice),
+		capacity:        newCapacity(cfg.Processors, cfg.MemoryBytes/4),
+		express:         newCapacity(cfg.Processors, cfg.MemoryBytes/16),
 		lanes:           semaphore.NewWeighted(maxAllLanes),
-		memory:          ipnihttp.NewBudget(cfg.MemoryBytes / 4),
+		expressLanes:    semaphore.NewWeighted(maxAllExpressLanes),
 		stages:          newStageBook(m.stageSeconds),
 		syncShortly:     cfg.Store.SyncShortly,
 		buffers: sync.Pool{New: func() any {

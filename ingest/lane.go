@@ -16,6 +16,7 @@ import (
 // from signature verification to commit.
 type lane struct {
 	*session
+	express bool         // the lane uses Ingester.express
 	file    *mirrorFiles // mirror files of the current ad; may be nil
 	entries []byte       // first entries block of the current ad; nil if not fetched yet
 	cpuSlot *slot        // nil unless a CPU slot is held
@@ -109,7 +110,8 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 // acquireCPU waits for a CPU slot, unless l already holds one.
 func (l *lane) acquireCPU(ctx context.Context) (err error) {
 	if l.cpuSlot == nil {
-		if l.cpuSlot, err = l.i.cpuSlots.acquire(ctx, &l.used); err != nil {
+		shared, used := l.share()
+		if l.cpuSlot, err = shared.cpuSlots.acquire(ctx, used); err != nil {
 			return err
 		}
 		l.paced = l.i.cfg.Store.Turn()

@@ -159,16 +159,16 @@ func (s *session) readMirror(ctx context.Context, c cid.Cid, r mirrorRead) ([]by
 
 // fetchMirrored returns a block from the mirror or, failing that, from the publisher. The caller must release it.
 func (s *session) fetchMirrored(
-	ctx context.Context, c cid.Cid, hint ipnihttp.Hint, fromMirror func(context.Context, cid.Cid) ([]byte, error),
+	ctx context.Context, c cid.Cid, hint ipnihttp.Hint, memory *ipnihttp.Budget, fromMirror func(context.Context, cid.Cid) ([]byte, error),
 ) (ipnihttp.Block, error) {
 	if s.i.cfg.MirrorFrom == nil {
-		return s.fetch(ctx, c, hint)
+		return s.fetch(ctx, c, hint, memory)
 	}
 	mirrored, mirrorErr := fromMirror(ctx, c)
 	if mirrorErr == nil {
 		return ipnihttp.Block{Bytes: mirrored}, nil
 	}
-	block, err := s.fetch(ctx, c, hint)
+	block, err := s.fetch(ctx, c, hint, memory)
 	s.needsMirror.Store(err != nil)
 	if err != nil && errors.Is(mirrorErr, errMirrorSkipped) {
 		if mirrored, mirrorErr = fromMirror(ctx, c); mirrorErr == nil {

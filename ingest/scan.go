@@ -40,8 +40,12 @@ func (s *session) scanner(ctx context.Context) error {
 			continue
 		}
 		if !s.feed.setState(feedDraining) || !s.waitForWork(ctx) {
-			return nil
+			return s.finishLanes(ctx)
 		}
+	}
+	if err == nil && ctx.Err() == nil {
+		s.feed.stop() // the time slice has ended
+		return s.finishLanes(ctx)
 	}
 	s.feed.setState(feedDraining)
 	s.addLanes(ctx)
@@ -49,6 +53,33 @@ func (s *session) scanner(ctx context.Context) error {
 		s.feed.stop()
 	}
 	return err
+}
+
+// finishLanes serves sync requests while the lanes finish their last ads of the backlog, which can take minutes. It does not wait for
+// express lanes, because frequent announces could then keep the session from ending, and the next one from continuing the backlog.
+func (s *session) finishLanes(ctx context.Context) error {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		busy, changed := s.feed.inProgress()
+		busy -= s.expressLanes
+		s.mu.Unlock()
+		if busy == 0 {
+			return nil
+		}
+		if t, ok := s.w.takeRequest(); ok {
+			if err := s.runSyncRequest(ctx, t); err != nil {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-changed:
+		case <-s.w.wake:
+		case <-time.After(growEvery):
+		case <-ctx.Done():
+		}
+	}
+	return nil
 }
 
 // readChain continues one unfinished walk or reprocessing walk, and reports whether any was due. It skims the chain instead while the
@@ -79,12 +110,20 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 // waitForWork blocks the scanner while other goroutines apply the session's ads. It returns true if the scanner should
 // check for work again, and false if the session has ended.
 func (s *session) waitForWork(ctx context.Context) bool {
-	s.addLanes(ctx)
-	s.mu.Lock()
-	idle := s.lanes == 0
-	s.mu.Unlock()
-	for !idle {
+	for {
+		s.addLanes(ctx)
+		s.mu.Lock()
+		lanes := s.lanes
+		busy, changed := s.feed.inProgress()
+		s.mu.Unlock()
+		if lanes == 0 && busy == 0 {
+			return false
+		}
+		if lanes > 0 {
+			changed = nil // the last lane closes the feed, but an express lane does not
+		}
 		select {
+		case <-changed:
 		case <-s.feed.drained:
 			return false
 		case <-ctx.Done():
@@ -92,14 +131,12 @@ func (s *session) waitForWork(ctx context.Context) bool {
 		case <-s.recovered:
 			return s.checkNotRecovered() != nil
 		case <-time.After(growEvery): // start more lanes from here, because the running ones may all be blocked
-			s.addLanes(ctx)
 		case <-s.w.wake:
 		}
 		if s.w.requestIsDue() { // a new sync request, or the retry of a failed one
 			return s.feed.setState(feedScanning)
 		}
 	}
-	return false
 }
 
 // loadStopAds fills s.known with the ads at which a walk must always stop, even if the store has no other record of
@@ -206,6 +243,12 @@ func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	}
 	if err := s.i.markVerified(ctx, s.publisher, r.pub.Addr()); err != nil {
 		return err
+	}
+	if seat := s.unverifiedSeat; seat != nil { // make room for the first attempt of another publisher
+		s.unverifiedSeat = nil
+		if err := seat.take(ctx, s.i.slots, true); err != nil {
+			return err
+		}
 	}
 	if len(stored) > 0 && !stored[0].Equal(r.addr) {
 		s.st.addrs.failedOver(stored[0], r.addr)

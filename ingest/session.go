@@ -39,10 +39,6 @@ const (
 	contendedWaiters        = 32
 	contendedWaitersBatched = 8
 	firstLanes              = 4
-	// freshLanes is how much each new head raises the session's limit on lanes (goroutines that apply ads). The total
-	// increase is at most maxFreshLanes. The extra lanes keep new ads from waiting behind slow older ones.
-	freshLanes    = 4
-	maxFreshLanes = 16
 	// growEvery is the interval at which a session checks whether it can start more goroutines to apply ads.
 	growEvery = 100 * time.Millisecond
 )
@@ -66,7 +62,12 @@ type session struct {
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
 	stop      context.CancelCauseFunc
-	used      account // CPU time that the session has used; see type slots
+	// used and usedExpress are the CPU time that the session has used of each capacity; see type slots.
+	used, usedExpress account
+	// unverifiedSeat is nil unless the session holds a slot for unverified publishers. Only the scanner uses it.
+	unverifiedSeat *seat
+	// readsNewAds is set while a walk loads ads that can get an express lane.
+	readsNewAds atomic.Bool
 
 	known map[cid.Cid]bool // ads at which walks stop (see session.loadStopAds); used only by the scanner
 	// skipBackoffBelow is a position in the chain. Unfinished walks that stopped below it resume immediately, without
@@ -82,17 +83,17 @@ type session struct {
 	// needsMirror is set while the publisher fails to serve blocks, so that even a slow mirror is worth waiting for.
 	needsMirror atomic.Bool
 
-	mu       sync.Mutex // guards the fields below
-	lanes    int
-	fresh    int // how much new heads have raised the limit on lanes; see freshLanes
-	weight   int // moving average of the size of an entries block, in bytes
-	wg       sync.WaitGroup
-	failures int           // consecutive errors that suggest an outage
-	missing  int           // consecutive missing blocks
-	served   bool          // the publisher has served at least one block
-	servedAd cid.Cid       // the ad that was fetched last; may be undefined
-	cautious int           // entries blocks still to be fetched cautiously; see cautiousBlocks
-	probed   chan struct{} // closed when the running probe ends; nil if none is running
+	mu           sync.Mutex // guards the fields below
+	lanes        int        // not counting express lanes
+	expressLanes int
+	weight       int // moving average of the size of an entries block, in bytes
+	wg           sync.WaitGroup
+	failures     int           // consecutive errors that suggest an outage
+	missing      int           // consecutive missing blocks
+	served       bool          // the publisher has served at least one block
+	servedAd     cid.Cid       // the ad that was fetched last; may be undefined
+	cautious     int           // entries blocks still to be fetched cautiously; see cautiousBlocks
+	probed       chan struct{} // closed when the running probe ends; nil if none is running
 }
 
 // source wraps a dialed Publisher, so that it can be stored in an atomic.Pointer.
@@ -284,7 +285,7 @@ func (s *session) laneLimit() int {
 	if s.cautious > 0 {
 		limit = min(limit, cautiousLanes)
 	}
-	return limit + s.fresh
+	return limit
 }
 
 // quotaLanes returns the limit that the disk quota puts on the number of lanes. Ads that are unfinished at a freeze take up space but
@@ -329,16 +330,6 @@ func (s *session) nextBatchSize(left bool) int {
 		return 0
 	}
 	return s.batchSize()
-}
-
-// allowFreshLanes raises the session's limit on lanes by freshLanes, so that newly found ads do not wait for older
-// ones.
-func (s *session) allowFreshLanes() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.i.maxLanes > 1 {
-		s.fresh = min(s.fresh+freshLanes, maxFreshLanes)
-	}
 }
 
 func (s *session) hasServed() bool {

@@ -4,7 +4,7 @@ import "testing"
 
 // TestLanesFollowTheSizeOfEntries checks that a session applies many ads concurrently if they are small, and few if they are large.
 func TestLanesFollowTheSizeOfEntries(t *testing.T) {
-	s := &session{i: &Ingester{maxLanes: maxLanes, cpuSlots: newSlots(2, 0)}, weight: firstWeight}
+	s := &session{i: &Ingester{maxLanes: maxLanes, capacity: newCapacity(2, 0)}, weight: firstWeight}
 	if most := s.laneLimit(); most != firstLanes {
 		t.Errorf("%d lanes before the publisher has served a block, want %d", most, firstLanes)
 	}

@@ -11,11 +11,12 @@ package ingest
 //  1. Each publisher with outstanding work has one worker goroutine (worker.go). It merges announces into a single sync
 //     request, and sleeps until that request or a retry is due.
 //  2. The worker does its work in sessions (session.go). A session needs a slot, and slots are granted in order
-//     of arrival. If others are waiting, the session stops starting new work after its time slice. Unverified
-//     publishers have separate slots and rate limits (unverified.go), because anyone can forge their announces.
+//     of arrival, with a head start for announces. If others are waiting, the session starts no more of its backlog
+//     after its time slice. Until their first valid head, publishers have separate slots and rate limits
+//     (unverified.go), because anyone can forge their announces.
 //  3. Within a session, the scanner walks the chain back from the head and records the ads as pending. The feed
 //     (feed.go) hands them to lanes (lane.go), which fetch and apply them concurrently. The number of lanes adapts to
-//     the size of the entries and to CPU contention; see session.laneLimit.
+//     the size of the entries and to CPU contention; see session.laneLimit. New ads get express lanes (express.go).
 //  4. A lane needs a CPU slot for CPU-bound work. The next free one goes to the session that has used the least CPU
 //     time, so a publisher gains nothing from having more lanes.
 //
@@ -59,7 +60,7 @@ type slots struct {
 	mu       sync.Mutex // guards the fields below, and all accounts
 	free     int
 	queue    accountHeap // the accounts that have waiters
-	arrivals uint64      // number of waiters enqueued so far
+	arrivals int64       // number of waiters enqueued so far
 	// virtualTime is the baseline for the usage of new and idle accounts. It is the highest account.used that any
 	// account had when it was granted a slot. New and idle accounts start slightly below it. If they started at zero,
 	// they would get every slot until they had caught up.
@@ -111,7 +112,7 @@ func (h *accountHeap) Pop() any {
 type slot struct {
 	s        *slots
 	account  *account
-	arrival  uint64
+	arrival  int64
 	queued   *list.Element // its element in account.waiters; nil unless it is waiting
 	since    time.Time
 	ready    chan struct{} // closed when the slot is granted
@@ -121,6 +122,9 @@ type slot struct {
 // idleCredit is how far below slots.virtualTime a new or idle account starts. It limits the head start of that account
 // over busy ones.
 const idleCredit = 100 * time.Millisecond
+
+// headStart is the number of places that slot.hurry gains. It is finite, so that announces cannot starve the other waiters.
+const headStart = 8 * maxSessions
 
 // overtimePerSlot limits the slow sessions that keep running after slot.supervise has released their slot. The limit is
 // overtimePerSlot times the number of slots.
@@ -136,30 +140,55 @@ func newSlots(n int, slice time.Duration) *slots {
 
 // acquire waits for a slot. The time for which the slot is held is charged to the given account.
 func (s *slots) acquire(ctx context.Context, a *account) (*slot, error) {
+	return s.request(a).await(ctx)
+}
+
+// request asks for a slot without waiting for it.
+func (s *slots) request(a *account) *slot {
 	t := &slot{s: s, account: a, ready: make(chan struct{})}
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.setUsed(a, max(a.used, s.virtualTime-idleCredit))
 	if s.free > 0 { // there are no waiters, because a released slot is passed on immediately
 		s.grant(t)
 	} else {
 		s.enqueue(t)
 	}
-	s.mu.Unlock()
+	return t
+}
+
+// await waits until the slot is granted, and returns it. If ctx is done first, it withdraws the request.
+func (s *slot) await(ctx context.Context) (*slot, error) {
 	select {
-	case <-t.ready:
-		return t, nil
+	case <-s.ready:
+		return s, nil
 	case <-ctx.Done():
+		s.withdraw()
+		return nil, ctx.Err()
 	}
-	s.mu.Lock()
-	granted := t.queued == nil
+}
+
+// withdraw removes a waiting request from the queue, or releases the slot if it has been granted.
+func (s *slot) withdraw() {
+	s.s.mu.Lock()
+	granted := s.queued == nil
 	if !granted {
-		s.dequeue(t)
+		s.s.dequeue(s)
 	}
-	s.mu.Unlock()
+	s.s.mu.Unlock()
 	if granted {
-		t.release()
+		s.release()
 	}
-	return nil, ctx.Err()
+}
+
+// hurry moves a waiting request ahead of the headStart requests that arrived before it.
+func (s *slot) hurry() {
+	s.s.mu.Lock()
+	defer s.s.mu.Unlock()
+	if s.queued != nil {
+		s.arrival -= headStart
+		heap.Fix(&s.s.queue, s.account.index)
+	}
 }
 
 // setUsed sets the time that an account has used, and updates the account's place in the queue. The caller must hold
@@ -235,12 +264,12 @@ func (s *slot) release() {
 // take minutes.
 //
 // If the session overruns its time slice while others are waiting, supervise releases its slot, but lets the session
-// finish its current ads. If too many sessions are already running without a slot, supervise cancels the returned
-// context instead.
+// finish its current ads. If too many sessions are already running without a slot, supervise calls interrupt
+// instead.
 //
 // The caller must call cleanup when the session ends.
-func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (s *slot) supervise(ctx context.Context, interrupt context.CancelCauseFunc) (cleanup func()) {
+	ctx, cancel := context.WithCancel(ctx)
 	grace := s.s.slice / 5
 	join := wait.Later(grace, func() {
 		for !s.expired() {
@@ -252,15 +281,15 @@ func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()
 			return
 		}
 		if !s.s.overtime.TryAcquire(1) {
-			cancel(unreachableError{errTooManySlow})
+			interrupt(unreachableError{errTooManySlow})
 			return
 		}
 		defer s.s.overtime.Release(1)
 		s.release()
 		<-ctx.Done()
 	})
-	return ctx, func() {
-		cancel(nil)
+	return func() {
+		cancel()
 		join()
 		s.release()
 	}

@@ -52,6 +52,9 @@ func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t s
 	}
 	w := s.newWalk(store.Scan{Next: head.Head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
+	if top > 0 { // the ads of the first walk are a backlog
+		w.expressAbove = w.at.Pos - maxExpressLanes
+	}
 	if err := w.run(ctx); !errors.Is(err, bulk.ErrQuotaFull) || s.repair != nil {
 		return err
 	}
@@ -94,6 +97,8 @@ type walk struct {
 	last bool           // the depth limit has been reached
 
 	fromHead bool // the walk started at a head, not at a stored cursor
+	// expressAbove is the position above which ads can get an express lane.
+	expressAbove store.Position
 
 	lane    *lane // used to apply removals during the walk
 	jobs    []job // ads loaded but not yet stored, newest first
@@ -103,7 +108,8 @@ type walk struct {
 
 func (s *session) newWalk(at store.Scan) *walk {
 	s.prefetcher.unlistedAds = 0
-	return &walk{s: s, at: at, flushed: time.Now(), lane: &lane{session: s}}
+	// The scanner cannot handle announces while it applies removals, so it must not wait behind the backlog.
+	return &walk{s: s, at: at, expressAbove: at.Pos, flushed: time.Now(), lane: &lane{session: s, express: true}}
 }
 
 // resumeWalk returns a walk that starts at a stored cursor.
@@ -199,6 +205,8 @@ func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisemen
 		})
 		defer stalled.Stop()
 	}
+	s.readsNewAds.Store(w.at.Pos > w.expressAbove)
+	defer s.readsNewAds.Store(false)
 	start := time.Now()
 	ad, block, err := s.prefetcher.loadAd(ctx, w.at.Next, s.isKnown)
 	if err == nil && s.repair == nil {
@@ -250,11 +258,13 @@ func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 		s.feed.noteOnDisk()
 		return err
 	}
+	newest := 0
+	for newest < len(jobs) && jobs[newest].Pos > w.expressAbove {
+		newest++
+	}
+	jobs = jobs[s.startExpressLanes(ctx, jobs[:newest]):]
 	if walkComplete && !w.streams {
 		slices.Reverse(jobs)
-	}
-	if w.fromHead && !w.streams {
-		s.allowFreshLanes()
 	}
 	s.feed.push(jobs, w.fromHead && !w.streams)
 	w.streams = true

@@ -317,18 +317,21 @@ func (w *worker) work() {
 		}
 		slots = w.i.unverifiedSlots
 	}
-	slot, err := slots.acquire(w.ctx, new(account))
-	if err != nil {
+	ctx, interrupt := context.WithCancelCause(w.ctx)
+	defer interrupt(nil)
+	seat := &seat{wake: w.wake, interrupt: interrupt}
+	if seat.take(ctx, slots, w.hasNewRequest()) != nil {
 		return
 	}
+	defer seat.leave()
 	growStack()
-	ctx, leave := slot.supervise(w.ctx)
-	defer leave()
-	ctx, interrupt := context.WithCancelCause(ctx)
-	defer interrupt(nil)
 	start := time.Now()
 	w.setInterrupt(interrupt)
-	out := w.i.newSession(w, slot.expired).run(ctx)
+	s := w.i.newSession(w, seat.expired)
+	if unverified {
+		s.unverifiedSeat = seat
+	}
+	out := s.run(ctx)
 	w.setInterrupt(nil)
 	if w.ctx.Err() != nil {
 		return
