@@ -25,8 +25,9 @@ type entry struct {
 	mark         cid.Cid   // Progress.Mark at the last pass over all publishers
 	done         uint64    // Progress.Done at the last pass over all publishers
 	addr         string    // Progress.Addr at the last pass over all publishers
-	progressedAt time.Time // when Progress.Done last increased; initially, the time of the first announce
+	progressedAt time.Time // when the backlog last advanced; initially, the time of the first announce
 	surveyed     bool      // the three Progress values above have been recorded
+	backlog      backlogWatch
 
 	// unconfirmed is set if the local index has caught up or received the publisher's signed head, but the provider list
 	// names a newest advertisement that it lacks. A cache may have served an old head, so the head is fetched again, up
@@ -44,6 +45,24 @@ type entry struct {
 	failures  int       // consecutive failures to fetch the head
 	err       string    // why the last fetch of the head failed
 	retryAt   time.Time // the earliest time to fetch the head again
+}
+
+// backlogWatch tells the work on a backlog from the new advertisements of a chain whose backlog is stuck.
+type backlogWatch struct {
+	since   time.Time // when the counts were taken
+	known   uint64    // done and pending advertisements
+	pending int
+}
+
+// advanced reports whether fewer advertisements are pending than before, or whether the chain is being read. A walk finds at least one
+// advertisement per second, which is more than almost any publisher adds.
+func (w *backlogWatch) advanced(done uint64, pending int, now time.Time) bool {
+	known, elapsed := done+uint64(pending), now.Sub(w.since)
+	advanced := pending < w.pending || known > w.known && known-w.known >= uint64(elapsed.Seconds())
+	if advanced || elapsed > rateWindow {
+		*w = backlogWatch{now, known, pending}
+	}
+	return advanced
 }
 
 // setHint replaces the followed index's information about the publisher. The publisher's head is then fetched without
@@ -68,6 +87,8 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	done := p.Done - min(uint64(p.skipped()), p.Done)
 	if e.surveyed && done > e.done {
 		finished = done - e.done
+	}
+	if e.backlog.advanced(done, p.Pending, now) {
 		e.progressedAt = now
 	}
 	e.mark = p.Mark

@@ -41,7 +41,7 @@ type summary struct {
 }
 
 // add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the local
-// index has caught up with it, or if its head cannot be fetched.
+// index has caught up with it, or if its head or the rest of its chain cannot be fetched.
 func (s *summary) add(e *entry, p Progress, now time.Time) {
 	problem := e.err
 	// The local index keeps reporting a sync error until the whole chain is done. Use that error only if there was no
@@ -75,6 +75,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 		s.Incomplete++
 		s.done += e.done
 		e.behindSince = now
+		e.initial = false
 	default:
 		s.Behind++
 		s.done += e.done

@@ -12,6 +12,11 @@ import (
 
 // statusAfter returns the status of a follower of one responsive publisher whose progress has stopped at p.
 func statusAfter(t *testing.T, p Progress) admin.Followed {
+	return statusDuring(t, func(int) Progress { return p })
+}
+
+// statusDuring is like statusAfter, for progress that depends on the number of seconds since the announce.
+func statusDuring(t *testing.T, progress func(seconds int) Progress) admin.Followed {
 	site := &slowSite{world: newWorld()}
 	site.publish(1, 5000)
 	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: site, Head: site.head})
@@ -23,10 +28,31 @@ func statusAfter(t *testing.T, p Progress) admin.Followed {
 	tracker.survey(start)
 	tracker.dispatch(t.Context())
 	tracker.finish(<-tracker.results, start)
-	site.progress = p
-	tracker.survey(start.Add(time.Second))
-	tracker.survey(start.Add(2 * rateWindow))
+	for seconds := 1; seconds <= 2*int(rateWindow.Seconds()); seconds++ {
+		site.progress = progress(seconds)
+		tracker.survey(start.Add(time.Duration(seconds) * time.Second))
+	}
 	return f.Status()[0]
+}
+
+func TestInitialSyncEndsAlthoughABrokenPublisherKeepsPublishing(t *testing.T) {
+	for name, tc := range map[string]struct {
+		progress func(seconds int) Progress
+		ended    bool
+	}{
+		"only new advertisements": {func(s int) Progress { return Progress{Done: uint64(100 + s/10), Pending: 5} }, true},
+		"a slow backlog":          {func(s int) Progress { return Progress{Done: uint64(100 + s/10), Pending: 50 - s/10} }, false},
+		"a walk":                  {func(s int) Progress { return Progress{Done: uint64(4 * s), Pending: 5, Walking: true} }, false},
+	} {
+		s := statusDuring(t, func(seconds int) Progress {
+			p := tc.progress(seconds)
+			p.Error = "entries: status 404"
+			return p
+		})
+		if (s.InitialSync == nil) != tc.ended || (s.LagSeconds == 0) != tc.ended {
+			t.Errorf("%s: got initial sync %+v and a lag of %v s, want both to have ended: %v", name, s.InitialSync, s.LagSeconds, tc.ended)
+		}
+	}
 }
 
 func TestInitialSyncHasNoEstimateDuringAWalk(t *testing.T) {
