@@ -23,6 +23,8 @@ const (
 	statusesPerSecond = 10
 	// cachedFor is slightly more than the default of --cache-for. An answer can be that old.
 	cachedFor = 6 * time.Second
+	// findableTarget is the time within which new content should be found. Longer times are logged.
+	findableTarget = 2 * time.Second
 	// findableLimit is the time after which a client stops looking for new content, and counts a failure.
 	findableLimit = 2 * time.Minute
 )
@@ -207,6 +209,9 @@ func (c *clients) announce(ctx context.Context, n int, publisher *rig.Publisher)
 			}
 		}
 		took := time.Since(began)
+		if took > findableTarget {
+			c.logs.Do(func() { log.Printf("%d entries of publisher %d were found after %v", ad.Entries(), ad.Publisher, took) })
+		}
 		c.note(func(s *sample) { s.Findable = append(s.Findable, took) })
 	}
 	for pause := time.Second; pause < findableLimit && rig.Sleep(ctx, pause) == nil; pause *= 4 {
