@@ -34,7 +34,7 @@
 // Puts block while both memtables are full, and flushes block while level 0 has too many sublevels. While lookups
 // are arriving, writers and compactions are throttled so that lookups get a CPU immediately (see pace.go), and
 // Pebble's compactions keep level 0 shallow. Without lookups, flushed tables stay in level 0 until they are
-// compacted into pages, which saves one rewrite.
+// compacted into pages, which saves one rewrite. Flushes and compactions into pages use several CPUs (see parallel.go).
 //
 // # Buckets
 //

@@ -35,6 +35,7 @@ func (x *Index) rotateMemtables(ctx context.Context, mark, top uint64) error {
 	full := x.view.Load().active
 	x.view.Store(&view{active: newMemtable(x.spare, x.partBits), flushing: full})
 	x.spare = nil
+	x.pace.memtablePercent.Store(0)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.startFlush(&flushJob{m: full, completePos: mark, highestPos: top, load: x.loads})
@@ -80,6 +81,8 @@ func (x *Index) startFlush(f *flushJob) *flushJob {
 	}
 	x.running.Go(func() {
 		defer close(f.done)
+		x.pace.flushing.Store(true)
+		defer x.pace.flushing.Store(false)
 		f.err = x.write(f)
 		if isDamage(f.err) && !x.cfg.LeaveDamage {
 			if _, err := x.Salvage(x.halted); err == nil { // Puts block during the salvage
@@ -185,10 +188,9 @@ func (x *Index) ingest(t *tables, m *meta) error {
 	return errors.Join(err, before.Close())
 }
 
-// addMemtable writes the postings of the memtable m as buckets, using each region's bucket width. It also adds the
-// postings to the entry counts and Bloom filters of the new meta row.
-func (t *tables) addMemtable(m *memtable, next *meta) error {
-	return m.forEachPrefix(func(top uint16, ps []posting) error {
+// addPrefixes is like addMemtable, for a range of prefixes. It uses each region's bucket width.
+func (t *tables) addPrefixes(m *memtable, prefixes prefixRange, next *meta) error {
+	return m.forEachPrefix(prefixes, func(top uint16, ps []posting) error {
 		r := &next.regions[top>>8]
 		r.entries += uint64(len(ps))
 		t.x.addToFilter(r, top, ps)

@@ -126,7 +126,7 @@ type Index struct {
 
 	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
 	ingesting wait.Mutex
-	nextFile  uint64
+	nextFile  atomic.Uint64
 	lastPages uint64
 	salvaged  uint64 // number of times that postings were recorded as lost since Open
 
@@ -349,7 +349,9 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 	for {
 		piece := hs[:min(len(hs), postingsPerYield)]
 		x.pace.yield()
-		n := x.view.Load().active.put(id, piece)
+		active := x.view.Load().active
+		n := active.put(id, piece)
+		x.pace.memtablePercent.Store(active.percentUsed())
 		hs = hs[n:]
 		if len(hs) == 0 {
 			x.partialPut = false
@@ -393,7 +395,9 @@ func (x *Index) Load(ps []Posting) (number uint64, err error) {
 func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	x.putting.Lock()
 	defer x.putting.Unlock()
-	taken := x.view.Load().active.putPostings(ps[:n])
+	active := x.view.Load().active
+	taken := active.putPostings(ps[:n])
+	x.pace.memtablePercent.Store(active.percentUsed())
 	if taken == n {
 		return ps[n:], nil
 	}

@@ -59,6 +59,11 @@ func (m *memtable) put(id uint64, hs []Hash) int {
 	return taken
 }
 
+// percentUsed returns how full the memtable is. Only the memtable's writer may call it.
+func (m *memtable) percentUsed() int64 {
+	return 100 * int64(m.entries) / int64(len(m.slabs)*slabEntries)
+}
+
 // putPostings is like memtable.put, but each posting has its own record ID.
 func (m *memtable) putPostings(ps []Posting) int {
 	taken := 0
@@ -229,19 +234,21 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 }
 
 // forEachPrefix groups the postings by the first 16 bits of their hash, and calls fn for each non-empty group in order.
-// See Index.forEachPrefix.
-func (m *memtable) forEachPrefix(fn func(top uint16, ps []posting) error) error {
+// The range must consist of complete partitions. See Index.forEachPrefix.
+func (m *memtable) forEachPrefix(prefixes prefixRange, fn func(top uint16, ps []posting) error) error {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
 	tops, order := make([][]posting, 1<<shift), sorter{}
-	for part := range m.parts {
+	for part := prefixes.from >> shift; part < prefixes.to>>shift; part++ {
 		head := m.parts[part].Load()
 		// Prefetch by reading one word of each cache line. The CPU can overlap the cache misses of this simple loop,
 		// but could not overlap them in the loop that follows.
+		touched := uint64(0)
 		for at := uint32(head >> 32); at != 0; at = m.prev[at] {
 			s := &m.slabs[at]
-			m.touched += s.low[0] + s.low[8] + s.low[16] + s.low[24] + uint64(s.high[0]+s.high[16])
+			touched += s.low[0] + s.low[8] + s.low[16] + s.low[24] + uint64(s.high[0]+s.high[16])
 		}
+		runtime.KeepAlive(touched)
 		for at, n := uint32(head>>32), uint32(head); n > 0; at = m.prev[at] {
 			in := (n-1)%slabEntries + 1
 			s := &m.slabs[at]

@@ -77,7 +77,7 @@ func checkSorted(t *testing.T, m *memtable, want map[Hash][]uint64) {
 	t.Helper()
 	n := 0
 	var before Posting
-	_ = m.forEachPrefix(func(top uint16, ps []posting) error {
+	_ = m.forEachPrefix(allPrefixes, func(top uint16, ps []posting) error {
 		for _, p := range ps {
 			h := hashOf(top, p.suffix)
 			if n > 0 && cmp.Or(before.Hash.compare(h), cmp.Compare(before.ID, p.id)) >= 0 {

@@ -23,6 +23,9 @@ const (
 	maxTableBytes = 8 << 20
 )
 
+// maxCompactions limits Pebble's concurrent compactions, and thereby the disk space that their output needs.
+const maxCompactions = 2
+
 // pebbleOptions tunes Pebble for buckets, which are written only by ingestion, are read by key or in key order, and
 // do not compress. Pebble's Bloom filters are disabled because every bucket key occurs in every level.
 //
@@ -48,7 +51,7 @@ func (x *Index) pebbleOptions() *pebble.Options {
 		MaxOpenFiles: int(min(4096, max(128, x.cfg.MemoryBytes>>16))),
 		// A missing file is handled like a corrupt one, instead of failing Open.
 		DisableConsistencyCheck:    true,
-		CompactionConcurrencyRange: func() (int, int) { return x.compactions(), 2 },
+		CompactionConcurrencyRange: func() (int, int) { return x.compactions(), maxCompactions },
 	}
 	opts.Experimental.L0CompactionConcurrency, opts.Experimental.CompactionDebtConcurrency = deepSublevels/2, math.MaxInt64
 	opts.Experimental.ReadSamplingMultiplier = -1
@@ -74,14 +77,14 @@ func (x *Index) pebbleOptions() *pebble.Options {
 	return opts
 }
 
-// compactions returns the number of concurrent compactions allowed. Pebble may add one more when level 0 is deep.
-// Without lookups, the number is zero. The flushed tables are then merged only when they are compacted into pages,
-// which saves one rewrite.
+// compactions returns the number of concurrent compactions allowed. Pebble may add one more when level 0 is deep, up to
+// maxCompactions. Without lookups, the number is zero. The flushed tables are then merged only when they are compacted
+// into pages, which saves one rewrite.
 func (x *Index) compactions() int {
 	if x.pace.noRecentLookups() {
 		return 0
 	}
-	return 1
+	return min(max(x.pace.availableCPUs()/2, 1), maxCompactions)
 }
 
 func (x *Index) eventListener() *pebble.EventListener {

@@ -1,6 +1,8 @@
 package postings
 
 import (
+	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // pacedWork runs workers that repeat a 1 ms task for one second of virtual time. It returns the number of tasks that each worker
@@ -133,14 +136,7 @@ func TestPacingAppliesToBackgroundWork(t *testing.T) {
 				_, _, err := x.AppendFrom(nil, hs[0], 1, func(uint64) bool { return true })
 				return err
 			}},
-			{"a file of pages", true, func() error {
-				f, err := x.cfg.FS.Create(pagesName(99), vfs.WriteCategoryUnspecified)
-				if err == nil {
-					defer f.Close()
-					_, err = f.Write([]byte{1})
-				}
-				return err
-			}},
+			{"encoding pages", true, func() error { return (&pagesWriter{x: x}).encode(io.Discard, allPrefixes, nil) }},
 			{"Find", false, func() error { _, err := x.Find(hs[0]); return err }},
 			{"FindBatch", false, func() error { _, err := x.FindBatch(hs, 0); return err }},
 		} {
@@ -165,6 +161,60 @@ func TestPacingAppliesToBackgroundWork(t *testing.T) {
 		if err := x.Close(); err != nil {
 			t.Error(err)
 		}
+	})
+}
+
+// TestPutsDoNotStallBehindFlushes runs four writers on the one CPU that lookups leave. In virtual time, flushing a posting takes about as
+// long as preparing it, so with equal turns the writers would fill a memtable long before the previous one has been flushed.
+func TestPutsDoNotStallBehindFlushes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writers, putsEach, hashesPerPut = 4, 100, 2000
+		slowFlushes := errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, "ingest") {
+				time.Sleep(time.Millisecond)
+			}
+			return nil
+		})
+		x := openTest(t, Config{Dir: "x", FS: errorfs.Wrap(vfs.NewMem(), slowFlushes), MemoryBytes: 16 << 20, Processors: 2})
+		var running sync.WaitGroup
+		for writer := range uint64(writers) {
+			running.Go(func() {
+				turn := x.Turn()
+				defer turn.End()
+				for n := range uint64(putsEach) {
+					start := time.Now()
+					x.pace.noteLookup()
+					turn.Take()
+					time.Sleep(5 * time.Millisecond)
+					err := x.Put(1, writer, testHashes((writer*putsEach+n)*hashesPerPut, hashesPerPut))
+					if elapsed := time.Since(start); err != nil || elapsed > 2*maxMaintenanceTurn {
+						t.Errorf("a Put returned %v after %v, want success within %v", err, elapsed, 2*maxMaintenanceTurn)
+					}
+				}
+			})
+		}
+		running.Wait()
+	})
+}
+
+func TestPacingDoesNotStarveScansWhileFlushesCatchUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(2)
+		p.flushing.Store(true)
+		p.memtablePercent.Store(50)
+		var flush sync.WaitGroup
+		flush.Go(func() {
+			turn := p.maintenanceTurn()
+			defer turn.End()
+			for range 1000 {
+				turn.Take()
+				time.Sleep(time.Millisecond)
+			}
+		})
+		if done, _ := pacedWork(p, 1, true); done[0] < 100 || done[0] > 200 {
+			t.Errorf("the scan ran for %d ms of a second, want 100 to 200", done[0])
+		}
+		flush.Wait()
 	})
 }
 

@@ -1,20 +1,16 @@
 package postings
 
 import (
-	"bufio"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
-	"math/bits"
 	"sort"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/pagecache"
 )
 
@@ -215,166 +211,4 @@ func (p *pageFile) find(dst []uint64, h *Hash, want filter) (_ []uint64, err err
 		}
 	}
 	return dst, nil
-}
-
-// pagesWriter writes a page file. Postings must be added in hash order.
-type pagesWriter struct {
-	x               *Index
-	p               *pageFile
-	file            vfs.File
-	out             *bufio.Writer
-	page            []byte
-	bytesPerPosting float64 // estimated encoded bytes per posting
-	run             []posting
-	value           []byte
-	enc             encoder
-}
-
-// newPages creates a page file. The caller must hold x.ingesting.
-func (x *Index) newPages() (*pagesWriter, error) {
-	x.lastPages++
-	w := &pagesWriter{x: x, p: &pageFile{name: pagesName(x.lastPages), number: x.lastPages},
-		page: make([]byte, sumBytes, pageBytes), bytesPerPosting: 9}
-	file, err := x.cfg.FS.Create(x.cfg.FS.PathJoin(x.dbDir(), w.p.name), vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return nil, err
-	}
-	// Sync in the background, so that disk writes overlap with encoding.
-	w.file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: 1 << 20})
-	w.out = bufio.NewWriterSize(w.file, 16*pageBytes)
-	return w, nil
-}
-
-// add writes one group of postings. The group must consist of all postings whose hash starts with the given 16 bits.
-// The suffix of each posting holds the other 64 bits.
-func (w *pagesWriter) add(top uint16, ps []posting) error {
-	for len(ps) > 0 {
-		n := w.addRun(top, ps)
-		if n == 0 {
-			if err := w.write(); err != nil {
-				return err
-			}
-		}
-		ps = ps[n:]
-	}
-	return nil
-}
-
-// inBackground returns two functions. The first runs w.add on another goroutine, so that the caller can read the next
-// postings in parallel. The second waits for that goroutine and returns the first error. If lookups leave only one CPU
-// for background work, w.add runs synchronously instead.
-func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added func() error) {
-	if cap(w.x.pace.taken) == 1 && !w.x.pace.noRecentLookups() {
-		var err error
-		return func(top uint16, ps []posting) {
-			if err == nil {
-				err = w.add(top, ps)
-			}
-		}, func() error { return err }
-	}
-	type call struct {
-		top uint16
-		ps  []posting
-	}
-	calls, spare, ended := make(chan call, 4), make(chan []posting, 6), make(chan error)
-	for range cap(spare) {
-		spare <- nil
-	}
-	go func() {
-		var err error
-		for c := range calls {
-			if err == nil {
-				err = w.add(c.top, c.ps)
-			}
-			spare <- c.ps[:0]
-		}
-		ended <- err
-	}()
-	add = func(top uint16, ps []posting) { calls <- call{top, append(<-spare, ps...)} }
-	return add, func() error { close(calls); return <-ended }
-}
-
-// addRun encodes postings from the start of ps as one group (a run), and adds the group to the current page. It returns
-// the number of postings that it added. Postings with the same 32-bit hash prefix stay in one page. If they exceed a
-// page, they are spread over consecutive pages that all start with that prefix.
-func (w *pagesWriter) addRun(top uint16, ps []posting) int {
-	room, fresh := pageBytes-len(w.page)-runHeader, len(w.page) == sumBytes
-	if room < minFreeBytes {
-		return 0
-	}
-	for most := int(float64(room) / w.bytesPerPosting); ; {
-		n := splitIndex(ps, min(most, runEntries))
-		if n == 0 && fresh {
-			n = cmp.Or(splitIndex(ps, most), min(most, len(ps)))
-		}
-		if n == 0 {
-			return 0
-		}
-		base := ps[0].suffix >> 48 << 48
-		w.run = w.run[:0]
-		for _, p := range ps[:n] {
-			w.run = append(w.run, posting{p.suffix - base, p.id})
-		}
-		width := bits.Len64(w.run[n-1].suffix)
-		w.value = w.enc.encode(w.value[:0], w.run, uint(width))
-		if len(w.value) > room {
-			most = max(1, min(n-1, n*room/len(w.value)))
-			continue
-		}
-		if n >= runEntries/4 {
-			w.bytesPerPosting = float64(len(w.value)) / float64(n) * 1.003
-		}
-		w.page = binary.BigEndian.AppendUint32(w.page, uint32(top)<<16|uint32(base>>48))
-		w.page = append(w.page, byte(width))
-		w.page = binary.BigEndian.AppendUint16(w.page, uint16(len(w.value)))
-		w.page = append(w.page, w.value...)
-		return n
-	}
-}
-
-// splitIndex returns the largest index, at most n, at which ps can be split. The split must not separate postings that
-// have the same 32-bit hash prefix.
-func splitIndex(ps []posting, n int) int {
-	for n = min(n, len(ps)); n > 0 && n < len(ps) && ps[n-1].suffix>>48 == ps[n].suffix>>48; {
-		n--
-	}
-	return n
-}
-
-// write writes the current page and starts a new one.
-func (w *pagesWriter) write() error {
-	n := len(w.page)
-	w.page = w.page[:pageBytes]
-	clear(w.page[n:])
-	binary.BigEndian.PutUint32(w.page, crc32.Checksum(w.page[sumBytes:], castagnoli))
-	w.p.starts = append(w.p.starts, binary.BigEndian.Uint32(w.page[sumBytes:]))
-	_, err := w.out.Write(w.page)
-	w.page = w.page[:sumBytes]
-	return err
-}
-
-// finish writes the page index, syncs the file and opens it for reading.
-func (w *pagesWriter) finish() error {
-	var err error
-	if len(w.page) > sumBytes {
-		err = w.write()
-	}
-	var b []byte
-	for _, start := range w.p.starts {
-		b = binary.BigEndian.AppendUint32(b, start)
-	}
-	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-	if err == nil {
-		_, err = w.out.Write(b)
-	}
-	if err == nil {
-		err = w.out.Flush()
-	}
-	if err == nil {
-		err = w.file.Sync()
-	}
-	if err = errors.Join(err, w.file.Close()); err == nil {
-		err = errors.Join(database.SyncDir(w.x.cfg.FS, w.x.dbDir()), w.p.open(w.x.cfg.FS, w.x.dbDir()))
-	}
-	return errors.Join(err, w.p.fileErr)
 }

@@ -148,7 +148,7 @@ func (x *Index) settleEach(
 }
 
 // settleFrom rewrites a region into a new page file and atomically deletes its buckets. It adds subsequent regions to
-// the same file until the file has fileEntries entries, and returns the first region that it did not include. The
+// the same file until they have fileEntries entries, and returns the first region that it did not include. The
 // caller must hold x.ingesting.
 func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	old := x.meta.Load()
@@ -158,26 +158,22 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 		return region, err
 	}
 	entries := uint64(0)
-	add, added := w.inBackground()
 	// When salvaging, also include the next region if its first block is corrupt. Pebble can safely delete a range of
 	// buckets only if the blocks next to the range are readable (see checkAdjacentBuckets).
-	for end = region; err == nil && end < regions &&
+	for end = region; end < regions &&
 		(entries < fileEntries || lost != nil && x.checkAdjacentBuckets(bucketsOf(region, end)) != nil); end++ {
-		r := &next.regions[end]
-		r.pageEntries, r.pages, r.filter = 0, w.p, nil
-		err = x.forEachPrefix(uint16(end)<<8, lost, func(top uint16, ps []posting) error {
-			r.pageEntries += uint64(len(ps))
-			add(top, ps)
-			return nil
-		})
-		r.entries, r.width = r.pageEntries, x.widthFor(r.pageEntries)
-		entries += r.pageEntries
+		entries += old.regions[end].entries
+	}
+	err = w.addRegions(prefixRange{region << 8, end << 8}, entries, lost)
+	for n := region; n < end; n++ {
+		written := w.entries[n].Load()
+		next.regions[n] = regionMeta{width: x.widthFor(written), entries: written, pageEntries: written, pages: w.p}
 	}
 	if lost != nil {
 		next.lost.unite(&lost.pieces)
 		x.salvaged++
 	}
-	if err = errors.Join(err, added(), w.finish()); err == nil {
+	if err = errors.Join(err, w.finish()); err == nil {
 		t.excised = bucketsOf(region, end)
 		if err = x.checkAdjacentBuckets(t.excised); err == nil {
 			err = x.ingest(t, &next)

@@ -68,7 +68,7 @@ func BenchmarkStages(b *testing.B) {
 	}
 	b.Run("sort", func(b *testing.B) {
 		for b.Loop() {
-			_ = m.forEachPrefix(func(uint16, []posting) error { return nil })
+			_ = m.forEachPrefix(allPrefixes, func(uint16, []posting) error { return nil })
 		}
 		perEntry(b, chunk*chunks)
 	})

@@ -41,8 +41,7 @@ func (t *tables) writer() (*sstable.Writer, error) {
 		return nil, err
 	}
 	disk := t.x.cfg.FS
-	t.x.nextFile++
-	path := disk.PathJoin(t.x.ingestDir(), fmt.Sprintf("%06d.sst", t.x.nextFile))
+	path := disk.PathJoin(t.x.ingestDir(), fmt.Sprintf("%06d.sst", t.x.nextFile.Add(1)))
 	f, err := disk.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, fmt.Errorf("create table: %w", err)
