@@ -124,6 +124,7 @@ type Index struct {
 	mu    sync.Mutex
 	flush *flushJob // the most recent flush, or nil before the first
 
+	added     atomic.Uint64 // number of postings added since Open
 	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
 	ingesting wait.Mutex
 	nextFile  atomic.Uint64
@@ -351,6 +352,7 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 		x.pace.yield()
 		active := x.view.Load().active
 		n := active.put(id, piece)
+		x.added.Add(uint64(n))
 		x.pace.memtablePercent.Store(active.percentUsed())
 		hs = hs[n:]
 		if len(hs) == 0 {
@@ -397,6 +399,7 @@ func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	defer x.putting.Unlock()
 	active := x.view.Load().active
 	taken := active.putPostings(ps[:n])
+	x.added.Add(uint64(taken))
 	x.pace.memtablePercent.Store(active.percentUsed())
 	if taken == n {
 		return ps[n:], nil

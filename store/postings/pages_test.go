@@ -42,6 +42,27 @@ func TestPageCompactionRunsWhenIdle(t *testing.T) {
 	})
 }
 
+// TestPageCompactionWaitsForEndOfBacklog checks that the time between two flushes of a backlog is not mistaken for idleness.
+func TestPageCompactionWaitsForEndOfBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data"})
+		hs := testHashes(0, 200_000)
+		put(t, x, 1, 1, hs...)
+		flush(t, x)
+		for range 2*quietTime/time.Second + 1 {
+			put(t, x, 2, 2, hs...)
+			time.Sleep(time.Second)
+		}
+		if n := len(x.meta.Load().files()); n > 0 {
+			t.Errorf("got %d page files during the backlog, want none", n)
+		}
+		time.Sleep(2 * quietTime)
+		if len(x.meta.Load().files()) == 0 {
+			t.Error("got no page file after the backlog")
+		}
+	})
+}
+
 // TestPageCompactionIsOffDuringCheck checks that an index that is opened to check it for damage is not compacted into pages. Such a
 // check runs on hard links to the index's files, so rewriting the files would double the disk usage.
 func TestPageCompactionIsOffDuringCheck(t *testing.T) {

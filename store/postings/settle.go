@@ -37,12 +37,15 @@ const (
 	fileEntries  = 4 << 20
 	postingBytes = 16
 
-	// These constants control when an idle index moves postings from buckets to page files. The index must have been
+	// These constants control when an idle index moves postings from buckets to page files. The files must have been
 	// unchanged for quietTime, and must have more than quietEntries entries. A region is then rewritten if its buckets
 	// hold more than 1/quietShare as many entries as its page file.
 	quietTime    = 10 * time.Second
 	quietShare   = 16
 	quietEntries = 1 << 17
+	// backlogRate is the number of new postings per second from which an index is not idle, even between two flushes. It is well
+	// above the rate of a public index that has caught up. Without it, a first sync would rewrite the index for every sixteenth of growth.
+	backlogRate = 150_000
 )
 
 // flushEntries returns the number of entries in a full memtable.
@@ -86,13 +89,17 @@ func (x *Index) settleFull() {
 // settleLoop compacts buckets into pages whenever the index is idle. It runs until the index is halted.
 func (x *Index) settleLoop() {
 	for seen := x.meta.Load(); ; seen = x.meta.Load() {
+		since, added := time.Now(), x.added.Load()
 		select {
 		case <-time.After(quietTime):
 		case <-x.halted.Done():
 			return
 		}
 		if x.meta.Load() == seen && x.Entries() > quietEntries {
-			x.settleWhere(func(_ int, r *regionMeta) bool { return r.bucketEntries() > r.pageEntries/quietShare })
+			x.settleWhere(func(_ int, r *regionMeta) bool {
+				rate := float64(x.added.Load()-added) / time.Since(since).Seconds()
+				return rate < backlogRate && r.bucketEntries() > r.pageEntries/quietShare
+			})
 		}
 		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.noRecentLookups() {
 			// Rewriting the unchanged meta row makes Pebble re-evaluate how many compactions may run.
