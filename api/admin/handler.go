@@ -190,7 +190,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.Handle("/metrics/", cfg.Metrics)
 	}
 	if cfg.Pprof {
-		mux.HandleFunc("/debug/pprof/", pprof.Index)
+		mux.HandleFunc("/debug/pprof/", serveProfile)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 		mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 		mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
