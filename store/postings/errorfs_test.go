@@ -3,8 +3,10 @@ package postings
 import (
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -51,6 +53,34 @@ func TestFlushIsTriedAgain(t *testing.T) {
 	for p := uint64(2); p <= pos; p++ {
 		wantIDs(t, x, testHash(p*1000+rng.Uint64N(1000)), p)
 	}
+}
+
+// TestPutsContinueDuringFlush calls Flush while earlier flushes are still waiting for a slow disk.
+func TestPutsContinueDuringFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := memConfig()
+		cfg.BeforeIngest = func(uint64) error {
+			time.Sleep(time.Second)
+			return nil
+		}
+		x := openTest(t, cfg)
+		var flushes sync.WaitGroup
+		start := time.Now()
+		for pos := uint64(1); pos <= 4; pos++ {
+			put(t, x, pos, pos, testHash(pos))
+			flushes.Go(func() {
+				if err := x.Flush(t.Context()); err != nil || x.Flushed() < pos {
+					t.Errorf("Flush returned %v at position %d, want at least position %d", err, x.Flushed(), pos)
+				}
+			})
+			synctest.Wait()
+		}
+		if waited := time.Since(start); waited > 0 {
+			t.Errorf("Puts waited for %v, want no wait", waited)
+		}
+		flushes.Wait()
+		wantIDs(t, anew(t, x), testHash(4), 4)
+	})
 }
 
 func TestFlushWaitsForLog(t *testing.T) {

@@ -28,7 +28,7 @@ type flushJob struct {
 
 // rotateMemtables waits for the previous flush, installs an empty active memtable and starts flushing the old one. The
 // caller must hold x.putting.
-func (x *Index) rotateMemtables(ctx context.Context, mark, top uint64) error {
+func (x *Index) rotateMemtables(ctx context.Context) error {
 	if err := x.awaitFlush(ctx); err != nil {
 		return err
 	}
@@ -38,7 +38,9 @@ func (x *Index) rotateMemtables(ctx context.Context, mark, top uint64) error {
 	x.pace.memtablePercent.Store(0)
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.startFlush(&flushJob{m: full, completePos: mark, highestPos: top, load: x.loads})
+	// Unless the last position is sealed, more postings may follow at that position.
+	complete := max(max(x.lastPos, 1)-1, x.sealed)
+	x.startFlush(&flushJob{m: full, completePos: complete, highestPos: x.lastPos, load: x.loads})
 	return nil
 }
 

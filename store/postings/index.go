@@ -363,7 +363,7 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 			continue
 		}
 		x.partialPut = true
-		if err := x.rotateMemtables(context.Background(), pos-1, pos); err != nil {
+		if err := x.rotateMemtables(context.Background()); err != nil {
 			return fmt.Errorf("put %d postings at %d: %w", len(hs), pos, err)
 		}
 	}
@@ -404,7 +404,7 @@ func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	if taken == n {
 		return ps[n:], nil
 	}
-	return ps[taken:], x.rotateMemtables(context.Background(), max(x.lastPos, 1)-1, x.lastPos)
+	return ps[taken:], x.rotateMemtables(context.Background())
 }
 
 // Loaded returns the highest sequence number n for which the Load calls 1 to n are all durable.
@@ -422,28 +422,45 @@ func (x *Index) begin(pos uint64) error {
 }
 
 // Flush blocks until everything added so far is durable in the index. The Flushed method then returns the position of
-// the last Put. That position is sealed: later Puts must use a higher one.
+// the last Put. That position is sealed: later Puts must use a higher one. They do not wait for Flush.
 func (x *Index) Flush(ctx context.Context) error {
 	if err := x.acquireOpen(); err != nil {
 		return err
 	}
 	defer x.releaseOpen()
-	if err := x.seal(ctx); err != nil {
+	unflushed := x.seal()
+	// Wait for the previous flush without holding x.putting, so that Puts continue.
+	if err := x.awaitFlush(ctx); err != nil || unflushed == nil {
+		return err
+	}
+	if err := x.retire(ctx, unflushed); err != nil {
 		return err
 	}
 	return x.awaitFlush(ctx)
 }
 
-func (x *Index) seal(ctx context.Context) error {
+// seal seals the position of the last complete Put. It returns the active memtable, or nil if that needs no flush.
+func (x *Index) seal() *memtable {
 	x.putting.Lock()
 	defer x.putting.Unlock()
 	mark := x.lastPos
 	if x.partialPut {
 		mark--
 	}
-	if mark <= x.Flushed() && x.view.Load().active.entries == 0 && x.loads == x.Loaded() {
+	active := x.view.Load().active
+	if mark <= x.Flushed() && active.entries == 0 && x.loads == x.Loaded() {
 		return nil
 	}
 	x.sealed = max(x.sealed, mark)
-	return x.rotateMemtables(ctx, mark, x.lastPos)
+	return active
+}
+
+// retire starts flushing m, unless another goroutine has already done so. Either flush includes the sealed position.
+func (x *Index) retire(ctx context.Context, m *memtable) error {
+	x.putting.Lock()
+	defer x.putting.Unlock()
+	if x.view.Load().active != m {
+		return nil
+	}
+	return x.rotateMemtables(ctx)
 }
