@@ -23,7 +23,11 @@ func (ix *Indexer) openRecent() *recent.Cache {
 	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 {
 		return nil
 	}
-	return recent.Open(filepath.Join(ix.cfg.DataDir, recentDir), ix.log, ix.registry)
+	pool := recent.Pool{
+		Alone:  ix.poolMap.Alone,
+		Demand: func(publisher peer.ID) recent.Demand { return ix.repairer.Demand(publisher) }, // the repairer is created later
+	}
+	return recent.Open(filepath.Join(ix.cfg.DataDir, recentDir), pool, ix.log, ix.registry)
 }
 
 // newRepairedCounter returns the counter of repaired advertisements. It is exported only if the indexer can repair.
@@ -52,6 +56,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 		Liveness: ix.liveness,
 		Ingester: ix.ingester,
 		Members:  ix.poolMap.Members,
+		MayKeep:  func(member, publisher peer.ID) bool { return ix.poolMap.View().MayKeep(member, publisher) },
 		HTTP:     client,
 		Token:    backfill.Token(ix.cfg.IndexSecret),
 		Log:      ix.log,

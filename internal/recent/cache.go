@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -24,23 +26,35 @@ import (
 const MaxBytes = 1 << 30
 
 const (
-	// Records wait in memory for flushDelay, or until there are flushBytes of them. Beyond maxQueueBytes they are dropped, so
+	// Records wait in a queue for flushDelay, or until there are flushBytes of them. Beyond maxQueueBytes they are dropped, so
 	// that a slow disk never delays ingest. A small size limit lowers both thresholds.
 	flushDelay    = 200 * time.Millisecond
 	flushBytes    = 1 << 20
 	maxQueueBytes = 16 << 20
 	// tidyEvery is the interval at which an idle cache deletes old files and frees memory.
 	tidyEvery = time.Minute
+	// writeBytesPerHour limits the average rate of writes, so that a backlog does not wear out the disk while a member is down.
+	writeBytesPerHour = MaxBytes
 )
 
-// Cache holds recent blocks on disk. It is safe for concurrent use. The methods that add records do nothing if it is nil.
+// Pool tells a Cache about the other members.
+type Pool struct {
+	// Alone reports whether there are none. It is called for every record.
+	Alone func() bool
+	// Demand returns their demand for a publisher's blocks. Only Cache.Run calls it.
+	Demand func(publisher peer.ID) Demand
+}
+
+// Cache holds recent blocks in memory and on disk. It is safe for concurrent use. The methods that add records do nothing if it is nil.
 type Cache struct {
-	dir     string
-	log     *slog.Logger
-	limit   atomic.Int64
-	dropped prometheus.Counter
-	queued  chan struct{} // signals that the queue is no longer empty
-	urgent  chan struct{} // signals that the queue should be written now
+	dir      string
+	disabled bool // dir is not a directory
+	pool     Pool
+	log      *slog.Logger
+	limit    atomic.Int64
+	dropped  prometheus.Counter
+	queued   chan struct{} // signals that the queue is no longer empty
+	urgent   chan struct{} // signals that the queue should be flushed now
 
 	queueMu sync.Mutex
 	queue   queue
@@ -48,15 +62,20 @@ type Cache struct {
 	// Only Run modifies the fields below, so it reads them without the lock.
 	mu       sync.Mutex
 	chains   map[peer.ID]*chain
-	bytes    int64
+	tails    map[peer.ID]*tail
+	bytes    int64         // on disk
 	version  uint64        // increases with each flush
 	changed  chan struct{} // closed and replaced when version increases
 	nextFile uint64
 
+	// Only Run uses these fields.
+	spare         queue // the buffers for the next queue
+	memoryBytes   int64
+	writeBudget   *rate.Limiter
 	writeFailures wait.Streak
 }
 
-// queue holds the records that are not written yet.
+// queue holds the records that Run has yet to process. Readers do not see them.
 type queue struct {
 	data   []byte
 	spans  []span
@@ -72,15 +91,18 @@ type span struct {
 
 // Open opens the cache in dir, which it creates at the first write. Nothing is written until Run is called. Open does not
 // fail: a cache that cannot be read is empty.
-func Open(dir string, log *slog.Logger, reg prometheus.Registerer) *Cache {
+func Open(dir string, pool Pool, log *slog.Logger, reg prometheus.Registerer) *Cache {
 	c := &Cache{
-		dir:     dir,
-		log:     log,
-		queued:  make(chan struct{}, 1),
-		urgent:  make(chan struct{}, 1),
-		chains:  make(map[peer.ID]*chain),
-		version: 1,
-		changed: make(chan struct{}),
+		dir:         dir,
+		pool:        pool,
+		log:         log,
+		queued:      make(chan struct{}, 1),
+		urgent:      make(chan struct{}, 1),
+		chains:      make(map[peer.ID]*chain),
+		tails:       make(map[peer.ID]*tail),
+		version:     1,
+		writeBudget: rate.NewLimiter(rate.Limit(writeBytesPerHour/time.Hour.Seconds()), MaxBytes),
+		changed:     make(chan struct{}),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_indexer_recent_dropped_bytes_total",
 			Help: "Bytes of fetched blocks that were not kept for other replicas, because the disk was too slow or failed.",
@@ -89,6 +111,7 @@ func Open(dir string, log *slog.Logger, reg prometheus.Registerer) *Cache {
 	c.limit.Store(MaxBytes)
 	if err := c.load(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the cache of recent blocks; other replicas cannot fetch its earlier content", "err", err)
+		c.disabled = errors.Is(err, syscall.ENOTDIR)
 	}
 	reg.MustRegister(c.dropped, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "signpost_indexer_recent_bytes",
@@ -112,6 +135,9 @@ func (c *Cache) SetLimit(bytes int64) {
 	}
 }
 
+// accepts reports whether the cache keeps new records.
+func (c *Cache) accepts() bool { return c != nil && !c.disabled && !c.pool.Alone() }
+
 // AddBlock adds an advertisement or a block of entries. It copies the block.
 func (c *Cache) AddBlock(publisher peer.ID, id cid.Cid, block []byte) {
 	c.add(publisher, kindBlock, id, block)
@@ -119,7 +145,7 @@ func (c *Cache) AddBlock(publisher peer.ID, id cid.Cid, block []byte) {
 
 // AddHead adds a verified signed head.
 func (c *Cache) AddHead(publisher peer.ID, head *schema.SignedHead) {
-	if c == nil {
+	if !c.accepts() {
 		return
 	}
 	if encoded, err := head.Encode(); err == nil {
@@ -137,7 +163,7 @@ func (c *Cache) AddOutcome(publisher peer.ID, ad cid.Cid, applied bool) {
 }
 
 func (c *Cache) add(publisher peer.ID, k kind, id cid.Cid, data []byte) {
-	if c == nil || id.ByteLen() > maxCIDBytes || len(data) > schema.MaxBlockBytes {
+	if !c.accepts() || id.ByteLen() > maxCIDBytes || len(data) > schema.MaxBlockBytes {
 		return
 	}
 	c.queueMu.Lock()
@@ -170,40 +196,46 @@ func (c *Cache) Forget(publisher peer.ID) {
 	wait.Wake(c.urgent)
 }
 
-// Run writes and evicts blocks until ctx ends. It then writes the remaining records, and returns nil.
+// Run stores and evicts blocks until ctx ends. It then writes the records that other members may still need, and returns nil.
 func (c *Cache) Run(ctx context.Context) error {
 	tidy := time.NewTicker(tidyEvery)
 	defer tidy.Stop()
-	var w writer
+	var review <-chan time.Time // nil while no tail is undecided
 	for {
 		select {
 		case <-ctx.Done():
-			c.flush(&w)
+			c.flush()
+			for publisher, t := range c.tails {
+				c.retire(publisher, t)
+			}
 			return nil
 		case <-c.queued:
 			wait.Or(ctx, flushDelay, c.urgent)
-			c.flush(&w)
+			c.flush()
+			if review == nil {
+				review = time.After(reviewEvery)
+			}
+		case <-review:
+			review = nil
+			if c.reviewUndecided(time.Now()) {
+				review = time.After(reviewEvery)
+			}
 		case <-tidy.C:
-			w = writer{} // its buffers have the size of the largest burst
-			c.flush(&w)
-			c.tidy(time.Now())
+			c.spare = queue{} // its buffers have the size of the largest burst
+			c.flush()
+			c.tidyMemory(time.Now())
+			c.tidyFiles(time.Now())
 		}
 	}
 }
 
-// writer holds the buffers that Run reuses.
-type writer struct {
-	spare   queue
-	grouped []byte
-}
-
-// flush writes the queued records, with one write for each publisher. It makes room first, so that the cache stays within its limit.
-func (c *Cache) flush(w *writer) {
+// flush moves the queued records to their publishers' tails, writes those that are needed, and enforces the size limits.
+func (c *Cache) flush() {
 	c.queueMu.Lock()
 	q := c.queue
-	c.queue = queue{data: w.spare.data[:0], spans: w.spare.spans[:0]}
+	c.queue = queue{data: c.spare.data[:0], spans: c.spare.spans[:0]}
 	c.queueMu.Unlock()
-	w.spare = q
+	c.spare = q
 
 	byPublisher := make(map[peer.ID][]span)
 	for _, s := range q.spans {
@@ -211,35 +243,17 @@ func (c *Cache) flush(w *writer) {
 	}
 	for _, publisher := range q.forget {
 		delete(byPublisher, publisher)
+		c.deleteTail(publisher)
 		for c.chains[publisher] != nil {
 			c.deleteOldest(publisher)
 		}
 	}
+	now := time.Now()
 	for publisher, spans := range byPublisher {
-		data := q.data
-		if len(spans) < len(q.spans) {
-			w.grouped = w.grouped[:0]
-			for _, s := range spans {
-				w.grouped = append(w.grouped, q.data[s.from:s.to]...)
-			}
-			data = w.grouped
-		}
-		var head []byte
-		for _, s := range spans {
-			if s.kind == kindHead {
-				head = q.data[s.from:s.to]
-			}
-		}
-		if c.bytes+int64(len(data)) > c.limit.Load() {
-			c.evict(int64(len(q.data))) // room for the whole queue, because each eviction sorts the publishers
-		}
-		err := c.write(publisher, data, head)
-		level := c.writeFailures.Level(err, slog.LevelWarn)
-		if err != nil {
-			c.dropped.Add(float64(len(data)))
-			c.log.Log(context.Background(), level, "cannot keep recent blocks for other replicas", "err", err)
-		}
+		t := c.hold(publisher, q.data, spans, now)
+		c.review(publisher, t, now)
 	}
+	c.trimMemory(now)
 	c.evict(0)
 	if len(byPublisher) > 0 {
 		c.publish(byPublisher)
@@ -247,28 +261,25 @@ func (c *Cache) flush(w *writer) {
 }
 
 // publish tells the callers of Changes which publishers have new records.
-func (c *Cache) publish(written map[peer.ID][]span) {
+func (c *Cache) publish(added map[peer.ID][]span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.version++
-	for publisher := range written {
-		if ch := c.chains[publisher]; ch != nil {
-			ch.version = c.version
-		}
+	for publisher := range added {
+		c.tails[publisher].version = c.version
 	}
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
-// Changes returns the publishers that have got records since the cache had the given version, or all publishers for version
-// 0. It also returns the current version, and a channel that is closed at the next change. Versions are comparable only
-// within one Cache value.
+// Changes returns the publishers that have got records since the cache had the given version, up to ten minutes ago. It also returns
+// the current version, and a channel that is closed at the next change. Versions are comparable only within one Cache value.
 func (c *Cache) Changes(since uint64) (publishers []peer.ID, version uint64, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if since != c.version {
-		for publisher, ch := range c.chains {
-			if ch.version > since {
+		for publisher, t := range c.tails {
+			if t.version > since {
 				publishers = append(publishers, publisher)
 			}
 		}

@@ -19,15 +19,22 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// start runs a cache until the test ends, or until stop is called.
+// start runs a cache that writes all records, until the test ends or stop is called.
 func start(t *testing.T, dir string) (c *Cache, stop func()) {
-	c = Open(dir, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
+	return startWithDemand(t, dir, func(peer.ID) Demand { return Demand{Need: Needed} })
+}
+
+func startWithDemand(t *testing.T, dir string, demand func(peer.ID) Demand) (c *Cache, stop func()) {
+	pool := Pool{Alone: func() bool { return false }, Demand: demand}
+	c = Open(dir, pool, slog.New(slog.DiscardHandler), prometheus.NewRegistry())
 	ctx, cancel := context.WithCancel(t.Context())
 	go c.Run(ctx)
-	return c, func() {
+	stop = func() {
 		cancel()
 		synctest.Wait()
 	}
+	t.Cleanup(stop)
+	return c, stop
 }
 
 func digest(data []byte) multihash.Multihash {
@@ -37,7 +44,7 @@ func digest(data []byte) multihash.Multihash {
 
 var small, large = peer.ID(digest([]byte("small"))), peer.ID(digest([]byte("large")))
 
-// add adds a block that repeats a text, and waits until it is written.
+// add adds a block that repeats a text, and waits until it can be read.
 func add(c *Cache, publisher peer.ID, text string, repeats int) cid.Cid {
 	block := bytes.Repeat([]byte(text), repeats)
 	id := cid.NewCidV1(cid.DagJSON, digest(block))

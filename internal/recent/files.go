@@ -1,7 +1,6 @@
 package recent
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -35,12 +34,11 @@ const (
 
 // chain holds the files of one publisher. It always has at least one.
 type chain struct {
-	files   []*file // oldest first
-	bytes   int64
-	version uint64 // Cache.version at its last change
-	// head is the last record of kindHead. Each new file starts with it, so that a long sync does not evict its own head.
-	head []byte
+	files []*file // oldest first
+	bytes int64
 }
+
+func (ch *chain) newest() *file { return ch.files[len(ch.files)-1] }
 
 type file struct {
 	path    string
@@ -85,7 +83,7 @@ func (c *Cache) addFile(publisher peer.ID, f *file) *chain {
 	defer c.mu.Unlock()
 	ch := c.chains[publisher]
 	if ch == nil {
-		ch = &chain{version: c.version}
+		ch = new(chain)
 		c.chains[publisher] = ch
 	}
 	ch.files = append(ch.files, f)
@@ -102,26 +100,33 @@ func (c *Cache) grow(ch *chain, f *file, bytes int64) {
 	c.bytes += bytes
 }
 
-// write appends records to a publisher's newest file. head is the last of them that has kindHead, or nil.
-func (c *Cache) write(publisher peer.ID, records, head []byte) error {
+// save writes records, or drops them if that fails. It makes room first, so that the cache stays within its limit.
+func (c *Cache) save(publisher peer.ID, records []byte) {
+	size, limit := int64(len(records))+fileOverhead, c.limit.Load()
+	if size > limit {
+		c.dropped.Add(float64(len(records)))
+		return
+	}
+	if c.bytes+size > limit {
+		c.evict(max(size, limit/64)) // room for further writes, because each eviction sorts the publishers
+	}
+	err := c.write(publisher, records)
+	level := c.writeFailures.Level(err, slog.LevelWarn)
+	if err != nil {
+		c.dropped.Add(float64(len(records)))
+		c.log.Log(context.Background(), level, "cannot keep recent blocks for other replicas", "err", err)
+	}
+}
+
+// write appends records to a publisher's newest file.
+func (c *Cache) write(publisher peer.ID, records []byte) error {
 	ch, out, err := c.openNewest(publisher)
 	if err != nil {
 		return err
 	}
-	f := ch.files[len(ch.files)-1]
-	parts := [][]byte{records}
-	if head != nil {
-		ch.head = bytes.Clone(head)
-	} else if f.size.Load() == 0 {
-		parts = [][]byte{ch.head, records}
-	}
-	for _, part := range parts {
-		if err == nil {
-			var n int
-			n, err = out.Write(part)
-			c.grow(ch, f, int64(n))
-		}
-	}
+	f := ch.newest()
+	n, err := out.Write(records)
+	c.grow(ch, f, int64(n))
 	f.written = time.Now()
 	if err = errors.Join(err, out.Close()); err != nil {
 		f.created = time.Time{}
@@ -132,7 +137,7 @@ func (c *Cache) write(publisher peer.ID, records, head []byte) error {
 // openNewest opens the publisher's newest file for appending. It first creates a file if none can be continued.
 func (c *Cache) openNewest(publisher peer.ID) (*chain, *os.File, error) {
 	if ch := c.chains[publisher]; ch != nil {
-		f := ch.files[len(ch.files)-1]
+		f := ch.newest()
 		if f.size.Load() < min(fileBytes, c.limit.Load()/4) && time.Since(f.created) < fileAge {
 			if out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND, 0); err == nil {
 				return ch, out, nil
@@ -161,7 +166,7 @@ func (c *Cache) evict(room int64) {
 	for c.bytes > limit {
 		largest := slices.SortedFunc(maps.Keys(c.chains), func(a, b peer.ID) int {
 			x, y := c.chains[a], c.chains[b]
-			return cmp.Or(cmp.Compare(y.bytes, x.bytes), cmp.Compare(x.version, y.version))
+			return cmp.Or(cmp.Compare(y.bytes, x.bytes), x.newest().written.Compare(y.newest().written))
 		})
 		// Take one file from each publisher of a similar size, so that many small files do not need one sort each.
 		similar := c.chains[largest[0]].bytes / 2
@@ -174,8 +179,8 @@ func (c *Cache) evict(room int64) {
 	}
 }
 
-// tidy deletes the files that are too old, and frees the indexes that are no longer used.
-func (c *Cache) tidy(now time.Time) {
+// tidyFiles deletes the files that are too old, and frees the indexes that are no longer used.
+func (c *Cache) tidyFiles(now time.Time) {
 	for publisher, ch := range c.chains {
 		for len(ch.files) > 0 && now.Sub(ch.files[0].written) > keepFor {
 			c.deleteOldest(publisher)

@@ -1,8 +1,10 @@
 package recent
 
 import (
+	"bytes"
 	"errors"
 	"hash/maphash"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -30,10 +32,10 @@ type Outcome struct {
 // Outcomes returns the last MaxOutcomes outcomes of a publisher's advertisements, in the order in which they were added.
 func (c *Cache) Outcomes(publisher peer.ID) ([]Outcome, error) {
 	var all []Outcome
-	for _, f := range slices.Backward(c.filesOf(publisher)) {
+	for _, p := range slices.Backward(c.partsOf(publisher)) {
 		var outcomes []Outcome
-		err := f.open(func(in *os.File) error {
-			return scanRecords(in, 0, f.size.Load(), func(r record) {
+		err := p.open(func(in io.ReaderAt) error {
+			return scanRecords(in, 0, p.size, func(r record) {
 				if r.kind != kindApplied && r.kind != kindDone {
 					return
 				}
@@ -69,8 +71,8 @@ func (c *Cache) Head(publisher peer.ID, ad cid.Cid) ([]byte, error) {
 // find returns the data of the newest matching record that is valid.
 func (c *Cache) find(publisher peer.ID, k kind, id cid.Cid, valid func([]byte) bool) ([]byte, error) {
 	key := keyOf(k, id.Bytes())
-	for _, f := range slices.Backward(c.filesOf(publisher)) {
-		at, ok, err := f.locate(key)
+	for _, p := range slices.Backward(c.partsOf(publisher)) {
+		at, ok, err := p.locate(key)
 		if err != nil {
 			return nil, err
 		}
@@ -78,7 +80,7 @@ func (c *Cache) find(publisher peer.ID, k kind, id cid.Cid, valid func([]byte) b
 			continue
 		}
 		data := make([]byte, at.size)
-		err = f.open(func(in *os.File) error {
+		err = p.open(func(in io.ReaderAt) error {
 			_, err := in.ReadAt(data, int64(at.offset))
 			return ignoreEOF(err)
 		})
@@ -92,18 +94,37 @@ func (c *Cache) find(publisher peer.ID, k kind, id cid.Cid, valid func([]byte) b
 	return nil, ErrMissing
 }
 
-func (c *Cache) filesOf(publisher peer.ID) []*file {
+// part is a reader's snapshot of a file or a segment.
+type part struct {
+	path  string // of a file
+	data  []byte // of a segment
+	size  int64
+	index *index
+}
+
+// partsOf returns a publisher's records, oldest first. A segment that is being written can appear twice.
+func (c *Cache) partsOf(publisher peer.ID) (parts []part) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if ch := c.chains[publisher]; ch != nil {
-		return slices.Clone(ch.files)
+		for _, f := range ch.files {
+			parts = append(parts, part{path: f.path, size: f.size.Load(), index: &f.index})
+		}
 	}
-	return nil
+	if t := c.tails[publisher]; t != nil {
+		for _, s := range t.segments {
+			parts = append(parts, part{data: s.data, size: int64(len(s.data)), index: s.index})
+		}
+	}
+	return parts
 }
 
-// open calls fn with the open file. It does nothing if the file has been deleted.
-func (f *file) open(fn func(*os.File) error) error {
-	in, err := os.Open(f.path)
+// open calls fn with the content of the part. It does nothing for a file that has been deleted.
+func (p part) open(fn func(io.ReaderAt) error) error {
+	if p.path == "" {
+		return fn(bytes.NewReader(p.data))
+	}
+	in, err := os.Open(p.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -114,11 +135,11 @@ func (f *file) open(fn func(*os.File) error) error {
 	return fn(in)
 }
 
-// index locates the blocks and heads of one file. Repairs are rare, so it is built by the first read.
+// index locates the blocks and heads of one part. Repairs are rare, so it is built by the first read.
 type index struct {
-	mu      sync.Mutex // only readers of the same file wait for it
+	mu      sync.Mutex // only readers of the same part wait for it
 	records map[uint64]location
-	scanned int64 // length of the indexed part of the file
+	scanned int64 // number of indexed bytes
 	used    bool  // since the last call of freeIfUnused
 }
 
@@ -129,17 +150,17 @@ var keySeed = maphash.MakeSeed()
 // keyOf returns the key of a record in an index. A collision only makes a block appear to be missing.
 func keyOf(k kind, id []byte) uint64 { return maphash.Bytes(keySeed, id) + uint64(k) }
 
-func (f *file) locate(key uint64) (at location, ok bool, err error) {
-	x := &f.index
+func (p part) locate(key uint64) (at location, ok bool, err error) {
+	x := p.index
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.used = true
-	if size := f.size.Load(); x.scanned < size {
+	if x.scanned < p.size {
 		if x.records == nil {
 			x.records = make(map[uint64]location)
 		}
-		err := f.open(func(in *os.File) error {
-			return scanRecords(in, x.scanned, size, func(r record) {
+		err := p.open(func(in io.ReaderAt) error {
+			return scanRecords(in, x.scanned, p.size, func(r record) {
 				if r.kind == kindBlock || r.kind == kindHead {
 					x.records[keyOf(r.kind, r.cid)] = location{uint32(r.offset), uint32(r.size)}
 				}
@@ -148,7 +169,7 @@ func (f *file) locate(key uint64) (at location, ok bool, err error) {
 		if err != nil {
 			return at, false, err
 		}
-		x.scanned = size
+		x.scanned = p.size
 	}
 	at, ok = x.records[key]
 	return at, ok, nil

@@ -10,13 +10,13 @@ import (
 
 // View describes the members of the pool according to one version of the pool map. It is immutable.
 type View struct {
-	version    uint64             // version of the pool map
-	replicas   int                // the pool's default number of replicas
-	find       map[peer.ID]string // base URL of each other member's find API
-	urls       []string           // the same URLs, and those of storetheindex members
-	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
-	summary    bool               // the map does not list publishers, so any member may have any of them
-	alone      bool               // this indexer is the only member
+	version    uint64                // version of the pool map
+	replicas   int                   // the pool's default number of replicas
+	find       map[peer.ID]string    // base URL of each other member's find API
+	urls       []string              // the same URLs, and those of storetheindex members
+	publishers map[peer.ID][]peer.ID // the other members to which each publisher is assigned
+	summary    bool                  // the map does not list publishers, so any member may have any of them
+	alone      bool                  // this indexer is the only member
 }
 
 // newView returns the view that the indexer self has of poolMap.
@@ -29,7 +29,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		version:    poolMap.Version,
 		replicas:   poolMap.Replicas,
 		find:       make(map[peer.ID]string),
-		publishers: make(map[peer.ID]bool),
+		publishers: make(map[peer.ID][]peer.ID),
 		summary:    poolMap.Summary != nil,
 		alone:      len(mapped) == 1,
 	}
@@ -43,7 +43,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		}
 		v.find[member.ID] = member.Find
 		for _, p := range member.Publishers {
-			v.publishers[p.Publisher] = true
+			v.publishers[p.Publisher] = append(v.publishers[p.Publisher], member.ID)
 		}
 	}
 	return v
@@ -53,4 +53,9 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 func (v *View) Members() map[peer.ID]string { return v.find }
 
 // MayHave reports whether another member may have content of the publisher.
-func (v *View) MayHave(publisher peer.ID) bool { return v.summary || v.publishers[publisher] }
+func (v *View) MayHave(publisher peer.ID) bool { return v.summary || len(v.publishers[publisher]) > 0 }
+
+// MayKeep is like MayHave for one of the other members.
+func (v *View) MayKeep(member, publisher peer.ID) bool {
+	return v.summary || slices.Contains(v.publishers[publisher], member)
+}

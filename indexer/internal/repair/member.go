@@ -52,6 +52,8 @@ type member struct {
 // progress is a member's last report about one publisher.
 type progress struct {
 	newest   cid.Cid
+	work     work
+	received time.Time
 	poll     uint64 // identifies the report
 	stopping bool   // see changes.Stopping
 }
@@ -116,7 +118,7 @@ func (m *member) record(c changes, complete, refuses bool) {
 		m.failures = *c.Failures
 	}
 	for _, one := range c.Chains {
-		m.chains[one.Publisher] = progress{one.Newest, m.polls, c.Stopping}
+		m.chains[one.Publisher] = progress{newest: one.Newest, work: one.Work, received: time.Now(), poll: m.polls, stopping: c.Stopping}
 		m.changed[one.Publisher] = true
 	}
 }
@@ -150,6 +152,13 @@ func (m *member) takeReports(own changelog.Changes) map[peer.ID]progress {
 		}
 	}
 	return reports
+}
+
+// lastReport returns the member's last report about a publisher, if it has one, and whether the last request for changes failed.
+func (m *member) lastReport(publisher peer.ID) (report progress, down bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.chains[publisher], m.polls > 0 && m.process == ""
 }
 
 // responds reports whether the last request for changes succeeded.

@@ -101,6 +101,16 @@ type failedAds struct {
 type change struct {
 	Publisher peer.ID
 	Newest    cid.Cid
+	Work      work `json:",omitzero"`
+}
+
+// work describes what a member has left to do for a chain. The others use it to decide which of their recent blocks to write.
+type work struct {
+	Known   bool    // false if the member runs an older release
+	Pending int     `json:",omitzero"` // advertisements
+	Gaps    int     `json:",omitzero"` // unfinished walks
+	Mark    cid.Cid `json:",omitzero"` // its checkpoint, if it has any of those
+	Unable  bool    `json:",omitzero"` // it is a frozen owner, or cannot reach the publisher
 }
 
 // offer is the response of offerPath. Its fields are described in recent.Offer.

@@ -49,7 +49,9 @@ type Config struct {
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
 	// Members returns the find URLs of the other members of the pool.
-	Members  func() map[peer.ID]string
+	Members func() map[peer.ID]string
+	// MayKeep reports whether another member may have a role for a publisher.
+	MayKeep  func(member, publisher peer.ID) bool
 	HTTP     *http.Client // must not have an overall timeout
 	Token    string
 	Log      *slog.Logger

@@ -117,7 +117,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	}
 	for _, publisher := range publishers {
 		if newest, ok, err := h.Store.Newest(publisher); err == nil && ok {
-			response.Chains = append(response.Chains, change{publisher, newest.Ad})
+			response.Chains = append(response.Chains, change{publisher, newest.Ad, h.workOf(publisher)})
 		}
 	}
 	_ = json.NewEncoder(w).Encode(response) // the client retries
