@@ -18,7 +18,7 @@ VULNDB  ?= latest
 OTHER   ?=
 FLAGS   ?=
 # The systems that side-by-side measures. Without reference, it does not build storetheindex and indexstar.
-SYSTEMS ?= indexer,pool,replicated,reference,floor
+SYSTEMS ?= serve,serve3,reference,floor
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
 # The commit that upgrade starts from: a release that does not repair replicas.
@@ -211,7 +211,7 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	@$(MAKE) side-by-side
 
 side-by-side: export CGO_ENABLED := 0
-side-by-side: ## compare with storetheindex on the production mix; FLAGS=-h lists the options
+side-by-side: ## compare serve on one and on three machines with storetheindex; FLAGS=-h lists the options
 	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
 	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./sidebyside/...
 ifneq ($(findstring reference,$(SYSTEMS)),)

@@ -41,6 +41,11 @@ var filterQueries = map[mix.Filter]string{
 
 // get returns a response, whose body is already closed, and the contents of that body.
 func get(ctx context.Context, url, accept string) (*http.Response, []byte, error) {
+	return getWith(ctx, client, url, accept)
+}
+
+// getWith is like get, with the given client.
+func getWith(ctx context.Context, client *http.Client, url, accept string) (*http.Response, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, nil, err
@@ -61,7 +66,7 @@ func get(ctx context.Context, url, accept string) (*http.Response, []byte, error
 // concurrent use.
 type checker struct {
 	workload   *mix.Workload
-	url        string
+	urls       baseURLs
 	publishers map[string]int // position in workload.Publishers, by peer ID
 
 	mu                           sync.Mutex
@@ -69,8 +74,8 @@ type checker struct {
 	firstWrong                   error
 }
 
-func newChecker(w *mix.Workload, url string) *checker {
-	c := &checker{workload: w, url: url, publishers: make(map[string]int)}
+func newChecker(w *mix.Workload, urls baseURLs) *checker {
+	c := &checker{workload: w, urls: urls, publishers: make(map[string]int)}
 	for n, p := range w.Publishers {
 		c.publishers[p.ID.String()] = n
 	}
@@ -105,7 +110,7 @@ func (c *checker) lookup(ctx context.Context, key mix.Key, filter mix.Filter) ([
 	if filter != mix.AnyProtocol {
 		path, accept = "/routing/v1/providers/", "application/x-ndjson"
 	}
-	resp, body, err := get(ctx, c.url+path+c.cidOf(key)+filterQueries[filter], accept)
+	resp, body, err := get(ctx, c.urls.pick()+path+c.cidOf(key)+filterQueries[filter], accept)
 	switch {
 	case err != nil:
 		return nil, err

@@ -13,7 +13,7 @@ func TestCheckerRejectsWrongAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newChecker(w, "")
+	c := newChecker(w, nil)
 	record := func(publisher int, metadata string) string {
 		return fmt.Sprintf(`{"ContextID":"AQ==","Metadata":%q,"Provider":{"ID":"%s"}}`, metadata, w.Publishers[publisher].ID)
 	}

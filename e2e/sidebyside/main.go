@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -48,10 +49,10 @@ func main() {
 	flag.BoolVar(&o.https, "https", false, "publishers serve HTTPS with HTTP/2")
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of all workloads")
 	flag.StringVar(&o.workloads, "workloads", "live,mix,tiny,best", "`list` of workloads")
-	flag.StringVar(&o.systems, "systems", strings.Join(allSystems, ","),
-		"`list` of systems; pool runs only mix, replicated runs mix and live, and floor runs only live")
+	flag.StringVar(&o.systems, "systems", "serve,serve3,reference,floor", "`list` of systems, from "+strings.Join(allSystems, ", ")+
+		"; pool runs only mix, replicated runs mix and live, and floor runs only live")
 	flag.IntVar(&o.indexers, "indexers", 4, "indexers in the system pool")
-	flag.StringVar(&o.frontendFlags, "frontend-flags", "", "additional `flags` for Signpost's frontend")
+	flag.StringVar(&o.frontendFlags, "frontend-flags", "", "additional `flags` for Signpost's separate frontend")
 	flag.DurationVar(&o.rest, "rest", 70*time.Second, "idle time before disk use is measured")
 	flag.StringVar(&o.profiles, "profiles", "", "`directory` for CPU profiles of Signpost's indexers")
 	flag.Parse()
@@ -64,25 +65,29 @@ func main() {
 	}
 }
 
-// allSystems lists the values of the -systems flag. The system replicated is the pool that the manual sets up: three
-// indexers with two replicas.
-var allSystems = []string{"indexer", "pool", "replicated", "reference", "floor"}
+// allSystems lists the values of the -systems flag. The systems serve and serve3 are signpost serve on one and on three machines.
+// The next three consist of separate daemons, and replicated has three indexers with two replicas.
+var allSystems = []string{"serve", "serve3", "indexer", "pool", "replicated", "reference", "floor"}
+
+// otherPrefix precedes the name of a system that runs the binary of the -other flag.
+const otherPrefix = "other-"
 
 // workload is a named workload generator. Each workload produces one table in the report.
 type workload struct {
 	name     string
-	systems  []string // the systems that run it, in addition to indexer and reference
+	excluded []string // the systems that do not run it
 	generate func() (*mix.Workload, error)
 }
 
 // allWorkloads returns the workloads in the order in which they run. The live workload comes first, because the resting
 // systems of another workload would keep the CPUs awake, and so change the cost of each wakeup.
 func (o *options) allWorkloads() []workload {
+	specialized := []string{"pool", "replicated", "floor"}
 	return []workload{
-		{"live", []string{"replicated", "floor"}, func() (*mix.Workload, error) { return liveWorkload(o.seed, o.seconds) }},
-		{"mix", []string{"pool", "replicated"}, func() (*mix.Workload, error) { return mix.Production(o.seed, o.size) }},
-		{"tiny", nil, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 40, o.size/20, 3) }},
-		{"best", nil, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 1, o.size/100, 5*16_384) }},
+		{"live", []string{"pool"}, func() (*mix.Workload, error) { return liveWorkload(o.seed, o.seconds) }},
+		{"mix", []string{"floor"}, func() (*mix.Workload, error) { return mix.Production(o.seed, o.size) }},
+		{"tiny", specialized, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 40, o.size/20, 3) }},
+		{"best", specialized, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 1, o.size/100, 5*16_384) }},
 	}
 }
 
@@ -99,13 +104,13 @@ func (o *options) setups(wl workload) []setup {
 		switch {
 		case kind == "reference":
 			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "storetheindex")})
-		case kind != "indexer" && !slices.Contains(wl.systems, kind):
+		case slices.Contains(wl.excluded, kind):
 		case kind == "floor":
 			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "floor")})
 		default:
 			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "signpost")})
 			if o.other != "" {
-				setups = append(setups, setup{"other-" + kind, kind, o.other})
+				setups = append(setups, setup{otherPrefix + kind, kind, o.other})
 			}
 		}
 	}
@@ -137,11 +142,15 @@ func (o *options) run(ctx context.Context) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
+	cpuinfo, err := os.ReadFile("/proc/cpuinfo")
+	if err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "signpost-side-by-side-")
 	if err != nil {
 		return err
 	}
-	var tables []*table
+	results := &report{cpu: describeCPU(string(cpuinfo), runtime.NumCPU()), runs: o.runs, tables: make(map[string]*table)}
 	// Each system idles before its final measurements. Measure the next system during that time, to shorten the whole
 	// run.
 	group, ctx := errgroup.WithContext(ctx)
@@ -154,8 +163,8 @@ func (o *options) run(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			t := newTable(wl.name, w)
-			tables = append(tables, t)
+			t := newTable(w)
+			results.tables[wl.name] = t
 			for n, s := range slices.Repeat(o.setups(wl), o.runs) {
 				name := fmt.Sprintf("%s-%d-%s", wl.name, n+1, s.name)
 				r := &run{options: o, setup: s, name: name, kind: wl.name, workload: w, column: t.column(s.name)}
@@ -168,9 +177,7 @@ func (o *options) run(ctx context.Context) error {
 		return nil
 	})
 	err = group.Wait()
-	for _, t := range tables {
-		fmt.Println(t)
-	}
+	fmt.Print(results)
 	if err != nil {
 		return fmt.Errorf("%w\ndata and logs are kept in %s", err, dir)
 	}

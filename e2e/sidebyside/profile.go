@@ -14,7 +14,7 @@ import (
 // startProfiles writes consecutive CPU profiles of each indexer to files with the given prefix, until the returned
 // function is called. The admin API needs the duration of a profile in advance, so each profile covers two seconds. `go
 // tool pprof` can merge the files.
-func startProfiles(ctx context.Context, admins []string, prefix string) (stop func()) {
+func startProfiles(ctx context.Context, admins []adminAPI, prefix string) (stop func()) {
 	var stopped atomic.Bool
 	var profilers sync.WaitGroup
 	for indexer, admin := range admins {
@@ -33,8 +33,8 @@ func startProfiles(ctx context.Context, admins []string, prefix string) (stop fu
 	}
 }
 
-func saveProfile(ctx context.Context, admin, file string) error {
-	resp, body, err := get(ctx, admin+"/debug/pprof/profile?seconds=2", "")
+func saveProfile(ctx context.Context, admin adminAPI, file string) error {
+	resp, body, err := getWith(ctx, admin.client, admin.url+"/debug/pprof/profile?seconds=2", "")
 	if err != nil {
 		return err
 	}

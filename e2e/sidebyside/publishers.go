@@ -163,7 +163,7 @@ func (ps *publishers) announce(ctx context.Context, to *system, p *publisher) er
 		send = message.NewSender(client).SendJSON
 	}
 	return poll(ctx, patience, "an announce to be accepted", func() (bool, error) {
-		err := send(ctx, to.announce, a)
+		err := send(ctx, to.announce.pick(), a)
 		var status *message.StatusError
 		if errors.As(err, &status) && status.Code == http.StatusServiceUnavailable {
 			return false, nil

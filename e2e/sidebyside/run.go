@@ -42,7 +42,7 @@ type run struct {
 	publishers *publishers
 	checker    *checker
 	rnd        *rand.Rand
-	phasesCPU  time.Duration // of the backlog and the first live phase of the production mix
+	phasesCPU  time.Duration // of the backlog and, in the production mix, the first live phase
 }
 
 // measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call the
@@ -80,7 +80,7 @@ func (r *run) measure(ctx context.Context, dir string) (err error) {
 	case "mix":
 		err = r.measureMix(ctx)
 	default:
-		_, err = r.measureBacklog(ctx)
+		r.phasesCPU, err = r.measureBacklog(ctx)
 	}
 	if err != nil || r.system.isFloor() {
 		return err
@@ -92,6 +92,10 @@ func (r *run) measure(ctx context.Context, dir string) (err error) {
 func (r *run) startSystem(ctx context.Context) error {
 	var err error
 	switch r.setup.kind {
+	case "serve":
+		return r.system.startServe(ctx, r.setup.binary, 1)
+	case "serve3":
+		return r.system.startServe(ctx, r.setup.binary, 3)
 	case "indexer":
 		err = r.system.startStandalone(ctx, r.setup.binary)
 	case "pool":
@@ -199,7 +203,7 @@ func (r *run) awaitHeads(ctx context.Context) error {
 		if !r.publishers.quiet() {
 			return false, nil
 		}
-		resp, body, err := get(ctx, r.system.providers+"/providers", "application/json")
+		resp, body, err := get(ctx, r.system.providers.pick()+"/providers", "application/json")
 		if err != nil || resp.StatusCode != http.StatusOK {
 			return false, err
 		}
@@ -237,7 +241,6 @@ func (r *run) measureMix(ctx context.Context) error {
 	}
 	r.column.set(liveCPU, cpu.Seconds())
 	r.phasesCPU = backlogCPU + cpu
-	r.column.set(totalCPU, r.phasesCPU.Seconds())
 
 	r.publishers.distance.Store(int64(distance))
 	_, err = r.phase(ctx, "distant", func() error {
@@ -372,8 +375,11 @@ func (r *run) finish(ctx context.Context) error {
 		return err
 	}
 	r.column.set(restCPU, used.total().Seconds())
-	if r.kind == "mix" {
-		r.column.set(totalCPUWithRest, (r.phasesCPU + used.total()).Seconds())
+	total := r.phasesCPU + used.total()
+	r.column.set(totalCPU, total.Seconds())
+	if r.kind != "mix" { // the other workloads consist only of a backlog
+		r.column.set(totalCPUPerEntry, micros(total)/float64(r.workload.Entries(r.workload.Backlog)))
+		r.column.set(totalCPUPerAd, micros(total)/float64(r.workload.Backlog.To))
 	}
 	r.column.set(peakMemory, float64(memory)/(1<<20))
 	r.column.set(diskPerEntry, float64(disk)/float64(r.workload.LiveEntries()))

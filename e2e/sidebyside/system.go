@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,17 +26,29 @@ type system struct {
 	daemons []*daemon
 
 	// The base URLs for announces, for lookups and for /providers. The floor has only the first.
-	announce, find, providers string
+	announce, find, providers baseURLs
 
 	// The remaining fields are set only for Signpost.
-	assigner string   // the assigner's base URL, if there is one
-	admins   []string // the base URLs of the indexers' admin APIs
-	members  []byte   // the contents of the pool file
+	assigner string     // the base URL of the separate assigner, if there is one
+	admins   []adminAPI // one for each indexer
+	members  []byte     // the contents of the pool file
+}
+
+// baseURLs holds the URLs of all machines that provide a service.
+type baseURLs []string
+
+// pick returns the URL of a random machine, as a load balancer would.
+func (urls baseURLs) pick() string { return urls[rand.IntN(len(urls))] }
+
+// adminAPI is the base URL of an indexer's admin API, with a client that is authorized to call it.
+type adminAPI struct {
+	url    string
+	client *http.Client
 }
 
 func (s *system) data(name string) string { return filepath.Join(s.dir, "data", name) }
 
-func (s *system) isFloor() bool { return s.find == "" }
+func (s *system) isFloor() bool { return len(s.find) == 0 }
 
 // roots returns the file with the certificate authority of HTTPS publishers.
 func (s *system) roots() string { return filepath.Join(s.dir, rootsFile) }
@@ -58,8 +72,8 @@ func (s *system) stop() {
 
 // readyLine is what a Signpost daemon prints when it has started.
 type readyLine struct {
-	Ready                     bool
-	Find, Ingest, Admin, HTTP string
+	Ready                           bool
+	Find, Ingest, Admin, HTTP, Pool string
 }
 
 func (s *system) startSignpost(ctx context.Context, name, binary string, args ...string) (readyLine, error) {
@@ -93,7 +107,7 @@ func (s *system) startIndexer(ctx context.Context, name, binary string, flags ..
 	if err != nil {
 		return ready, err
 	}
-	s.admins = append(s.admins, ready.Admin)
+	s.admins = append(s.admins, adminAPI{ready.Admin, client})
 	s.members = fmt.Appendf(s.members, "find=%s ingest=%s admin=%s\n", ready.Find, ready.Ingest, ready.Admin)
 	return ready, os.WriteFile(s.data(poolFile), s.members, 0o600)
 }
@@ -101,9 +115,9 @@ func (s *system) startIndexer(ctx context.Context, name, binary string, flags ..
 // startStandalone starts one Signpost indexer, which receives announces directly.
 func (s *system) startStandalone(ctx context.Context, binary string) error {
 	ready, err := s.startIndexer(ctx, "indexer", binary)
-	s.announce = ready.Ingest
-	s.find = ready.Find
-	s.providers = ready.Find
+	s.announce = baseURLs{ready.Ingest}
+	s.find = baseURLs{ready.Find}
+	s.providers = baseURLs{ready.Find}
 	return err
 }
 
@@ -116,7 +130,7 @@ func (s *system) startPool(ctx context.Context, binary string, indexers, replica
 	}
 	ready, err := s.startSignpost(ctx, "assigner", binary, "assigner", "--pool", s.data(poolFile), "--journal", s.data("journal"),
 		"--replication", fmt.Sprint(replicas), "--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none")
-	s.announce = ready.HTTP
+	s.announce = baseURLs{ready.HTTP}
 	s.assigner = ready.HTTP
 	return err
 }
@@ -134,8 +148,8 @@ func (s *system) startFrontend(ctx context.Context, binary string, flags []strin
 		args = append(args, "--assigner", s.assigner)
 	}
 	ready, err := s.startSignpost(ctx, "frontend", binary, append(args, flags...)...)
-	s.find = ready.HTTP
-	s.providers = ready.HTTP
+	s.find = baseURLs{ready.HTTP}
+	s.providers = baseURLs{ready.HTTP}
 	return err
 }
 
@@ -146,8 +160,8 @@ func (s *system) startFloor(ctx context.Context, binary, scheme string) error {
 		return err
 	}
 	listen := fmt.Sprint("127.0.0.1:", ports[0])
-	s.announce = "http://" + listen
-	return s.startServer(ctx, s.announce, "floor", binary, "-listen", listen, "-log", s.data("floor.wal"), "-scheme", scheme)
+	s.announce = baseURLs{"http://" + listen}
+	return s.startServer(ctx, s.announce[0], "floor", binary, "-listen", listen, "-log", s.data("floor.wal"), "-scheme", scheme)
 }
 
 // startReference starts storetheindex.
@@ -158,8 +172,8 @@ func (s *system) startReference(ctx context.Context, binary string) error {
 	}
 	multiaddr := func(n int) string { return fmt.Sprint("/ip4/127.0.0.1/tcp/", ports[n]) }
 	hostPort := func(n int) string { return fmt.Sprint("127.0.0.1:", ports[n]) }
-	s.find = "http://" + hostPort(0)
-	s.announce = "http://" + hostPort(1)
+	s.find = baseURLs{"http://" + hostPort(0)}
+	s.announce = baseURLs{"http://" + hostPort(1)}
 	s.providers = s.find
 
 	home := s.data("storetheindex")
@@ -171,7 +185,7 @@ func (s *system) startReference(ctx context.Context, binary string) error {
 	if err := disableFreezing(filepath.Join(home, "config")); err != nil {
 		return err
 	}
-	return s.startServer(ctx, s.announce, "storetheindex", binary, "daemon")
+	return s.startServer(ctx, s.announce[0], "storetheindex", binary, "daemon")
 }
 
 // startIndexstar starts the reference implementation's frontend. It leaves s.providers pointing at the indexer, because
@@ -181,10 +195,10 @@ func (s *system) startIndexstar(ctx context.Context, binary string) error {
 	if err != nil {
 		return err
 	}
-	backend := s.find
+	backend := s.find[0]
 	listen := fmt.Sprint("127.0.0.1:", ports[0])
-	s.find = "http://" + listen
-	return s.startServer(ctx, s.find, "indexstar", binary,
+	s.find = baseURLs{"http://" + listen}
+	return s.startServer(ctx, s.find[0], "indexstar", binary,
 		"--listen", listen, "--metrics", anyPort, "--backends", backend, "--providersBackends", backend)
 }
 

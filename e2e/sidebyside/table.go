@@ -3,51 +3,16 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 )
 
-// row is the label of one row in a table of results.
-type row string
-
-const (
-	totalCPU            row = "CPU of backlog and live phase, s"
-	totalCPUWithRest    row = "the same including the rest"
-	steadyCPUPerAd      row = "CPU per advertisement, µs"
-	backlogCPU          row = "backlog: CPU, s"
-	backlogCPUPerEntry  row = "backlog: CPU per multihash, µs"
-	backlogCPUPerAd     row = "backlog: CPU per advertisement, µs"
-	backlogTime         row = "backlog: time, s"
-	liveCPU             row = "live phase: CPU, s"
-	findableP50         row = "announce to findable, p50, ms"
-	findableP99         row = "announce to findable, p99, ms"
-	lookupP50           row = "lookup latency, p50, ms"
-	lookupP99           row = "lookup latency, p99, ms"
-	lookupCPU           row = "lookups alone, at full speed: CPU per lookup, µs"
-	restCPU             row = "rest: CPU, s"
-	peakMemory          row = "peak memory, MiB"
-	diskPerEntry        row = "disk per live multihash, bytes"
-	indexPerEntry       row = "the same without logs and recent blocks"
-	checkedAnswers      row = "answers checked"
-	inconclusiveAnswers row = "answers marked as partial, or 503"
-	wrongAnswers        row = "wrong or failed answers"
-)
-
-// rows lists the rows in the order of the report. checkedAnswers and the rows after it are counts, for which no ratio
-// to the reference implementation is shown. They are sums over all runs.
-var rows = []row{
-	totalCPU, totalCPUWithRest, steadyCPUPerAd, backlogCPU, backlogCPUPerEntry, backlogCPUPerAd, backlogTime, liveCPU,
-	findableP50, findableP99, lookupP50, lookupP99, lookupCPU, restCPU, peakMemory, diskPerEntry, indexPerEntry,
-	checkedAnswers, inconclusiveAnswers, wrongAnswers,
-}
-
 // table holds the figures of one workload.
 type table struct {
-	title   string
-	columns []*column
+	description string
+	columns     []*column
 }
 
 // column holds the figures of one system.
@@ -58,14 +23,14 @@ type column struct {
 	figures map[row][]float64 // one for each run
 }
 
-func newTable(name string, w *mix.Workload) *table {
-	title := fmt.Sprintf("%s: %d publishers, %d advertisements, %d multihashes (%d in the backlog, %d never removed)",
-		name, len(w.Publishers), len(w.Ads), w.Entries(mix.Phase{To: len(w.Ads)}), w.Entries(w.Backlog), w.LiveEntries())
+func newTable(w *mix.Workload) *table {
+	description := fmt.Sprintf("%s, %d advertisements, %d multihashes (%d in the backlog, %d never removed)",
+		plural(len(w.Publishers), "publisher"), len(w.Ads), w.Entries(mix.Phase{To: len(w.Ads)}), w.Entries(w.Backlog), w.LiveEntries())
 	if popular := w.PopularKeys(); len(popular) > 0 {
-		title += fmt.Sprintf("; the popular ones have %d, %d and %d × %d records",
+		description += fmt.Sprintf("; the popular ones have %d, %d and %d × %d records",
 			len(w.Records(popular[0])), len(w.Records(popular[1])), len(popular)-2, len(w.Records(popular[2])))
 	}
-	return &table{title: title}
+	return &table{description: description}
 }
 
 // column returns the column with the given name, which it adds if necessary.
@@ -97,80 +62,51 @@ func (c *column) setPercentiles(p50, p99 row, samples []time.Duration) {
 	c.set(p99, samples[len(samples)*99/100].Seconds()*1e3)
 }
 
-// String returns the table in Markdown. A figure is the median of all runs. The ratio in parentheses is the reference
-// implementation's figure divided by the cell's figure. Ratios are computed within each run, and their median is shown.
-func (t *table) String() string {
-	figures := make(map[string]map[row][]float64)
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s\n\n| |", t.title)
+// systems returns the names of the columns.
+func (t *table) systems() (names []string) {
 	for _, c := range t.columns {
-		fmt.Fprintf(&b, " %s |", c.name)
-		figures[c.name] = c.figures
+		names = append(names, c.name)
 	}
-	fmt.Fprintf(&b, "\n|---|%s\n", strings.Repeat("---|", len(t.columns)))
-	for _, r := range rows {
-		t.writeRow(&b, r, func(c *column) string { return c.cell(r, figures["reference"][r]) })
-		t.writeRow(&b, "the same, relative to the floor", func(c *column) string {
-			if ratios := divide(c.figures[r], figures["floor"][r]); len(ratios) > 0 {
-				return format(median(ratios))
-			}
-			return ""
-		})
-	}
-	return b.String()
+	return names
 }
 
-// writeRow writes a row, unless all of its cells are empty.
-func (t *table) writeRow(b *strings.Builder, label row, cell func(*column) string) {
-	var cells []string
-	for _, c := range t.columns {
-		cells = append(cells, cell(c))
+// figure returns a system's figure over all runs, rounded as it is printed, and whether it was measured.
+func (t *table) figure(r row, system string) (float64, bool) {
+	n := slices.Index(t.systems(), system)
+	if n < 0 || len(t.columns[n].figures[r]) == 0 {
+		return 0, false
 	}
-	if strings.Join(cells, "") != "" {
-		fmt.Fprintf(b, "| %s | %s |\n", label, strings.Join(cells, " | "))
+	runs := t.columns[n].figures[r]
+	if r.kind == counted {
+		return sum(runs), true
 	}
+	return round(median(runs), figureDigits), true
 }
 
-func (c *column) cell(r row, reference []float64) string {
-	figures := c.figures[r]
-	ratios := divide(reference, figures)
-	switch {
-	case len(figures) == 0:
+// ratio returns one system's figure divided by another's, or "" if they cannot be compared. It divides the rounded figures, so
+// that a reader who checks the ratio gets the same result.
+func (t *table) ratio(r row, system, relativeTo string, digits int) string {
+	dividend, _ := t.figure(r, system)
+	divisor, _ := t.figure(r, relativeTo)
+	if r.kind != compared || dividend == 0 || divisor == 0 {
 		return ""
-	case slices.Index(rows, r) >= slices.Index(rows, checkedAnswers):
-		return format(sum(figures))
-	case c.name == "reference" || len(ratios) == 0:
-		return format(median(figures))
-	default:
-		return fmt.Sprintf("%s (%.1f×)", format(median(figures)), median(ratios))
 	}
+	return format(dividend/divisor, digits)
 }
 
-// divide returns the ratio of two systems' figures for each run in which both are positive.
-func divide(dividends, divisors []float64) (ratios []float64) {
-	for run := range min(len(dividends), len(divisors)) {
-		if dividends[run] > 0 && divisors[run] > 0 {
-			ratios = append(ratios, dividends[run]/divisors[run])
-		}
+// cell returns a system's figure with its unit. For Signpost, it adds the reference implementation's figure divided by that one.
+func (t *table) cell(r row, system string) string {
+	figure, measured := t.figure(r, system)
+	if !measured {
+		return ""
 	}
-	return ratios
-}
-
-func median(figures []float64) float64 {
-	sorted := slices.Sorted(slices.Values(figures))
-	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
-}
-
-func sum(figures []float64) (total float64) {
-	for _, figure := range figures {
-		total += figure
+	if r.kind == counted {
+		return format(figure, 1)
 	}
-	return total
-}
-
-func format(figure float64) string {
-	if figure >= 100 {
-		return fmt.Sprintf("%.0f", figure)
+	text := format(figure, figureDigits) + " " + r.unit
+	ratio := t.ratio(r, "reference", system, ratioDigits)
+	if ratio == "" || system == "reference" || system == "floor" {
+		return text
 	}
-	return fmt.Sprintf("%.3g", figure)
+	return fmt.Sprintf("%s (%s×)", text, ratio)
 }

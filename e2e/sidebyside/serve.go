@@ -1,0 +1,67 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+// startServe starts one process of signpost serve for each machine, and waits until they have formed a pool. With more than one
+// machine, the pool has the default of two replicas.
+func (s *system) startServe(ctx context.Context, binary string, machines int) error {
+	var joinFlags []string
+	for n := range machines {
+		name := fmt.Sprint("machine", n+1)
+		args := []string{"serve", "--data", s.data(name), "--allow-private", "--freeze-at", "-1", "--listen", anyPort, "--listen-pool", anyPort}
+		ready, err := s.startSignpost(ctx, name, binary, append(args, joinFlags...)...)
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			joinFlags = []string{"--join", ready.Pool, "--token-file", filepath.Join(s.data(name), "join-token")}
+		}
+		member, err := membership.NewClient(s.data(name))
+		if err != nil {
+			return err
+		}
+		s.admins = append(s.admins, adminAPI{"https://" + ready.Pool, member.HTTP})
+		s.find = append(s.find, ready.HTTP)
+	}
+	s.announce = s.find
+	s.providers = s.find
+	return poll(ctx, time.Minute, "the machines to form a pool", func() (bool, error) { return s.poolIsReady(ctx, binary) })
+}
+
+// poolIsReady reports whether every machine is healthy and accepts publishers. A benchmark that started earlier would also
+// measure the copying of replicas to the last machine.
+func (s *system) poolIsReady(ctx context.Context, binary string) (bool, error) {
+	for _, url := range s.find {
+		resp, _, err := get(ctx, url+"/health", "")
+		if err != nil || resp.StatusCode != http.StatusOK {
+			return false, err
+		}
+	}
+	dir := s.data(s.daemons[0].name)
+	output, err := command(dir, binary, "pool", "list", "--json", "--data", dir).Output()
+	if err != nil { // no assigner is active yet
+		return false, nil
+	}
+	var list struct {
+		Pool struct{ Members []struct{ State string } }
+	}
+	if err := json.Unmarshal(output, &list); err != nil {
+		return false, fmt.Errorf("decode the output of signpost pool list: %w", err)
+	}
+	active := 0
+	for _, member := range list.Pool.Members {
+		if member.State == "active" {
+			active++
+		}
+	}
+	return active == len(s.daemons), nil
+}
