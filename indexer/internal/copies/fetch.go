@@ -178,6 +178,7 @@ type incoming struct {
 	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
 	postingsFlushed bool                // all postings of the pass have been received and flushed
 	ids             map[uint64]uint64   // maps the source's record IDs to local ones
+	mapped          *idMap              // replaces ids when the first postings arrive
 	ps              []postings.Posting
 }
 
@@ -200,6 +201,9 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	}
 	if len(f.Next) > 0 {
 		return false, in.postings(f)
+	}
+	if in.mapped != nil { // all records precede the postings
+		return true, errFrame
 	}
 	return false, in.records(f)
 }
@@ -265,12 +269,12 @@ func (in *incoming) records(f frame) error {
 const postingBytes = len(postings.Hash{}) + 8
 
 // appendPostings appends the frame's postings to dst, with local IDs. It omits those whose IDs the map does not have.
-func (f frame) appendPostings(dst []postings.Posting, ids map[uint64]uint64) ([]postings.Posting, error) {
+func (f frame) appendPostings(dst []postings.Posting, ids *idMap) ([]postings.Posting, error) {
 	if len(f.Next) != len(postings.Hash{}) || len(f.Postings)%postingBytes != 0 {
 		return nil, errFrame
 	}
 	for b := f.Postings; len(b) > 0; b = b[postingBytes:] {
-		if id := ids[binary.BigEndian.Uint64(b[len(f.Next):])]; id != 0 {
+		if id := ids.local(binary.BigEndian.Uint64(b[len(f.Next):])); id != 0 {
 			dst = append(dst, postings.Posting{Hash: postings.Hash(b[:len(f.Next)]), ID: id})
 		}
 	}
@@ -278,7 +282,10 @@ func (f frame) appendPostings(dst []postings.Posting, ids map[uint64]uint64) ([]
 }
 
 func (in *incoming) postings(f frame) (err error) {
-	if in.ps, err = f.appendPostings(in.ps[:0], in.ids); err != nil {
+	if in.mapped == nil {
+		in.mapped, in.ids = newIDMap(in.ids), nil
+	}
+	if in.ps, err = f.appendPostings(in.ps[:0], in.mapped); err != nil {
 		return err
 	}
 	next := postings.Hash(f.Next)

@@ -301,7 +301,7 @@ func (c *Client) loadSelected(
 		if f.Merge != nil {
 			return errors.Join(merge.AddRecords(f.Merge.Records, ids), merge.AddProviders(f.Merge.Providers))
 		}
-		if received, err = f.appendPostings(received[:0], ids); err != nil {
+		if received, err = f.appendPostings(received[:0], &idMap{sparse: ids}); err != nil {
 			return err
 		}
 		p.add(len(received), postings.Hash(f.Next))
