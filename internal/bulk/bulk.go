@@ -79,6 +79,9 @@ type Store interface {
 	// given position. This store then stops reporting that content as off-chain.
 	OffChainCopied(publisher peer.ID, to uint64) error
 
+	// BackfillByCopy is like store.Store.Backfill for several publishers, with one sync of the log. New requests are fulfilled by a
+	// copy; see FillByCopy. It returns an error or nil for each publisher.
+	BackfillByCopy(publishers []peer.ID) []error
 	// FillOffChain requests a backfill of the content that the publisher no longer serves. That content can come only from
 	// other stores. FillOffChain is for a publisher whose complete chain is already in this store. FillByCopy selects how
 	// the request is fulfilled. The backfilled content is treated as older than all other content.

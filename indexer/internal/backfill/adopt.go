@@ -47,9 +47,15 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 			batch, infos = append(batch, t), append(infos, info)
 		}
 	}
-	adopted := make(map[peer.ID]bool)
+	var taken []peer.ID
 	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
-		adopted[batch[n].Publisher] = err == nil && c.RequestBackfill(batch[n].Publisher) == nil
+		if err == nil {
+			taken = append(taken, batch[n].Publisher)
+		}
+	}
+	adopted := make(map[peer.ID]bool)
+	for id, err := range c.RequestBackfills(taken) {
+		adopted[id] = err == nil
 	}
 	return adopted
 }

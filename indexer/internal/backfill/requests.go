@@ -15,21 +15,39 @@ import (
 
 var errNoSecret = errors.New("copying content that the publisher no longer serves requires the pool's --index-secret")
 
-// RequestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
-// indexer already has the whole chain, it instead requests any content that the publisher no longer serves.
-func (c *Copier) RequestBackfill(publisher peer.ID) error {
-	defer wait.Wake(c.wake)
-	before, _ := c.cfg.Store.Assignment(publisher)
-	if err := c.cfg.Store.Backfill(publisher); err != nil {
-		return err
+// RequestBackfills requests the content of the publishers' older ads, which this indexer does not store yet. If the
+// indexer already has a whole chain, it instead requests any content that the publisher no longer serves. It returns an error or
+// nil for each publisher.
+func (c *Copier) RequestBackfills(publishers []peer.ID) map[peer.ID]error {
+	if len(publishers) == 0 {
+		return nil
 	}
+	defer wait.Wake(c.wake)
+	wasComplete := make(map[peer.ID]bool, len(publishers))
+	for _, id := range publishers {
+		before, _ := c.cfg.Store.Assignment(id)
+		wasComplete[id] = IsCompleteChain(before.Ranges)
+	}
+	errs := make(map[peer.ID]error, len(publishers))
+	for n, err := range bulk.Of(c.cfg.Store).BackfillByCopy(publishers) {
+		id := publishers[n]
+		if err == nil {
+			err = c.completeRequest(id, wasComplete[id])
+		}
+		errs[id] = err
+	}
+	return errs
+}
+
+// completeRequest handles a publisher that may already have had a request, or its whole chain.
+func (c *Copier) completeRequest(publisher peer.ID, wasComplete bool) error {
 	w, _, err := c.cfg.Store.Revisit(publisher)
 	switch {
 	case err != nil:
 		return err
 	case w.Fill:
 		return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
-	case !IsCompleteChain(before.Ranges):
+	case !wasComplete:
 		return nil // a sync that was already running has fetched the ads
 	case len(c.cfg.IndexSecret) == 0:
 		return errNoSecret

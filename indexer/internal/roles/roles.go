@@ -128,9 +128,9 @@ func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outc
 	if err := k.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
-	errs := make(map[peer.ID]error, len(publishers))
+	errs := k.cfg.Copier.RequestBackfills(publishers)
 	for _, id := range publishers {
-		if errs[id] = k.cfg.Copier.RequestBackfill(id); errs[id] == nil {
+		if errs[id] == nil {
 			k.cfg.Log.Info("fetching older ads on request", "publisher", id)
 		}
 	}

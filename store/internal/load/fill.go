@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -165,6 +166,11 @@ func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Revisit, sourceMark ci
 		w.Until = rows.AdRef{Ad: sourceMark}
 	}
 	return err
+}
+
+// BackfillByCopy implements bulk.Store.
+func (c Store) BackfillByCopy(publishers []peer.ID) []error {
+	return roles.On(c.s).BackfillByCopy(publishers)
 }
 
 // FillByCopy implements bulk.Store.

@@ -36,7 +36,7 @@ func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.P
 
 // Open implements store.Store.Open.
 func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
-	return c.becomeOwner("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
+	return c.extendRanges("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
 }
 
 func open(t *state.Tx, pub peer.ID, at time.Time) error {
@@ -56,10 +56,11 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	return t.Assign(a)
 }
 
-// becomeOwner makes the store the owner of the given publishers. It runs changeFn as one transaction per publisher,
+// extendRanges makes the store accept more content of the given publishers, unless it is frozen.
+// It runs changeFn as one transaction per publisher,
 // syncs once at the end, and returns one error per publisher. changeFn must return ErrStop if a publisher needs no
 // change.
-func (c *Store) becomeOwner(operation string, publishers []peer.ID, changeFn func(t *state.Tx, n int) error) []error {
+func (c *Store) extendRanges(operation string, publishers []peer.ID, changeFn func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
 	err := c.s.Administer(operation, func() error {
 		if c.s.Frozen.Load() {
@@ -100,26 +101,31 @@ func (c *Store) Unassign(publisher peer.ID) error {
 
 // Backfill implements store.Store.Backfill.
 func (c *Store) Backfill(publisher peer.ID) error {
-	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
-		a := t.Publisher(publisher).Assignment
-		switch {
-		case c.s.Frozen.Load():
-			return engine.ErrFrozen
-		case a.Role != rows.RoleOwner || len(a.Ranges) == 0:
-			return engine.ErrNotFound
-		case a.Whole() || t.Revisit(publisher).Fill:
-			return engine.ErrStop
+	return c.extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error { return backfill(t, publisher, false) })[0]
+}
+
+// BackfillByCopy implements bulk.Store.
+func (c *Store) BackfillByCopy(publishers []peer.ID) []error {
+	return c.extendRanges("fill", publishers, func(t *state.Tx, n int) error { return backfill(t, publishers[n], true) })
+}
+
+func backfill(t *state.Tx, publisher peer.ID, byCopy bool) error {
+	a := t.Publisher(publisher).Assignment
+	switch {
+	case a.Role != rows.RoleOwner || len(a.Ranges) == 0:
+		return engine.ErrNotFound
+	case a.Whole() || t.Revisit(publisher).Fill:
+		return engine.ErrStop
+	}
+	top := rows.AdRef{Ad: a.Run()[0].From, Pos: a.Tail}
+	if top.Pos == 0 {
+		entry, known, err := chains.LedgerEntry(t, publisher, top.Ad)
+		if err != nil || !known {
+			return errors.Join(err, fmt.Errorf("the start of the last stored range of the chain is unknown: %w", rows.ErrInvalid))
 		}
-		top := rows.AdRef{Ad: a.Run()[0].From, Pos: a.Tail}
-		if top.Pos == 0 {
-			entry, known, err := chains.LedgerEntry(t, publisher, top.Ad)
-			if err != nil || !known {
-				return errors.Join(err, fmt.Errorf("the start of the last stored range of the chain is unknown: %w", rows.ErrInvalid))
-			}
-			top.Pos = entry.Pos
-		}
-		return chains.NoteRevisit(t, publisher, rows.Revisit{Fill: true, Top: top})
-	})
+		top.Pos = entry.Pos
+	}
+	return chains.NoteRevisit(t, publisher, rows.Revisit{Fill: true, Copied: byCopy, Top: top})
 }
 
 // revisitSkipped requests reprocessing of the ads that were skipped after the given point in a publisher's chain. It

@@ -49,7 +49,7 @@ func (c *Store) TakeOver(batch []Takeover) []error {
 	for n, o := range batch {
 		publishers[n] = o.Publisher
 	}
-	return c.becomeOwner("take over", publishers, func(t *state.Tx, n int) error { return takeOver(t, batch[n]) })
+	return c.extendRanges("take over", publishers, func(t *state.Tx, n int) error { return takeOver(t, batch[n]) })
 }
 
 func takeOver(t *state.Tx, o Takeover) error {
