@@ -189,7 +189,8 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.prefetcher = newPrefetcher(ctx, s)
-	if !s.anythingLeft() {
+	hadBacklog := s.anythingLeft()
+	if !hadBacklog {
 		s.feed.noteEmptyBacklog()
 	}
 	// If a sync request is due, fetch the head before applying any ads. Otherwise fetches from an outdated address
@@ -203,7 +204,11 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.fetches.Wait()
 	s.feed.stop()
 	s.w.pub = s.pub.Load()
-	s.i.syncShortly() // make the session's writes durable, because other components see only durable state
+	// Make the session's writes durable, because other components see only durable state. The error of a dead publisher can wait for
+	// the periodic sync.
+	if hadBacklog || !s.st.unreachable.Load() {
+		s.i.syncShortly()
+	}
 	s.mirrorHead()
 	out = s.outcome(ctx, err)
 	s.st.end(out.err)

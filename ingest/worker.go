@@ -34,6 +34,13 @@ const (
 // is therefore short. The same applies to ads that were only skimmed.
 const handoffLagTimeout = time.Minute
 
+// Each worker beyond fewWorkers adds Config.RetryMin to the result of firstPollRetry, up to maxPollRetryFactor times that. The limit is a
+// minute by default.
+const (
+	fewWorkers         = 16
+	maxPollRetryFactor = 120
+)
+
 // worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request,
 // and exits when no work and no future retries remain. Work that waits for a retry is stored on disk, so it survives a
 // restart.
@@ -203,6 +210,8 @@ func (w *worker) requestFailed(t syncRequest, err error) {
 		delay = min(max(lagDelay(age), w.i.cfg.RetryMin), w.i.cfg.RetryMax)
 	case unverified:
 		delay = wait.Backoff(w.tries, w.i.cfg.RetryMin, w.i.cfg.AdRetryMax)
+	case len(t.notices) == 0 && w.i.status.Of(w.publisher).unreachable.Load():
+		delay = wait.Backoff(w.tries, w.i.firstPollRetry(), w.i.cfg.RetryMax)
 	default:
 		delay = wait.Backoff(w.tries, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
 	}
@@ -222,6 +231,15 @@ func (w *worker) requestFailed(t syncRequest, err error) {
 		defer w.i.mu.Unlock()
 		w.failures++
 	}
+}
+
+// firstPollRetry returns the initial backoff for an unreachable publisher that has not announced anything. A restart or a failover polls
+// all publishers, of which hundreds may be dead. The backoff therefore grows with the number of workers, which limits the total rate of
+// retries. An announce still ends it.
+func (i *Ingester) firstPollRetry() time.Duration {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.cfg.RetryMin * time.Duration(min(max(len(i.workers)-fewWorkers, 1), maxPollRetryFactor))
 }
 
 // headServed ends a streak of failures to fetch the head.
