@@ -25,14 +25,11 @@ const (
 )
 
 // pollOwned tells an indexer to fetch the head of each publisher that the indexer owns. This makes up for announces
-// that were missed while no assigner was running. Before it starts, pollOwned waits until the indexer's list of
-// publishers is known, the indexer is not frozen, and this assigner is active.
+// that were missed while no assigner was running.
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
-	owned, read := ix.Owned()
-	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {
-		if !wait.For(ctx, pollCheckInterval) {
-			return
-		}
+	owned, ok := t.awaitOwned(ctx, ix)
+	if !ok {
+		return
 	}
 	t.log.Debug("asking an indexer to poll its publishers", "indexer", ix.Name(), "publishers", len(owned))
 	for _, publisher := range owned {
@@ -41,6 +38,18 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 			return
 		}
 	}
+}
+
+// awaitOwned returns the publishers that an indexer owns. It first waits until this assigner is active, the list is known, and the
+// indexer is not frozen. It reports false if ctx ends before that.
+func (t *Table) awaitOwned(ctx context.Context, ix Indexer) ([]peer.ID, bool) {
+	for t.cfg.Standby.Wait(ctx) {
+		if owned, read := ix.Owned(); read {
+			return owned, true
+		}
+		wait.For(ctx, pollCheckInterval)
+	}
+	return nil, false
 }
 
 // pollStuck periodically tells an indexer to poll the publishers whose last fetch failed. Otherwise a storetheindex
