@@ -179,13 +179,18 @@ func storeOneAd(s *store.Store, publisher peer.ID, addr string, mh multihash.Mul
 
 // counted starts a TCP proxy for url and returns the proxy's URL. The proxy adds the number of bytes that it forwards to p.traffic.
 func (p *idlePool) counted(t *testing.T, url string) string {
+	return "http://" + startCountingProxy(t, hostport(url), &p.traffic).Addr().String()
+}
+
+// startCountingProxy starts a TCP proxy for addr, which adds the number of bytes that it forwards to traffic.
+func startCountingProxy(t *testing.T, addr string, traffic *atomic.Int64) net.Listener {
 	ln, err := net.Listen("tcp", anyPort)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { ln.Close() })
 	forward := func(to, from net.Conn) {
-		_, _ = io.Copy(countingWriter{to, &p.traffic}, from) // on an error, the daemons see the connection close
+		_, _ = io.Copy(countingWriter{to, traffic}, from) // on an error, the daemons see the connection close
 		to.Close()
 		from.Close()
 	}
@@ -195,7 +200,7 @@ func (p *idlePool) counted(t *testing.T, url string) string {
 			if err != nil {
 				return
 			}
-			out, err := net.Dial("tcp", hostport(url))
+			out, err := net.Dial("tcp", addr)
 			if err != nil {
 				in.Close()
 				continue
@@ -204,7 +209,7 @@ func (p *idlePool) counted(t *testing.T, url string) string {
 			go forward(in, out)
 		}
 	}()
-	return "http://" + ln.Addr().String()
+	return ln
 }
 
 type countingWriter struct {
