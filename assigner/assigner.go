@@ -34,7 +34,6 @@ import (
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
@@ -141,7 +140,7 @@ type Assigner struct {
 	announceMetrics *announces.Metrics
 	intents         *intents.Store
 	events          *events.Log
-	covered         memo.Last[struct{}, []byte] // cached coverage response
+	coverageFeed    coverageFeed
 	board           *health.Board
 	pages           *pages.Pages
 	operators       *operators.Operators
@@ -204,7 +203,6 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		cfg:             cfg,
 		links:           l,
 		announceMetrics: announces.NewMetrics(cfg.Registerer),
-		covered:         memo.Last[struct{}, []byte]{Age: coverageAge, Rest: 1},
 	}
 	if cfg.Key != nil {
 		id, err := peer.IDFromPrivateKey(cfg.Key)

@@ -13,6 +13,11 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
+// coverage returns the complete coverage at the given time.
+func (a *Assigner) coverage(now time.Time) coverageDelta {
+	return a.snapshotCoverage(now).since(coverageVersion{})
+}
+
 // TestCoverageIsUnionOfMembers checks that the assigner's report of the pool's content includes the last report of each indexer, even if
 // the indexer is down. An indexer that has never reported must be listed as unknown.
 func TestCoverageIsUnionOfMembers(t *testing.T) {

@@ -1,9 +1,7 @@
 package assigner
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"net/http"
 	"time"
 
@@ -24,7 +22,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the
@@ -155,117 +152,4 @@ func (a *Assigner) operatorHandler() http.Handler {
 		}
 		protected.ServeHTTP(w, r)
 	})
-}
-
-// PoolCoverage is the assigner's response to GET /signpost/v1/coverage. For each indexer, it lists the parts of the
-// publishers' chains that the indexer is known to store.
-type PoolCoverage struct {
-	// Version changes whenever the members, their roles or their stored ranges change.
-	Version uint64
-	Members []CoveredMember // in pool order
-}
-
-// CoveredMember describes which parts of the publishers' chains one indexer stores. Publishers is empty in two cases:
-//
-//   - The assigner has never polled the indexer, and has not found it in a stored snapshot of the pool (a pool map).
-//   - The indexer has moved to another address.
-//
-// An indexer without the roles API reports its publishers, but not which parts of their chains it stores.
-type CoveredMember struct {
-	ID    peer.ID `json:",omitempty"`
-	Find  string  // base URL of its find API
-	State State
-	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer has no roles
-	// API, and so does not report which parts of each chain it stores.
-	Known bool
-	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this state. It is zero if the assigner has only read the state from a
-	// stored snapshot of the pool. There are two exceptions:
-	//
-	//   - It is the current time while the indexer is restarting and has promised to ingest nothing, because the snapshot
-	//     is then still accurate.
-	//   - It is the Unix epoch if the indexer's newer content is known to be replicated. Frontends then use the snapshot,
-	//     unless they have any other report.
-	AsOf time.Time `json:",omitzero"`
-	// Frozen is true if the indexer was frozen at the time AsOf. The indexer stays frozen for at least HeldSeconds
-	// after that time, even if it is unresponsive.
-	Frozen      bool    `json:",omitzero"`
-	HeldSeconds float64 `json:",omitzero"`
-	// Replicas and Zone have the same meaning as in admin.Coverage.
-	Replicas   int    `json:",omitzero"`
-	Zone       string `json:",omitempty"`
-	Publishers []admin.CoveredPublisher
-}
-
-// coverage returns the current coverage of all members.
-func (a *Assigner) coverage(now time.Time) PoolCoverage {
-	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
-	for _, s := range a.pool.Members(now) {
-		m := CoveredMember{Find: s.Listed().Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
-		if s.Moved != "" { // the indexer has moved: frontends can ignore this address once they query the new one
-			m.ID, m.Known, m.AsOf = s.Moved, true, cmp.Or(s.ReadAt, s.Failing)
-		} else if !s.Expected.IsZero() {
-			// This member has never responded, and is assumed to be a known indexer that is restarting. Report it as
-			// frozen until that assumption expires.
-			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
-		}
-		if f := s.Facts; f != nil {
-			if s.FromMap && now.Before(f.HeldUntil) {
-				// The indexer has promised to ingest nothing until HeldUntil. The state that was read from the pool map
-				// therefore cannot have changed.
-				m.AsOf = now
-			}
-			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
-			m.Replicas, m.Zone = f.Replicas(), f.Node.Zone
-			if !m.AsOf.IsZero() {
-				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
-			}
-			if m.HeldSeconds == 0 && f.Node.FrozenBy == admin.FrozenByMaintenance {
-				m.Frozen = false // the maintenance freeze has expired, so the indexer may resume at any moment
-			}
-			if s.LostDisk {
-				// A lost indexer will never ingest again, so report it as frozen. Frontends can then rely on complete
-				// replicas of its content on other indexers.
-				m.Frozen, m.HeldSeconds, m.AsOf = true, admin.MaxHold.Seconds(), now
-			}
-			for _, r := range f.Roles {
-				if f.HoldsNothing(r) {
-					continue // frontends would require a complete replica in its place, and the chain may never have been fetched
-				}
-				p := admin.CoveredPublisher{
-					Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
-					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
-					Above: r.Above, AboveHeight: r.AboveHeight, BeyondGap: r.BeyondGap, Unsure: r.Unsure,
-				}
-				if r.Role == admin.RoleHolder {
-					p.Compared, p.ExtraAds = r.Compared, r.ExtraAds
-				}
-				for _, id := range r.LeansOn {
-					p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})
-				}
-				m.Publishers = append(m.Publishers, p)
-			}
-		}
-		m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare AsOf with the response's Date header
-		if replicas := a.pool.MappedReplicas(s.ID(), now); replicas > 1 && m.AsOf.IsZero() {
-			m.Replicas, m.AsOf = replicas, time.Unix(0, 0).UTC()
-		}
-		c.Members = append(c.Members, m)
-	}
-	return c
-}
-
-// coverageAge is how long a coverage response is cached. The endpoint is public, and the response for a large pool has
-// several megabytes.
-const coverageAge = time.Second
-
-func (a *Assigner) serveCoverage(w http.ResponseWriter, r *http.Request) {
-	if !api.Method(w, r, http.MethodGet) {
-		return
-	}
-	w.Header().Set("Cache-Control", "no-store")
-	api.JSONBytes(w, http.StatusOK, a.covered.Get(struct{}{}, func(now time.Time) []byte {
-		b, _ := json.Marshal(a.coverage(now)) // cannot fail for these types
-		return b
-	}))
 }

@@ -29,11 +29,11 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	whole := admin.PublisherRole{Publisher: ot.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
 	lost := func() *CoveredMember {
 		all := ot.coverage(time.Now()).Members
-		i := slices.IndexFunc(all, func(m CoveredMember) bool { return m.ID == ot.x.id })
+		i := slices.IndexFunc(all, func(m memberDelta) bool { return m.ID == ot.x.id })
 		if i < 0 {
 			return nil
 		}
-		return &all[i]
+		return &all[i].CoveredMember
 	}
 	sees("x", ot.x.id, whole)
 	sees("x", realID(t, 77)) // the same address, with an empty disk

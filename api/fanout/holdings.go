@@ -35,6 +35,8 @@ type Holdings struct {
 
 	// shards replaces Coverage.Publishers; see shards.go.
 	shards *shards
+	// origin is what the shards of an assigner's report were built from.
+	origin relayOrigin
 	// branches records which other backends are confirmed to be on the same branch of a chain as this backend. It is nil if the
 	// backend cannot be asked. known is the element for one shard; see inShard.
 	branches *[shardCount]*shardBranches

@@ -36,8 +36,8 @@ type Teller interface {
 // FollowHoldings asks the backends every few seconds which content they store, and passes their reports to SetHoldings.
 // It runs until ctx ends.
 //
-// assignerReports may be nil. It returns the assigner's reports about the same backends. The assigner's report about a
-// backend is used only if all of these conditions are true:
+// assignerReports may be nil. It returns the assigner's reports about the same backends, and must not modify them afterward.
+// The assigner's report about a backend is used only if all of these conditions are true:
 //
 //   - The backend does not answer.
 //   - The assigner's report is newer than the backend's last report.
@@ -135,7 +135,7 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 	for _, h := range relayed {
 		known := current[h.Backend]
 		if !answered(h.Backend) && h.AsOf.After(known.AsOf) && !(h.Rough && known.heldAt(time.Now())) {
-			current[h.Backend] = h.withProgressOf(known)
+			current[h.Backend] = h.shardRelayed(own[h.Backend], previous[h.Backend])
 		}
 	}
 	for name, h := range previous {
@@ -165,6 +165,26 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 		current[name] = h.sharded().withPrevious(previous[name])
 	}
 	return current
+}
+
+// relayOrigin identifies the immutable inputs of shardRelayed.
+type relayOrigin struct {
+	first  *admin.CoveredPublisher // of the assigner's list; nil if it is empty
+	count  int
+	direct *shards
+}
+
+// shardRelayed returns the assigner's report h in sharded form, with the progress of the backend's own last report. Neither changes while
+// the backend is down. The shards of the previous round are then reused, so that they are not evaluated again.
+func (h Holdings) shardRelayed(direct, previous Holdings) Holdings {
+	if list := h.Coverage.Publishers; len(list) > 0 {
+		h.origin = relayOrigin{first: &list[0], count: len(list), direct: direct.shards}
+	}
+	if h.origin.first == nil || h.origin != previous.origin {
+		return h.withProgressOf(direct).sharded()
+	}
+	h.shards, h.Coverage.Publishers = previous.shards, nil
+	return h
 }
 
 // keepReplacedFor is how long assigners may need to list a replaced indexer as lost, and to report its content.

@@ -12,12 +12,9 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
-	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -46,7 +43,7 @@ type assignerLink struct {
 	stop     context.CancelFunc // ends the polling; nil until it has started
 
 	last         atomic.Pointer[assignerState]
-	lastHoldings atomic.Pointer[[]fanout.Holdings] // nil if the last request failed
+	lastHoldings atomic.Pointer[relayedHoldings] // nil if the last request failed
 }
 
 // assignerState is the result of polling one assigner. The zero value means that it has not been polled.
@@ -150,44 +147,6 @@ func (a *assignerLink) describeSkew() string {
 		return ""
 	}
 	return fmt.Sprintf("the assigner's clock differs from this machine's by %s", s.skew.Round(time.Second))
-}
-
-// pollHoldings asks the assigner which content each indexer stores, and saves the result. The response includes the
-// time at which the assigner polled each indexer, which pollHoldings converts to this machine's clock.
-func (a *assignerLink) pollHoldings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
-	defer cancel()
-	var c struct { // the subset of assigner.PoolCoverage that the frontend uses
-		Members []struct {
-			admin.Coverage
-			Find         string
-			Known, Plain bool
-		}
-	}
-	asked := time.Now()
-	clock, err := a.get(ctx, fetch.Ask{Path: admin.CoveragePath, Limit: maxHoldingsBytes}, &c)
-	if err != nil {
-		a.lastHoldings.Store(nil)
-		return err
-	}
-	var held []fanout.Holdings
-	for _, m := range c.Members {
-		if m.Known && !m.Plain && !m.AsOf.IsZero() {
-			// Add a second, because the Date header is truncated to seconds.
-			age := max(clock.Add(time.Second).Sub(m.AsOf), 0)
-			name := strings.TrimRight(m.Find, "/")
-			if ix, isLost := lost.FromURL(m.Find, m.ID); isLost {
-				name = ix.Name()
-			}
-			held = append(held, fanout.Holdings{
-				Backend: name, AsOf: asked.Add(-age), Rough: true,
-				HeldFor:  time.Duration(min(m.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)),
-				Coverage: m.Coverage,
-			})
-		}
-	}
-	a.lastHoldings.Store(&held)
-	return nil
 }
 
 // get decodes a response into v. It returns the assigner's time from the Date header, or the local time if there is no

@@ -184,7 +184,7 @@ func (s *assignerSet) holdings() []fanout.Holdings {
 	var all []fanout.Holdings
 	for _, a := range s.links() {
 		if held := a.lastHoldings.Load(); held != nil {
-			all = append(all, *held...)
+			all = append(all, held.reports...)
 		}
 	}
 	ingesting := make(map[string]bool)

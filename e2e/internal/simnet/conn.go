@@ -135,6 +135,7 @@ func (c *conn) Write(p []byte) (written int, err error) {
 }
 
 func (c *conn) send(s segment) {
+	c.host.net.traffic[c.link] += len(s.data)
 	if c.peer.err == nil {
 		s.arrival = time.Now().Add(c.latency)
 		c.peer.incoming = append(c.peer.incoming, s)

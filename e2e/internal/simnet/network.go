@@ -31,6 +31,7 @@ type Network struct {
 	conns     map[*conn]struct{}
 	cuts      map[Link]time.Time // when each link was cut
 	bandwidth map[Link]int       // bytes per second, of the throttled links
+	traffic   map[Link]int       // bytes that each link has carried
 	names     map[string][]netip.Addr
 	offline   map[netip.Addr]bool
 }
@@ -46,6 +47,7 @@ func New(seed uint64) *Network {
 		conns:     make(map[*conn]struct{}),
 		cuts:      make(map[Link]time.Time),
 		bandwidth: make(map[Link]int),
+		traffic:   make(map[Link]int),
 		offline:   make(map[netip.Addr]bool),
 		names:     make(map[string][]netip.Addr),
 	}
@@ -64,6 +66,13 @@ func (n *Network) Throttle(from, to netip.Addr, bytesPerSecond int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.bandwidth[Link{from, to}] = bytesPerSecond
+}
+
+// Traffic returns the number of bytes that the connections from one address to another have carried, in both directions.
+func (n *Network) Traffic(from, to netip.Addr) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.traffic[Link{from, to}]
 }
 
 // Cut drops all packets of a link until it is mended.
