@@ -21,7 +21,7 @@ func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 		"ingest/ipnisync/ipnihttp/client.go":  "asks publishers, which may be anybody",
 		"ingest/ipnisync/ipnihttp/streams.go": "asks publishers on libp2p streams",
 		"announce/message/sender.go":          "is for programs that give no client",
-		"e2e/sidebyside/lookups.go":           "is the client of a benchmark, not part of a daemon",
+		"e2e/internal/rig/lookups.go":         "is the client of a benchmark, not part of a daemon",
 		"e2e/sidebyside/floor/main.go":        "is the baseline of a benchmark, and must not depend on Signpost",
 		"cmd/signpost/member.go":              "asks this machine's public port, at an address that its certificate lacks",
 		"ingest/publish/fetch.go":             "is for programs that give no client",

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 const (
@@ -19,7 +21,7 @@ const (
 // that they had used by then.
 func (s *system) awaitIdle(ctx context.Context) (cpuTimes, error) {
 	var readings []cpuTimes
-	for start := time.Now(); time.Since(start) < patience; {
+	for start := time.Now(); time.Since(start) < rig.Patience; {
 		reading, err := s.cpuSince(nil)
 		if err != nil {
 			return nil, err
@@ -28,11 +30,11 @@ func (s *system) awaitIdle(ctx context.Context) (cpuTimes, error) {
 		if idle := idleSince(readings); idle != nil {
 			return idle, nil
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := rig.Sleep(ctx, time.Second); err != nil {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("waited %v for the daemons to become idle", patience)
+	return nil, fmt.Errorf("waited %v for the daemons to become idle", rig.Patience)
 }
 
 // idleSince returns the reading at which the daemons became idle, or nil if they are still busy. The readings are one

@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/e2e/internal/mix"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 // In the live workload, each of livePublishers announces one advertisement of liveEntries multihashes per second.
@@ -63,12 +64,12 @@ func (r *run) announceSteadily(ctx context.Context, p mix.Phase) error {
 	announces, announceCtx := errgroup.WithContext(ctx)
 	start := time.Now()
 	for n := p.From; n < p.To && announceCtx.Err() == nil; n++ {
-		publisher := r.publishers.publish(n)
-		announces.Go(func() error { return r.publishers.announce(announceCtx, r.system, publisher) })
+		publisher := r.publishers.Publish(n)
+		announces.Go(func() error { return r.announce(announceCtx, publisher) })
 		time.Sleep(time.Until(start.Add(interval * time.Duration(n+1-p.From))))
 	}
 	if err := announces.Wait(); err != nil {
 		return err
 	}
-	return poll(ctx, patience, "the last blocks to be fetched", func() (bool, error) { return r.publishers.quiet(), nil })
+	return rig.Poll(ctx, rig.Patience, "the last blocks to be fetched", func() (bool, error) { return r.publishers.Quiet(), nil })
 }

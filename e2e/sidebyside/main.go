@@ -14,7 +14,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,6 +22,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/e2e/internal/mix"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 // options holds the command line.
@@ -142,15 +142,11 @@ func (o *options) run(ctx context.Context) error {
 	if err := o.validate(); err != nil {
 		return err
 	}
-	cpuinfo, err := os.ReadFile("/proc/cpuinfo")
-	if err != nil {
-		return err
-	}
 	dir, err := os.MkdirTemp("", "signpost-side-by-side-")
 	if err != nil {
 		return err
 	}
-	results := &report{cpu: describeCPU(string(cpuinfo), runtime.NumCPU()), runs: o.runs, tables: make(map[string]*table)}
+	results := &report{cpu: rig.Processor(), runs: o.runs, tables: make(map[string]*table)}
 	// Each system idles before its final measurements. Measure the next system during that time, to shorten the whole
 	// run.
 	group, ctx := errgroup.WithContext(ctx)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 // startProfiles writes consecutive CPU profiles of each indexer to files with the given prefix, until the returned
@@ -34,7 +36,7 @@ func startProfiles(ctx context.Context, admins []adminAPI, prefix string) (stop 
 }
 
 func saveProfile(ctx context.Context, admin adminAPI, file string) error {
-	resp, body, err := getWith(ctx, admin.client, admin.url+"/debug/pprof/profile?seconds=2", "")
+	resp, body, err := rig.GetWith(ctx, admin.client, admin.url+"/debug/pprof/profile?seconds=2", "")
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/e2e/internal/mix"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 const (
@@ -39,8 +40,8 @@ type run struct {
 	column   *column
 
 	system     *system
-	publishers *publishers
-	checker    *checker
+	publishers *rig.Publishers
+	checker    *rig.Checker
 	rnd        *rand.Rand
 	phasesCPU  time.Duration // of the backlog and, in the production mix, the first live phase
 }
@@ -57,9 +58,9 @@ func (r *run) measure(ctx context.Context, dir string) (err error) {
 	if err := os.MkdirAll(r.system.data(""), 0o700); err != nil {
 		return err
 	}
-	var ca *authority
+	var ca *rig.Authority
 	if r.https {
-		ca, err = newAuthority(r.system.roots())
+		ca, err = rig.NewAuthority(r.system.roots())
 		if err != nil {
 			return err
 		}
@@ -67,11 +68,11 @@ func (r *run) measure(ctx context.Context, dir string) (err error) {
 	if err := r.startSystem(ctx); err != nil {
 		return err
 	}
-	r.publishers, err = startPublishers(r.workload, ca)
+	r.publishers, err = rig.StartPublishers(r.workload, 0, ca)
 	if err != nil {
 		return err
 	}
-	r.checker = newChecker(r.workload, r.system.find)
+	r.checker = rig.NewChecker(r.workload, r.system.find...)
 	r.rnd = rand.New(rand.NewPCG(r.seed, 1))
 
 	switch r.kind {
@@ -124,8 +125,13 @@ func (r *run) startSystem(ctx context.Context) error {
 func (r *run) stop() {
 	r.system.stop()
 	if r.publishers != nil {
-		r.publishers.stop()
+		r.publishers.Stop()
 	}
+}
+
+// announce sends a publisher's announce to one of the system's machines. The floor accepts only JSON.
+func (r *run) announce(ctx context.Context, p *rig.Publisher) error {
+	return r.publishers.Announce(ctx, r.system.announce.Pick(), r.system.isFloor(), p)
 }
 
 // phase calls the given function and then waits for the daemons to finish their background work. It returns the CPU
@@ -155,7 +161,7 @@ func (r *run) measureCPU(ctx context.Context, name string, work func() (cpuTimes
 	}
 	var each []string
 	for n, d := range r.system.daemons {
-		each = append(each, fmt.Sprintf("%s %.2f s", d.name, (after[n]-before[n]).Seconds()))
+		each = append(each, fmt.Sprintf("%s %.2f s", d.Name(), (after[n]-before[n]).Seconds()))
 	}
 	log.Printf("%s: %s took %.1f s; CPU: %s", r.name, name, time.Since(start).Seconds(), strings.Join(each, ", "))
 	return after.total() - before.total(), nil
@@ -166,15 +172,15 @@ func (r *run) measureCPU(ctx context.Context, name string, work func() (cpuTimes
 func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 	backlog := r.workload.Backlog
 	for n := range backlog.To {
-		r.publishers.publish(n)
+		r.publishers.Publish(n)
 	}
 	var elapsed time.Duration
 	cpu, err := r.phase(ctx, "backlog", func() error {
 		start := time.Now()
 		var announces errgroup.Group
-		announces.SetLimit(maxClients)
-		for _, p := range r.publishers.all {
-			announces.Go(func() error { return r.publishers.announce(ctx, r.system, p) })
+		announces.SetLimit(rig.MaxClients)
+		for _, p := range r.publishers.All {
+			announces.Go(func() error { return r.announce(ctx, p) })
 		}
 		if err := announces.Wait(); err != nil {
 			return err
@@ -199,11 +205,11 @@ func (r *run) awaitHeads(ctx context.Context) error {
 	if r.system.isFloor() { // it fetches an advertisement before it acknowledges the announce
 		return nil
 	}
-	return poll(ctx, patience, "all chains to be ingested", func() (bool, error) {
-		if !r.publishers.quiet() {
+	return rig.Poll(ctx, rig.Patience, "all chains to be ingested", func() (bool, error) {
+		if !r.publishers.Quiet() {
 			return false, nil
 		}
-		resp, body, err := get(ctx, r.system.providers.pick()+"/providers", "application/json")
+		resp, body, err := rig.Get(ctx, r.system.providers.Pick()+"/providers", "application/json")
 		if err != nil || resp.StatusCode != http.StatusOK {
 			return false, err
 		}
@@ -215,8 +221,8 @@ func (r *run) awaitHeads(ctx context.Context) error {
 		for _, p := range providers {
 			reported[p.LastAdvertisement] = true
 		}
-		for _, p := range r.publishers.all {
-			if p.Health != mix.Dead && !reported[r.publishers.headOf(p)] {
+		for _, p := range r.publishers.All {
+			if p.Health != mix.Dead && !reported[r.publishers.HeadOf(p)] {
 				return false, nil
 			}
 		}
@@ -242,7 +248,7 @@ func (r *run) measureMix(ctx context.Context) error {
 	r.column.set(liveCPU, cpu.Seconds())
 	r.phasesCPU = backlogCPU + cpu
 
-	r.publishers.distance.Store(int64(distance))
+	r.publishers.Distance.Store(int64(distance))
 	_, err = r.phase(ctx, "distant", func() error {
 		lookups, findable, err := r.runLive(ctx, r.workload.Live[1], true)
 		r.column.setPercentiles(lookupP50, lookupP99, lookups)
@@ -255,14 +261,14 @@ func (r *run) measureMix(ctx context.Context) error {
 
 	count := min(20_000, 5*r.size)
 	cpu, err = r.phase(ctx, "lookups", func() error {
-		r.checker.sendLookups(ctx, r.rnd, count, 0, mix.Phase{From: r.workload.Backlog.To, To: len(r.workload.Ads)})
+		r.checker.SendLookups(ctx, r.rnd, count, 0, mix.Phase{From: r.workload.Backlog.To, To: len(r.workload.Ads)})
 		return nil
 	})
 	if err != nil {
 		return err
 	}
 	r.column.set(lookupCPU, micros(cpu)/float64(count))
-	return sleep(ctx, frontendCacheTime) // the verify method must not get cached answers
+	return rig.Sleep(ctx, frontendCacheTime) // the verify method must not get cached answers
 }
 
 // runLive publishes and announces the advertisements of a phase one by one, while clients send lookups. It returns the
@@ -274,23 +280,23 @@ func (r *run) runLive(ctx context.Context, p mix.Phase, probe bool) (lookups, fi
 	group.Go(func() error {
 		// A cached answer can be older than this phase, so require only that answers include the initial backlog.
 		during := mix.Phase{From: r.workload.Backlog.To, To: p.To}
-		lookups = r.checker.sendLookups(groupCtx, r.rnd, int(duration.Seconds()*liveLookupRate), time.Second/liveLookupRate, during)
+		lookups = r.checker.SendLookups(groupCtx, r.rnd, int(duration.Seconds()*liveLookupRate), time.Second/liveLookupRate, during)
 		return nil
 	})
 	times := make(chan time.Duration, p.To-p.From)
 	start := time.Now()
 	for n := p.From; n < p.To && groupCtx.Err() == nil; n++ {
 		time.Sleep(time.Until(start.Add(duration * time.Duration(n-p.From) / time.Duration(p.To-p.From))))
-		publisher := r.publishers.publish(n)
+		publisher := r.publishers.Publish(n)
 		ad := &r.workload.Ads[n]
 		group.Go(func() error {
 			announced := time.Now()
-			err := r.publishers.announce(groupCtx, r.system, publisher)
+			err := r.announce(groupCtx, publisher)
 			if err != nil || !probe || ad.Kind != mix.Content || ad.ChangedBy != 0 || publisher.Health != mix.Healthy {
 				return err
 			}
-			err = poll(groupCtx, patience, "new content to be found", func() (bool, error) {
-				body, err := r.checker.lookup(groupCtx, mix.OwnKey(n), mix.AnyProtocol)
+			err = rig.Poll(groupCtx, rig.Patience, "new content to be found", func() (bool, error) {
+				body, err := r.checker.Lookup(groupCtx, mix.OwnKey(n), mix.AnyProtocol)
 				return err == nil && body != nil, nil
 			})
 			times <- time.Since(announced)
@@ -314,7 +320,7 @@ func (r *run) verify(ctx context.Context) error {
 	w := r.workload
 	keys := w.PopularKeys()
 	if len(keys) > 0 {
-		r.checker.checkProviders(ctx, keys[0], mix.HTTP, mix.Phase{From: len(w.Ads), To: len(w.Ads)})
+		r.checker.CheckProviders(ctx, keys[0], mix.HTTP, mix.Phase{From: len(w.Ads), To: len(w.Ads)})
 	}
 	for range samples {
 		keys = append(keys, w.RandomKey(r.rnd))
@@ -325,18 +331,19 @@ func (r *run) verify(ctx context.Context) error {
 		}
 	}
 	for _, key := range keys {
-		r.checker.checkRecords(ctx, key)
+		r.checker.CheckRecords(ctx, key)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	r.column.set(checkedAnswers, float64(r.checker.checked))
-	r.column.set(inconclusiveAnswers, float64(r.checker.inconclusive))
-	r.column.set(wrongAnswers, float64(r.checker.wrong))
-	if r.checker.wrong == 0 {
+	tally := r.checker.Tally()
+	r.column.set(checkedAnswers, float64(tally.Checked))
+	r.column.set(inconclusiveAnswers, float64(tally.Inconclusive))
+	r.column.set(wrongAnswers, float64(tally.Wrong))
+	if tally.Wrong == 0 {
 		return nil
 	}
-	err := fmt.Errorf("%d of %d answers were wrong; the first was for %w", r.checker.wrong, r.checker.checked, r.checker.firstWrong)
+	err := fmt.Errorf("%d of %d answers were wrong; the first was for %w", tally.Wrong, tally.Checked, tally.FirstWrong)
 	if r.setup.kind != "reference" {
 		return err
 	}
@@ -355,7 +362,7 @@ func (r *run) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := sleep(ctx, r.rest); err != nil {
+	if err := rig.Sleep(ctx, r.rest); err != nil {
 		return err
 	}
 	used, err := r.system.cpuSince(before)
@@ -364,13 +371,13 @@ func (r *run) finish(ctx context.Context) error {
 	}
 	var memory int64
 	for _, d := range r.system.daemons {
-		peak, err := d.peakMemory()
+		peak, err := d.PeakMemory()
 		if err != nil {
 			return err
 		}
 		memory += peak
 	}
-	disk, logs, err := diskUse(r.system.data(""))
+	disk, logs, err := rig.DiskUse(r.system.data(""))
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -34,20 +35,20 @@ func (s *system) startServe(ctx context.Context, binary string, machines int) er
 	}
 	s.announce = s.find
 	s.providers = s.find
-	return poll(ctx, time.Minute, "the machines to form a pool", func() (bool, error) { return s.poolIsReady(ctx, binary) })
+	return rig.Poll(ctx, time.Minute, "the machines to form a pool", func() (bool, error) { return s.poolIsReady(ctx, binary) })
 }
 
 // poolIsReady reports whether every machine is healthy and accepts publishers. A benchmark that started earlier would also
 // measure the copying of replicas to the last machine.
 func (s *system) poolIsReady(ctx context.Context, binary string) (bool, error) {
 	for _, url := range s.find {
-		resp, _, err := get(ctx, url+"/health", "")
+		resp, _, err := rig.Get(ctx, url+"/health", "")
 		if err != nil || resp.StatusCode != http.StatusOK {
 			return false, err
 		}
 	}
-	dir := s.data(s.daemons[0].name)
-	output, err := command(dir, binary, "pool", "list", "--json", "--data", dir).Output()
+	dir := s.data(s.daemons[0].Name())
+	output, err := rig.Command(dir, binary, "pool", "list", "--json", "--data", dir).Output()
 	if err != nil { // no assigner is active yet
 		return false, nil
 	}

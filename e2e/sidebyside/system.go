@@ -4,13 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 const (
@@ -23,22 +24,16 @@ const (
 // system is a running set of daemons under test. The daemons have their default memory settings, and never freeze.
 type system struct {
 	dir     string // holds the logs; the daemons' files are in the subdirectory "data"
-	daemons []*daemon
+	daemons []*rig.Daemon
 
 	// The base URLs for announces, for lookups and for /providers. The floor has only the first.
-	announce, find, providers baseURLs
+	announce, find, providers rig.BaseURLs
 
 	// The remaining fields are set only for Signpost.
 	assigner string     // the base URL of the separate assigner, if there is one
 	admins   []adminAPI // one for each indexer
 	members  []byte     // the contents of the pool file
 }
-
-// baseURLs holds the URLs of all machines that provide a service.
-type baseURLs []string
-
-// pick returns the URL of a random machine, as a load balancer would.
-func (urls baseURLs) pick() string { return urls[rand.IntN(len(urls))] }
 
 // adminAPI is the base URL of an indexer's admin API, with a client that is authorized to call it.
 type adminAPI struct {
@@ -53,10 +48,10 @@ func (s *system) isFloor() bool { return len(s.find) == 0 }
 // roots returns the file with the certificate authority of HTTPS publishers.
 func (s *system) roots() string { return filepath.Join(s.dir, rootsFile) }
 
-func (s *system) start(name, binary string, args ...string) (*daemon, error) {
-	cmd := command(s.data(name), binary, args...)
+func (s *system) start(name, binary string, args ...string) (*rig.Daemon, error) {
+	cmd := rig.Command(s.data(name), binary, args...)
 	cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+s.roots())
-	d, err := startDaemon(name, cmd, filepath.Join(s.dir, name+".log"))
+	d, err := rig.StartDaemon(name, cmd, filepath.Join(s.dir, name+".log"))
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +61,7 @@ func (s *system) start(name, binary string, args ...string) (*daemon, error) {
 
 func (s *system) stop() {
 	for _, d := range s.daemons {
-		d.kill()
+		d.Kill()
 	}
 }
 
@@ -82,7 +77,7 @@ func (s *system) startSignpost(ctx context.Context, name, binary string, args ..
 	if err != nil {
 		return ready, err
 	}
-	err = poll(ctx, time.Minute, name+" to start", func() (bool, error) {
+	err = rig.Poll(ctx, time.Minute, name+" to start", func() (bool, error) {
 		output, err := os.ReadFile(filepath.Join(s.dir, name+".log"))
 		if err != nil {
 			return false, err
@@ -92,7 +87,7 @@ func (s *system) startSignpost(ctx context.Context, name, binary string, args ..
 				return true, nil
 			}
 		}
-		return false, d.alive()
+		return false, d.Alive()
 	})
 	return ready, err
 }
@@ -107,7 +102,7 @@ func (s *system) startIndexer(ctx context.Context, name, binary string, flags ..
 	if err != nil {
 		return ready, err
 	}
-	s.admins = append(s.admins, adminAPI{ready.Admin, client})
+	s.admins = append(s.admins, adminAPI{ready.Admin, rig.Client})
 	s.members = fmt.Appendf(s.members, "find=%s ingest=%s admin=%s\n", ready.Find, ready.Ingest, ready.Admin)
 	return ready, os.WriteFile(s.data(poolFile), s.members, 0o600)
 }
@@ -115,9 +110,9 @@ func (s *system) startIndexer(ctx context.Context, name, binary string, flags ..
 // startStandalone starts one Signpost indexer, which receives announces directly.
 func (s *system) startStandalone(ctx context.Context, binary string) error {
 	ready, err := s.startIndexer(ctx, "indexer", binary)
-	s.announce = baseURLs{ready.Ingest}
-	s.find = baseURLs{ready.Find}
-	s.providers = baseURLs{ready.Find}
+	s.announce = rig.BaseURLs{ready.Ingest}
+	s.find = rig.BaseURLs{ready.Find}
+	s.providers = rig.BaseURLs{ready.Find}
 	return err
 }
 
@@ -130,7 +125,7 @@ func (s *system) startPool(ctx context.Context, binary string, indexers, replica
 	}
 	ready, err := s.startSignpost(ctx, "assigner", binary, "assigner", "--pool", s.data(poolFile), "--journal", s.data("journal"),
 		"--replication", fmt.Sprint(replicas), "--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none")
-	s.announce = baseURLs{ready.HTTP}
+	s.announce = rig.BaseURLs{ready.HTTP}
 	s.assigner = ready.HTTP
 	return err
 }
@@ -148,8 +143,8 @@ func (s *system) startFrontend(ctx context.Context, binary string, flags []strin
 		args = append(args, "--assigner", s.assigner)
 	}
 	ready, err := s.startSignpost(ctx, "frontend", binary, append(args, flags...)...)
-	s.find = baseURLs{ready.HTTP}
-	s.providers = baseURLs{ready.HTTP}
+	s.find = rig.BaseURLs{ready.HTTP}
+	s.providers = rig.BaseURLs{ready.HTTP}
 	return err
 }
 
@@ -160,7 +155,7 @@ func (s *system) startFloor(ctx context.Context, binary, scheme string) error {
 		return err
 	}
 	listen := fmt.Sprint("127.0.0.1:", ports[0])
-	s.announce = baseURLs{"http://" + listen}
+	s.announce = rig.BaseURLs{"http://" + listen}
 	return s.startServer(ctx, s.announce[0], "floor", binary, "-listen", listen, "-log", s.data("floor.wal"), "-scheme", scheme)
 }
 
@@ -172,12 +167,12 @@ func (s *system) startReference(ctx context.Context, binary string) error {
 	}
 	multiaddr := func(n int) string { return fmt.Sprint("/ip4/127.0.0.1/tcp/", ports[n]) }
 	hostPort := func(n int) string { return fmt.Sprint("127.0.0.1:", ports[n]) }
-	s.find = baseURLs{"http://" + hostPort(0)}
-	s.announce = baseURLs{"http://" + hostPort(1)}
+	s.find = rig.BaseURLs{"http://" + hostPort(0)}
+	s.announce = rig.BaseURLs{"http://" + hostPort(1)}
 	s.providers = s.find
 
 	home := s.data("storetheindex")
-	output, err := command(home, binary, "init", "--no-bootstrap", "--store", "pebble", "--listen-finder", multiaddr(0),
+	output, err := rig.Command(home, binary, "init", "--no-bootstrap", "--store", "pebble", "--listen-finder", multiaddr(0),
 		"--listen-ingest", multiaddr(1), "--listen-admin", multiaddr(2), "--listen-p2p", multiaddr(3)).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("storetheindex init: %w\n%s", err, output)
@@ -197,7 +192,7 @@ func (s *system) startIndexstar(ctx context.Context, binary string) error {
 	}
 	backend := s.find[0]
 	listen := fmt.Sprint("127.0.0.1:", ports[0])
-	s.find = baseURLs{"http://" + listen}
+	s.find = rig.BaseURLs{"http://" + listen}
 	return s.startServer(ctx, s.find[0], "indexstar", binary,
 		"--listen", listen, "--metrics", anyPort, "--backends", backend, "--providersBackends", backend)
 }
@@ -208,9 +203,9 @@ func (s *system) startServer(ctx context.Context, url, name, binary string, args
 	if err != nil {
 		return err
 	}
-	return poll(ctx, time.Minute, name+" to start", func() (bool, error) {
-		_, _, err := get(ctx, url+"/health", "")
-		return err == nil, d.alive()
+	return rig.Poll(ctx, time.Minute, name+" to start", func() (bool, error) {
+		_, _, err := rig.Get(ctx, url+"/health", "")
+		return err == nil, d.Alive()
 	})
 }
 
@@ -265,7 +260,7 @@ func (c cpuTimes) total() (sum time.Duration) {
 func (s *system) cpuSince(before cpuTimes) (cpuTimes, error) {
 	times := make(cpuTimes, len(s.daemons))
 	for n, d := range s.daemons {
-		used, err := d.cpu()
+		used, err := d.CPU()
 		if err != nil {
 			return nil, err
 		}

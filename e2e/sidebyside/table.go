@@ -24,8 +24,8 @@ type column struct {
 }
 
 func newTable(w *mix.Workload) *table {
-	description := fmt.Sprintf("%s, %d advertisements, %d multihashes (%d in the backlog, %d never removed)",
-		plural(len(w.Publishers), "publisher"), len(w.Ads), w.Entries(mix.Phase{To: len(w.Ads)}), w.Entries(w.Backlog), w.LiveEntries())
+	description := fmt.Sprintf("%d publishers, %d advertisements, %d multihashes (%d in the backlog, %d never removed)",
+		len(w.Publishers), len(w.Ads), w.Entries(mix.Phase{To: len(w.Ads)}), w.Entries(w.Backlog), w.LiveEntries())
 	if popular := w.PopularKeys(); len(popular) > 0 {
 		description += fmt.Sprintf("; the popular ones have %d, %d and %d × %d records",
 			len(w.Records(popular[0])), len(w.Records(popular[1])), len(popular)-2, len(w.Records(popular[2])))

@@ -49,6 +49,9 @@ func StartDaemon(name string, cmd *exec.Cmd, logFile string) (*Daemon, error) {
 	return d, nil
 }
 
+// Name returns the name that the daemon was started with.
+func (d *Daemon) Name() string { return d.name }
+
 // Alive returns an error if the daemon has exited.
 func (d *Daemon) Alive() error {
 	select {

@@ -23,14 +23,15 @@ const (
 	// RoutingShare is the fraction of lookups that use Delegated Routing with NDJSON and a filter. The other lookups
 	// use /cid with JSON.
 	RoutingShare = 0.8
-	// maxClients limits the number of concurrent lookups.
-	maxClients = 32
+	// MaxClients limits the number of concurrent lookups.
+	MaxClients = 32
 	// Signpost truncates answers at these numbers of records.
 	maxRecords        = 16_384
 	maxRoutingRecords = 256
 )
 
-var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4 * maxClients}, Timeout: time.Minute}
+// Client makes the lookups and announces.
+var Client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4 * MaxClients}, Timeout: time.Minute}
 
 // ErrInconclusive means that an answer declares itself incomplete, which an overloaded system is allowed to do.
 var ErrInconclusive = errors.New("inconclusive answer")
@@ -42,6 +43,11 @@ var filterQueries = map[mix.Filter]string{
 
 // Get returns a response, whose body is already closed, and the contents of that body.
 func Get(ctx context.Context, url, accept string) (*http.Response, []byte, error) {
+	return GetWith(ctx, Client, url, accept)
+}
+
+// GetWith is like Get, with the given client.
+func GetWith(ctx context.Context, client *http.Client, url, accept string) (*http.Response, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil, nil, err
@@ -58,21 +64,32 @@ func Get(ctx context.Context, url, accept string) (*http.Response, []byte, error
 	return resp, body, err
 }
 
+// BaseURLs holds the URLs of all machines that provide a service.
+type BaseURLs []string
+
+// Pick returns the URL of a random machine, as a load balancer would.
+func (urls BaseURLs) Pick() string { return urls[rand.IntN(len(urls))] }
+
+// Tally counts the outcomes of checks.
+type Tally struct {
+	Checked, Inconclusive, Wrong int
+	FirstWrong                   error
+}
+
 // Checker sends lookups and compares the answers with those that the workload's model predicts. It is safe for
 // concurrent use.
 type Checker struct {
 	workload   *mix.Workload
-	url        string
+	urls       BaseURLs
 	publishers map[string]int // position in workload.Publishers, by peer ID
 
-	mu                           sync.Mutex
-	checked, inconclusive, wrong int
-	firstWrong                   error
+	mu    sync.Mutex
+	tally Tally
 }
 
-// NewChecker returns a Checker for the index at url.
-func NewChecker(w *mix.Workload, url string) *Checker {
-	c := &Checker{workload: w, url: url, publishers: make(map[string]int)}
+// NewChecker returns a Checker for the index whose machines have the given URLs.
+func NewChecker(w *mix.Workload, urls ...string) *Checker {
+	c := &Checker{workload: w, urls: urls, publishers: make(map[string]int)}
 	for n, p := range w.Publishers {
 		c.publishers[p.ID.String()] = n
 	}
@@ -83,18 +100,25 @@ func NewChecker(w *mix.Workload, url string) *Checker {
 func (c *Checker) Count(key mix.Key, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.checked++
+	c.tally.Checked++
 	if err == nil {
 		return
 	}
 	if errors.Is(err, ErrInconclusive) {
-		c.inconclusive++
+		c.tally.Inconclusive++
 		return
 	}
-	c.wrong++
-	if c.firstWrong == nil {
-		c.firstWrong = fmt.Errorf("%s: %w", c.CIDOf(key), err)
+	c.tally.Wrong++
+	if c.tally.FirstWrong == nil {
+		c.tally.FirstWrong = fmt.Errorf("%s: %w", c.CIDOf(key), err)
 	}
+}
+
+// Tally returns the outcomes of all checks so far.
+func (c *Checker) Tally() Tally {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tally
 }
 
 // CIDOf returns the CID under which clients look up a key.
@@ -108,7 +132,7 @@ func (c *Checker) Lookup(ctx context.Context, key mix.Key, filter mix.Filter) ([
 	if filter != mix.AnyProtocol {
 		path, accept = "/routing/v1/providers/", "application/x-ndjson"
 	}
-	resp, body, err := Get(ctx, c.url+path+c.CIDOf(key)+filterQueries[filter], accept)
+	resp, body, err := Get(ctx, c.urls.Pick()+path+c.CIDOf(key)+filterQueries[filter], accept)
 	switch {
 	case err != nil:
 		return nil, err
@@ -211,7 +235,7 @@ func (c *Checker) SendLookups(
 	latencies := make([]time.Duration, count)
 	lookups := make(chan func(), count)
 	var clients sync.WaitGroup
-	for range maxClients {
+	for range MaxClients {
 		clients.Go(func() {
 			for lookup := range lookups {
 				lookup()

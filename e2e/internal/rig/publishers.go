@@ -174,9 +174,9 @@ func (ps *Publishers) Announce(ctx context.Context, url string, asJSON bool, p *
 	p.announcing.Lock()
 	defer p.announcing.Unlock()
 	a := message.Announce{Head: ps.HeadOf(p), Publisher: peer.AddrInfo{ID: p.ID, Addrs: []multiaddr.Multiaddr{p.Addr}}}
-	send := message.NewSender(client).Send
+	send := message.NewSender(Client).Send
 	if asJSON {
-		send = message.NewSender(client).SendJSON
+		send = message.NewSender(Client).SendJSON
 	}
 	return Poll(ctx, Patience, "an announce to be accepted", func() (bool, error) {
 		err := send(ctx, url, a)

@@ -1,4 +1,4 @@
-package main
+package rig
 
 import (
 	"fmt"
@@ -13,7 +13,7 @@ func TestCheckerRejectsWrongAnswers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newChecker(w, nil)
+	c := NewChecker(w)
 	record := func(publisher int, metadata string) string {
 		return fmt.Sprintf(`{"ContextID":"AQ==","Metadata":%q,"Provider":{"ID":"%s"}}`, metadata, w.Publishers[publisher].ID)
 	}
@@ -31,15 +31,15 @@ func TestCheckerRejectsWrongAnswers(t *testing.T) {
 		{"also a forbidden provider", right + "," + record(2, "gBI="), false, false},
 	} {
 		body := []byte(`{"MultihashResults":[{"ProviderResults":[` + tc.records + `]}]}`)
-		if err := c.compareProviders(body, map[int]bool{0: true, 1: false}); (err == nil) != tc.providersOK {
-			t.Errorf("%s: compareProviders returned %v, want success: %t", tc.name, err, tc.providersOK)
+		if err := c.CompareProviders(body, map[int]bool{0: true, 1: false}); (err == nil) != tc.providersOK {
+			t.Errorf("%s: CompareProviders returned %v, want success: %t", tc.name, err, tc.providersOK)
 		}
 		want := []mix.Record{{ContextID: []byte{1}, Metadata: []byte{0x80, 0x12}}}
 		if err := c.compareRecords(body, want); (err == nil) != tc.recordsOK {
 			t.Errorf("%s: compareRecords returned %v, want success: %t", tc.name, err, tc.recordsOK)
 		}
 	}
-	if err := c.compareProviders(nil, map[int]bool{0: true}); err == nil {
-		t.Error("compareProviders accepted \"not found\" although a provider is required")
+	if err := c.CompareProviders(nil, map[int]bool{0: true}); err == nil {
+		t.Error("CompareProviders accepted \"not found\" although a provider is required")
 	}
 }
