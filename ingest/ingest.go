@@ -132,6 +132,7 @@ type Ingester struct {
 	mu         sync.Mutex // guards the fields below; never held across I/O
 	workers    map[peer.ID]*worker
 	unverified map[peer.ID]*worker // the subset of workers whose publishers are unverified
+	polls      wait.Spreader
 	status     *memo.Memo[peer.ID, *statusEntry]
 }
 

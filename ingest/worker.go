@@ -326,8 +326,27 @@ func (w *worker) admit() bool {
 	return false
 }
 
+// spreadPoll delays a sync that no announce has caused if many start together, as after a restart or a takeover. An announce ends the
+// delay.
+func (w *worker) spreadPoll() {
+	var delay time.Duration
+	w.i.mu.Lock()
+	if w.fresh && len(w.next.notices) == 0 {
+		delay = w.i.polls.Delay(len(w.i.workers))
+		select {
+		case <-w.wake: // the signal for this request
+		default:
+		}
+	}
+	w.i.mu.Unlock()
+	if delay > 0 {
+		wait.Or(w.ctx, delay, w.wake)
+	}
+}
+
 // work runs one session and records which work remains.
 func (w *worker) work() {
+	w.spreadPoll()
 	slots, unverified := w.i.slots, w.i.isUnverified(w.publisher)
 	if unverified {
 		if !w.admit() {

@@ -72,6 +72,8 @@ type tracker struct {
 	rate    adRate
 	logged  time.Time // when the progress of the initial sync was last logged
 
+	spreader wait.Spreader // for the checks that are not about new content
+
 	queue    []*entry // publishers whose heads are due to be fetched, the most urgent first
 	results  chan *check
 	wg       sync.WaitGroup
@@ -275,7 +277,12 @@ func (t *tracker) start(ctx context.Context, e *entry) {
 	if c.doubtful {
 		t.doubtful++
 	}
+	var delay time.Duration
+	if e.initial || c.doubtful {
+		delay = t.spreader.Delay(len(t.entries))
+	}
 	t.wg.Go(func() {
+		wait.For(ctx, delay)
 		c.run(ctx, t.head, t.site)
 		t.results <- c // never blocks: the buffer has room for all running checks
 	})
