@@ -52,9 +52,11 @@ func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t s
 	}
 	w := s.newWalk(store.Scan{Next: head.Head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
-	if top > 0 { // the ads of the first walk are a backlog
-		w.expressAbove = w.at.Pos - maxExpressLanes
+	newAds := maxExpressLanes
+	if top == 0 { // the first walk finds a backlog, apart from the announced ads
+		newAds = min(newAds, len(t.notices))
 	}
+	w.expressAbove = w.at.Pos - store.Position(newAds)
 	if err := w.run(ctx); !errors.Is(err, bulk.ErrQuotaFull) || s.repair != nil {
 		return err
 	}
