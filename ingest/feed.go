@@ -277,11 +277,11 @@ func (f *feed) needsLane(running int) bool {
 	return f.state != feedClosed && (!f.pass.ended || waiting > 0 && running < len(f.busy)+waiting)
 }
 
-// hasMany reports whether the in-memory queue is at least a quarter full.
-func (f *feed) hasMany() bool {
+// hasEnough reports whether the in-memory queue is at least a quarter full. If the CPUs are contended, one ad is enough.
+func (f *feed) hasEnough(contended bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4
+	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4 || contended && len(f.fresh) > 0
 }
 
 // fromBacklog returns the next ad from the backlogs on disk. It skips ads that are being applied, and ads that are

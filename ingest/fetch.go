@@ -108,11 +108,12 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 
 // decodeAd decodes an ad for a walk along the chain. If many ads are already queued in memory, it first waits for a CPU
 // slot, which slows the walk down. Otherwise the queue would overflow, and the dropped ads would have to be fetched
-// again.
+// again. While the CPUs are contended, one ad is enough, because hundreds of walks would take the CPUs from lookups.
 //
 // A short walk queues few ads, so it never waits for a CPU slot behind other publishers. Neither does a walk that delays new ads.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
-	if s.feed.hasMany() && !s.readsNewAds.Load() && !s.w.hasNewRequest() {
+	contended := s.i.cpuSlots.waiting.Load() >= contendedWaiters
+	if s.feed.hasEnough(contended) && !s.readsNewAds.Load() && !s.w.hasNewRequest() {
 		turn := s.i.cpuSlots.request(&s.used)
 		defer turn.withdraw()
 		select {
