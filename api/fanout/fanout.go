@@ -48,6 +48,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/direct"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/redact"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -195,6 +196,9 @@ func (f *Finder) SetMembers(members Members) {
 		if at, ok := b.Teller.(interface{ Process() *process.Server }); ok && at.Process() != nil {
 			l.process = at.Process()
 			l.process.Notify(f.recovered)
+		}
+		if at, ok := b.Teller.(interface{ LocalReader() *direct.Reader }); ok {
+			l.reader = at.LocalReader()
 		}
 		if f.filters != nil {
 			l.filter = f.filters.Of(b.Name)

@@ -76,7 +76,7 @@ func (f *Finder) newGathering(ctx context.Context, q selection.Query, c *coverag
 // errPending is the placeholder error in gathering.errs for a backend that has not finished its answer, or is in reserve.
 var errPending = errors.New("asked")
 
-// lookup is a lookup that was started on a multiplexed connection.
+// lookup is a lookup that was started on a multiplexed connection, or at the indexer in this process.
 type lookup = pending.Lookup[find.ProviderResult]
 
 // queryAll queries the backends and passes every result to the callback. It returns false as soon as the
@@ -145,10 +145,7 @@ func (g *gathering) checkSufficient() bool {
 func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	started := make([]lookup, to)
 	for i := from; i < to; i++ {
-		l := g.backends[i]
-		if l.client != nil && l.breaker.State() == gobreaker.StateClosed {
-			started[i] = l.client.Start(g.ctx, mh)
-		}
+		started[i] = g.startPending(i, mh)
 		if started[i] == nil {
 			g.askInBackground(i, mh, nil)
 		}
@@ -164,6 +161,22 @@ func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.P
 		}
 	}
 	return true
+}
+
+// startPending starts a lookup at backend i that needs no goroutine of its own. It returns nil if that is not possible.
+func (g *gathering) startPending(i int, mh multihash.Multihash) lookup {
+	l := g.backends[i]
+	// A direct read bypasses the find API, which delays lookups until a starting indexer knows the pool's policy. If there is a reserve,
+	// all backends have reported the same policy.
+	if g.first < len(g.backends) && l.isLocal() {
+		if started := l.reader.Start(mh, l.source); started != nil {
+			return started
+		}
+	}
+	if l.client == nil || l.breaker.State() != gobreaker.StateClosed {
+		return nil
+	}
+	return l.client.Start(g.ctx, mh)
 }
 
 // receive passes the results of the backends that are queried in the background to the callback, and returns false as soon as

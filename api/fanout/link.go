@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/direct"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/selection"
@@ -26,11 +27,16 @@ type link struct {
 	client *find.Client
 	// process identifies the backend's current process. It is nil if the Teller cannot tell.
 	process *process.Server
+	// reader reads the indexer in this process, which may be another backend; see isLocal. It is nil if there is none.
+	reader *direct.Reader
 	// presence says whether there is a server. lost identifies the indexer if that is absentLost.
 	presence presence
 	lost     lost.Indexer
 	*state
 }
+
+// isLocal reports whether the backend currently runs in this process.
+func (l *link) isLocal() bool { return l.reader.Reads(l.Name) }
 
 // links is one set of backends. SetBackends replaces it as a whole.
 type links struct {

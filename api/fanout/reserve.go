@@ -13,7 +13,7 @@ import (
 
 // In a replicated pool, a lookup need not query every backend. It leaves out a reserve: a set of backends whose simultaneous
 // failure would not make the answer incomplete (see coverage.go). Replicas thereby add lookup capacity, and a frontend can stay
-// within its zone. The lookup queries the reserve after all if another backend fails or is slow.
+// within its zone or its process. The lookup queries the reserve after all if another backend fails or is slow.
 //
 // Leaving out a reserve uses up the failures that the pool tolerates. There are therefore no reserves in these cases:
 //
@@ -118,13 +118,13 @@ func (c *coverage) domains() (domains []reserve) {
 }
 
 // preferredReserves returns the reserves that lookups should currently use. Those that include every slow backend come first,
-// and among them those that leave out nothing of the frontend's zone.
+// among them those that leave out nothing of the frontend's zone, and then those that do not leave out the local backend.
 func (c *coverage) preferredReserves(all []*link, zone string, now time.Time) []reserve {
 	reserves := c.reserves.Load()
 	if reserves == nil {
 		return nil
 	}
-	var slow, local []string
+	var slow, inZone, inProcess []string
 	for _, l := range all {
 		if c.moved[l.Name] {
 			continue
@@ -135,16 +135,18 @@ func (c *coverage) preferredReserves(all []*link, zone string, now time.Time) []
 		if at := l.lastSlow.Load(); at != nil && now.Sub(*at) < avoidFor {
 			slow = append(slow, l.Name)
 		}
+		if l.isLocal() {
+			inProcess = append(inProcess, l.Name)
+		}
 	}
 	for _, h := range c.reports {
 		if zone != "" && h.Coverage.Zone == zone {
-			local = append(local, h.Backend)
+			inZone = append(inZone, h.Backend)
 		}
 	}
 	fast := prefer(*reserves, func(r reserve) bool { return r.includes(slow) })
-	return prefer(fast, func(r reserve) bool {
-		return !slices.ContainsFunc(local, func(name string) bool { return slices.Contains(r, name) })
-	})
+	near := prefer(fast, func(r reserve) bool { return r.excludes(inZone) })
+	return prefer(near, func(r reserve) bool { return r.excludes(inProcess) })
 }
 
 // prefer returns the reserves that meet a condition, or all of them if none does.
@@ -158,6 +160,10 @@ func prefer(reserves []reserve, meets func(reserve) bool) []reserve {
 
 func (r reserve) includes(names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(r, name) })
+}
+
+func (r reserve) excludes(names []string) bool {
+	return !slices.ContainsFunc(names, func(name string) bool { return slices.Contains(r, name) })
 }
 
 // reserveFor chooses the reserve for a key, or returns nil if there is none. The same key goes to the same backends, so that

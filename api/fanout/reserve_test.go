@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/api/internal/direct"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -194,4 +195,51 @@ func TestBatchQueriesTheOtherZoneOnlyAfterAFailure(t *testing.T) {
 			}
 		}
 	})
+}
+
+// localTeller is the Teller of a frontend that has an indexer in its process.
+type localTeller struct {
+	Teller
+	reader *direct.Reader
+}
+
+func (t localTeller) LocalReader() *direct.Reader { return t.reader }
+
+func TestLookupReadsTheLocalBackendDirectly(t *testing.T) {
+	two, three := []string{"- p", "- p"}, []string{"- p q", "- q r", "- r p"}
+	for _, c := range []struct {
+		name     string
+		replicas int
+		pool     []string
+		read     string // what a direct read of backend a does
+		want     string // the backends that are queried through their find API
+	}{
+		{"two machines", 2, two, "wait 1ms", ""},
+		{"three machines", 2, three, "wait 1ms", "b c"},
+		{"three replicas", 3, []string{"- p", "- p", "- p"}, "wait 1ms", ""},
+		{"it lacks a publisher", 2, []string{"- p", "- p q"}, "wait 1ms", "b"},
+		{"the read fails", 2, two, "fail", "a"},
+		{"the read panics", 2, two, "panic", "a"},
+		{"the disk hangs", 2, two, "hang", "b"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newZonedPool("", c.replicas, c.pool...)
+				reader := direct.NewReader(&actor{steps: []string{c.read}}, func() string { return "a" })
+				reader.StartWorkers(t.Context())
+				synctest.Wait()
+				var backends []Backend
+				for i, d := range p.backends {
+					backends = append(backends, Backend{p.reports[i].Backend, d, localTeller{reader: reader}})
+				}
+				p.SetBackends(backends)
+				if _, took := p.lookUp(t, mh); took > minHedgeDelay+time.Millisecond {
+					t.Errorf("the first lookup took %v, want at most 1ms more than %v", took, minHedgeDelay)
+				}
+				if got := p.queriedSets(t); got != c.want {
+					t.Errorf("lookups queried %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/direct"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/process"
@@ -169,7 +170,8 @@ func (f *Frontend) setIndexers(members memberList) {
 	named := listOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
 	processes := f.processes.Set(members.urls())
 	for _, ix := range members.indexers {
-		b, err := f.backendAt(&f.indexers, ix.Find, teller{fromDNS: slices.Contains(named.indexers, ix), process: processes[ix.Find]})
+		t := teller{fromDNS: slices.Contains(named.indexers, ix), process: processes[ix.Find], reader: f.reader}
+		b, err := f.backendAt(&f.indexers, ix.Find, t)
 		if err != nil {
 			f.log.Error("ignoring an invalid backend", "backend", ix.Find, "err", err)
 			continue
@@ -227,6 +229,7 @@ type teller struct {
 	branch.Witness
 	fromDNS bool
 	process *process.Server // nil for a frontend
+	reader  *direct.Reader
 }
 
 // coverageReporter is a fanout.Teller that can also report only what has changed.
@@ -237,6 +240,9 @@ type coverageReporter interface {
 
 // Process returns the record of which process responds at the indexer's address.
 func (t teller) Process() *process.Server { return t.process }
+
+// LocalReader returns the reader of the indexer in this process, or nil.
+func (t teller) LocalReader() *direct.Reader { return t.reader }
 
 // FromDNS reports whether the indexer's address was resolved from a host name in the pool file.
 func (t teller) FromDNS() bool { return t.fromDNS }

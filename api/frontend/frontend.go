@@ -38,6 +38,7 @@ import (
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/api/internal/direct"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/members"
@@ -68,7 +69,8 @@ type Config struct {
 	CurrentAssigners func() []string
 	// Announces, if not nil, serves /announce and /ingest/announce on Listener.
 	Announces http.Handler
-	// Local may be nil. While it is the only member of the pool, lookups read it directly.
+	// Local may be nil. Lookups prefer it to other replicas, and read it directly. That bypasses the indexer's denylist, so
+	// Denylist must include it.
 	Local *LocalIndexer
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
@@ -167,6 +169,7 @@ type Frontend struct {
 	others    *sharers     // nil if Config.Frontends is empty
 	filters   *filter.Pool // nil if every lookup queries all indexers
 	finder    *fanout.Finder
+	reader    *direct.Reader // reads Config.Local; nil without it
 	shared    *fanout.Shared // wraps f.finder, and forwards lookups to the other frontends
 	fallback  *fallback.Fallback
 	clients   *api.Limit
@@ -260,6 +263,9 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 			Dir: cfg.FilterDir, Logger: f.log, Registerer: f.registry})
 		asking.Filters = poolFilters{f.filters}
 	}
+	if cfg.Local != nil {
+		f.reader = direct.NewReader(cfg.Local.Finder, cfg.Local.URL)
+	}
 	f.finder = fanout.New(asking)
 	f.shared = f.finder.Share()
 	limit := cfg.ClientLimit
@@ -293,6 +299,9 @@ func (f *Frontend) Run(ctx context.Context) error {
 	defer f.Close()
 	f.started = time.Now() // restart the grace period, because Open may have waited for an assigner
 	g, ctx := errgroup.WithContext(ctx)
+	if f.reader != nil {
+		f.reader.StartWorkers(ctx)
+	}
 	g.Go(func() error {
 		f.finder.AwaitHoldings(ctx) // connections wait in the listener's queue
 		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)

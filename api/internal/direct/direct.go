@@ -1,0 +1,154 @@
+// Package direct lets a frontend read the indexer in its own process without a connection.
+//
+// A direct lookup behaves like one on a multiplexed connection (see package pending). It handles only small, successful answers, and
+// repeats any other lookup through the indexer's find API. A worker goroutine reads the store, because a read from a failing disk cannot
+// be interrupted, and the caller must be able to turn to another replica.
+package direct
+
+import (
+	"context"
+	"runtime"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/pending"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+const (
+	// workersPerCPU leaves room for reads that wait for the disk. Workers are reused, because growing a new stack costs as much as a read.
+	workersPerCPU = 4
+	// maxResults is the size of the largest answer that is read directly.
+	maxResults = 1024
+	// maxWait is the limit of pending.Lookup.Wait.
+	maxWait = 20 * time.Millisecond
+)
+
+type selector = selection.Selector[find.ProviderResult]
+
+// Reader reads one indexer. It is safe for concurrent use.
+type Reader struct {
+	index   selector
+	url     func() string
+	lookups chan *lookup // unbuffered, so that no lookup queues behind a read that hangs
+}
+
+// NewReader returns a Reader for an index. url returns the URL under which the pool currently lists that index.
+func NewReader(index find.Finder, url func() string) *Reader {
+	return &Reader{index: find.SourceOf(index), url: url, lookups: make(chan *lookup)}
+}
+
+// StartWorkers starts the workers, which exit when ctx ends.
+func (r *Reader) StartWorkers(ctx context.Context) {
+	for range workersPerCPU * runtime.GOMAXPROCS(0) {
+		go func() {
+			for {
+				select {
+				case l := <-r.lookups:
+					l.read(ctx, r.index)
+				case <-ctx.Done():
+					return
+				}
+			}
+		}()
+	}
+}
+
+// Reads reports whether r reads the member with the given URL. A nil Reader reads none.
+func (r *Reader) Reads(url string) bool { return r != nil && r.url() == url }
+
+// Start starts a lookup, or returns nil if no worker is idle. api is a client for the find API of the same indexer.
+func (r *Reader) Start(mh multihash.Multihash, api selector) pending.Lookup[find.ProviderResult] {
+	l := &lookup{api: api, started: time.Now(), done: make(chan struct{})}
+	l.key = append(l.key, mh...) // the read can outlast the caller
+	select {
+	case r.lookups <- l:
+		return l
+	default:
+		return nil
+	}
+}
+
+// lookup implements pending.Lookup.
+type lookup struct {
+	key     multihash.Multihash
+	api     selector
+	started time.Time
+
+	done     chan struct{} // closed once the worker has set the fields below
+	results  []find.ProviderResult
+	complete bool
+	took     time.Duration
+}
+
+func (l *lookup) read(ctx context.Context, index selector) {
+	defer func() {
+		_ = recover() // the lookup is repeated through the find API, which logs a panic
+		l.took = time.Since(l.started)
+		close(l.done)
+	}()
+	q := selection.Query{Limit: maxResults, AllOrNothing: true, LocalOnly: true}
+	omitted, err := index.Select(ctx, l.key, q, func(r find.ProviderResult) bool {
+		l.results = append(l.results, r)
+		return len(l.results) <= maxResults
+	})
+	l.complete = err == nil && omitted == selection.Nothing && len(l.results) <= maxResults
+}
+
+func (l *lookup) isDone() bool {
+	select {
+	case <-l.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// Leads returns false, because there is no request to flush.
+func (l *lookup) Leads() bool { return false }
+
+func (l *lookup) Flush() {}
+
+func (l *lookup) Wait() bool {
+	if l.isDone() {
+		return l.complete
+	}
+	timer := time.NewTimer(maxWait - time.Since(l.started))
+	defer timer.Stop()
+	select {
+	case <-l.done:
+		return l.complete
+	case <-timer.C:
+		return false
+	}
+}
+
+func (l *lookup) Elapsed() time.Duration {
+	if l.isDone() {
+		return l.took
+	}
+	return time.Since(l.started)
+}
+
+func (l *lookup) Select(
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
+) (selection.Omitted, error) {
+	if !l.isDone() { // ctx.Done is expensive in the contexts of package fanout
+		select {
+		case <-l.done:
+		case <-ctx.Done():
+			return selection.Nothing, context.Cause(ctx)
+		}
+	}
+	if !l.complete {
+		return l.api.Select(ctx, mh, q, yield)
+	}
+	for _, r := range l.results {
+		if !yield(r) {
+			break
+		}
+	}
+	return selection.Nothing, nil
+}
