@@ -23,6 +23,8 @@ const (
 	// matrixPools is the number of rows (failure scenarios) that are tested concurrently, each on its own pool. A pool of signpost serve
 	// uses up to half a CPU, so more would starve each other on two.
 	matrixPools = 3
+	// detailedFailures is the number of late failures of a row whose responses are logged.
+	detailedFailures = 10
 )
 
 // TestFailureMatrix checks that a pool in which every component is redundant hides any single failure from clients. Lookups must recover
@@ -192,7 +194,7 @@ func (r *matrixRun) judge() string {
 		after := result.sent.Sub(r.failed)
 		if result.wrong != "" {
 			wrong++
-			r.t.Errorf("wrong answer to a lookup at %s: %s", clockTime(result.sent), result.wrong)
+			r.t.Errorf("wrong answer to a lookup at %s: %s\n%s", clockTime(result.sent), result.wrong, result.detail)
 		}
 		if after < 0 {
 			continue
@@ -204,6 +206,9 @@ func (r *matrixRun) judge() string {
 		failed++
 		if after >= limit {
 			late++
+			if late <= detailedFailures {
+				r.t.Logf("failed lookup at %s: %s", clockTime(result.sent), result.detail)
+			}
 			lateBySecond[fmt.Sprintf("second %3d: %s", int(after.Seconds()), result.failure)]++
 		}
 	}

@@ -60,6 +60,7 @@ type lookupResult struct {
 	removed bool   // whether the content's removal was reported as indexed before the lookup was sent
 	failure string // why the client got no complete answer in time
 	wrong   string // describes how the answer is wrong
+	detail  string // the request and the whole response, if failure or wrong is set
 }
 
 // loadTarget is the pool that a checkedLoad publishes to and queries. Its methods must be safe for concurrent use.
@@ -292,6 +293,13 @@ func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
 		r.failure = fmt.Sprintf("status %d, missing %q", a.status, a.header.Get(find.HeaderPartial))
 	case soak() && time.Since(r.sent) > slowLookup:
 		r.failure = fmt.Sprintf("status %d after %v", a.status, time.Since(r.sent).Round(time.Second))
+	}
+	if r.failure != "" || r.wrong != "" {
+		content := "never published"
+		if ad != nil {
+			content = fmt.Sprintf("%s of %s, removal published: %t", ad.name, ad.provider, withdrawn)
+		}
+		r.detail = fmt.Sprintf("%s (%s): error %v, status %d, headers %v, body %q", key.B58String(), content, err, a.status, a.header, a.body)
 	}
 	return r
 }
