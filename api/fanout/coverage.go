@@ -124,6 +124,7 @@ func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 		h.hasReturned = !h.silent && len(before.reports) > 0 && (earlier < 0 || before.reports[earlier].silent)
 		if !h.wasAway {
 			h.lastAway = before.reports[earlier].lastAway
+			h.hasReconnected = h.hasReturned || before.reports[earlier].hasReconnected
 		} else if len(before.reports) > 0 {
 			h.lastAway = now
 		}

@@ -54,6 +54,8 @@ type Holdings struct {
 	wasAway bool // the backend is silent or new, or has restarted
 	// hasReturned is true if the backend's process has answered this poll, but not the previous one.
 	hasReturned bool
+	// hasReconnected is true if the backend's last absence has ended without a restart.
+	hasReconnected bool
 	// lastAway is the last polling round in which wasAway was true, apart from the frontend's first round.
 	lastAway time.Time
 	// wasUnwritable is true if this report or the previous one says that the backend cannot write.
@@ -215,10 +217,13 @@ func (f *Finder) updateCoverage(set *links) {
 	c.moved, c.clones, c.unknown = moved, clones, unknownBackends(links, all)
 	c.formerAddresses = formerAddresses(links, all)
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
-	for _, h := range all {
+	for _, h := range c.reports {
+		l := links[slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })]
 		if _, supplies := c.versions[h.Backend]; supplies {
-			i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
-			c.reporters = append(c.reporters, reporter{links[i], h.process})
+			c.reporters = append(c.reporters, reporter{l, h.process})
+		}
+		if h.hasReturned {
+			l.noteReturn()
 		}
 	}
 	if !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale) {

@@ -51,16 +51,16 @@ type links struct {
 
 // state tracks the recent health and latency of a backend.
 type state struct {
-	breaker       *gobreaker.TwoStepCircuitBreaker[struct{}]
-	failure       atomic.Pointer[error]     // the last failure reported to the breaker
-	failedProcess atomic.Pointer[string]    // the backend's process at the time of that failure
-	lastResponse  atomic.Pointer[time.Time] // time of the last response to any request
-	lastPoll      atomic.Pointer[time.Time] // start of the last poll that it has answered
-	lastSlow      atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
-	mean          atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
-	joined        bool                      // the address appeared in DNS after startup; immutable
-	addedAt       time.Time                 // when it joined a working pool, or zero; immutable
-	foreign       atomic.Bool               // the server does not implement the find API
+	breaker      *gobreaker.TwoStepCircuitBreaker[struct{}]
+	failure      atomic.Pointer[error]     // the last failure reported to the breaker
+	returned     atomic.Bool               // see noteReturn
+	lastResponse atomic.Pointer[time.Time] // time of the last response to any request
+	lastPoll     atomic.Pointer[time.Time] // start of the last poll that it has answered
+	lastSlow     atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
+	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
+	joined       bool                      // the address appeared in DNS after startup; immutable
+	addedAt      time.Time                 // when it joined a working pool, or zero; immutable
+	foreign      atomic.Bool               // the server does not implement the find API
 }
 
 // upAfterResponse is how long a backend is considered up after a response.
@@ -68,8 +68,14 @@ const upAfterResponse = 10 * time.Second
 
 func (l *link) noteAnswer() {
 	now := time.Now()
-	l.lastResponse.Store(&now)
+	if last := l.lastResponse.Swap(&now); last != nil && now.Sub(*last) > isolatedAfter {
+		l.noteReturn()
+	}
 }
+
+// noteReturn records that the backend responds again after an outage or a restart. Its circuit breaker then rejects no request until
+// one has failed. The backend may have content that the others lack, so lookups cannot wait for the breaker's next probe.
+func (l *link) noteReturn() { l.returned.Store(true) }
 
 // answersLookups probes whether the backend implements the find API. It returns true if the backend's Finder has no
 // Identify method to probe with.
@@ -158,9 +164,10 @@ func (l *link) callWithBreaker(do func() error) error {
 	if l.presence != present {
 		return errAbsent
 	}
+	returned := l.returned.Load()
 	done, err := l.breaker.Allow()
 	if err != nil {
-		if !l.restartedSinceFailure() {
+		if !returned {
 			return errOpen
 		}
 		done = func(error) {}
@@ -174,7 +181,9 @@ func (l *link) callWithBreaker(do func() error) error {
 	}
 	if isBackendFailure(err) {
 		l.failure.Store(&err)
-		l.failedProcess.Store(new(l.process.ID()))
+		if returned { // the failure of a request from before the return is outdated
+			l.returned.Store(false)
+		}
 	} else {
 		l.noteAnswer()
 	}
@@ -182,19 +191,12 @@ func (l *link) callWithBreaker(do func() error) error {
 	return err
 }
 
-// restartedSinceFailure reports whether a new process has responded since the last failure. An open breaker does not apply to that
-// process, whose first report may not let other replicas answer in its place.
-func (l *link) restartedSinceFailure() bool {
-	failed := l.failedProcess.Load()
-	return failed != nil && *failed != l.process.ID()
-}
-
 // callUnrecorded is like callWithBreaker, but does not report the outcome to the circuit breaker.
 func (l *link) callUnrecorded(do func() error) error {
 	if l.presence != present {
 		return errAbsent
 	}
-	if l.breaker.State() == gobreaker.StateOpen && !l.restartedSinceFailure() {
+	if l.breaker.State() == gobreaker.StateOpen && !l.returned.Load() {
 		return errOpen
 	}
 	err := do()

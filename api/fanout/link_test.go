@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/http/httptrace"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -451,4 +452,32 @@ func TestTimeoutIsLongerWhileABackendJoins(t *testing.T) {
 		}
 		synctest.Wait()
 	})
+}
+
+// TestBreakerAdmitsABackendThatHasReturned ends a partition with a report that makes the backend indispensable. Its breaker is still
+// open, or would admit only one of the concurrent lookups.
+func TestBreakerAdmitsABackendThatHasReturned(t *testing.T) {
+	for _, after := range []time.Duration{breakerRetryDelay / 2, 2 * breakerRetryDelay} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newZonedPool("", 2, "- p", "- p")
+			p.backends[1].set("fail")
+			p.reports[1].silent = true
+			p.pollAfter(0)
+			for range tripAfter {
+				p.lookUp(t, mh)
+			}
+			p.backends[1].set("wait 1ms")
+			p.reports[1] = replica("b", time.Now(), "p[..]@5 q[..]@1")
+			p.pollAfter(after)
+			var lookups sync.WaitGroup
+			for range 2 {
+				lookups.Go(func() {
+					for _, err := range p.Find(t.Context(), mh) {
+						t.Errorf("%v after the breaker tripped: got %v, want a complete answer", after, err)
+					}
+				})
+			}
+			lookups.Wait()
+		})
+	}
 }

@@ -143,6 +143,35 @@ func TestLookupQueriesAStaleBackendThatReplacesAnother(t *testing.T) {
 	}
 }
 
+// TestLookupFindsContentOfOwnersThatSeemToLag ends a partition of the machine that runs the frontend and backend a. That backend has only
+// the start of the chain, but its report is the first to show the newest advertisement.
+func TestLookupFindsContentOfOwnersThatSeemToLag(t *testing.T) {
+	const record = "p/context/metadata"
+	owner := &actor{steps: []string{record}}
+	f := New(Config{Backends: []Backend{{Name: "a", Finder: &actor{}}, {Name: "b", Finder: owner}, {Name: "c", Finder: owner}}})
+	for _, cutOff := range []bool{true, false} {
+		now := time.Now()
+		all := []Holdings{replica("a", now, "p[..x]@9"), replica("b", now, "p[..]@9"), replica("c", now, "p[..]@9")}
+		for _, h := range all {
+			h.Coverage.Publishers[0].Publisher = peerNamed("p") // the provider of the record
+		}
+		holder := &all[0].Coverage.Publishers[0]
+		holder.Role, holder.EndHeight, holder.Ahead = admin.RoleHolder, 5, 1
+		all[1].silent, all[2].silent = cutOff, cutOff
+		f.SetHoldings(all)
+	}
+	var got []string
+	for r, err := range f.Find(t.Context(), mh) {
+		if err != nil {
+			t.Fatalf("got %v, want a complete answer", err)
+		}
+		got = append(got, formatResult(r))
+	}
+	if !slices.Equal(got, []string{record}) {
+		t.Errorf("got %q, want %q", got, record)
+	}
+}
+
 // owning is a teller that is not frozen, and whose checkpoint changes with its height.
 type owning struct{ *teller }
 

@@ -16,11 +16,12 @@ import (
 //
 //   - dropped, if the answer is complete without its backend, or if another backend has returned the same record;
 //   - passed on, if the backends that answered do not have all of the same content, because a stale result is better than none.
-//     That does not apply to a backend that has only just returned: its content was unavailable anyway, and it soon catches up;
+//     That does not apply to a backend that has only just restarted: its content was unavailable anyway, and it soon catches up. One
+//     that has merely reconnected may have served other frontends throughout, and may seem to lag only because its report is older;
 //   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
 //
 // A backend that responds for the first time may have missed removals too. Until the next polling round, it is treated as having
-// just returned, for every publisher that another backend has.
+// just restarted, for every publisher that another backend has.
 //
 // Results do not name their publisher, so this works only for a provider that is its own publisher.
 
@@ -34,7 +35,7 @@ type withheld struct {
 type replacement struct {
 	stale   holdings.Replica
 	current []holding
-	// catchingUp is true if the stale replica has only just returned. It is then replaced even if the others have less content.
+	// catchingUp is true if the stale replica may have just restarted. It is then replaced even if the others have less content.
 	catchingUp bool
 }
 
@@ -66,7 +67,7 @@ func (c *contents) findReplacements(all []Holdings, now time.Time) map[lagKey]*r
 			if !c.behind[key] {
 				continue
 			}
-			r := &replacement{stale: needed, catchingUp: c.lags[key].isCatchingUp(now)}
+			r := &replacement{stale: needed, catchingUp: c.lags[key].isCatchingUp(now) && !h.hasReconnected}
 			for _, other := range c.supply[needed.Publisher] {
 				if !c.behind[lagKey{other.backend, needed.Publisher}] && !other.incomplete {
 					r.current = append(r.current, other)
