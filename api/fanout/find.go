@@ -25,6 +25,9 @@ func (f *Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 func (f *Finder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
+	if read := f.readLocally(mh); read != nil {
+		return read.Select(ctx, mh, q, yield)
+	}
 	answers := f.answers.Load()
 	if known := answers.get(mh); known != nil && !q.Fresh {
 		f.metrics.again.WithLabelValues("kept").Inc()

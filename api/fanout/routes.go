@@ -12,6 +12,7 @@ const routesFor = 100 * time.Millisecond
 type routes struct {
 	stale    []string  // see stale.go
 	reserves []reserve // see reserve.go
+	local    *link     // see local.go
 	until    time.Time
 }
 
@@ -23,7 +24,8 @@ func (c *coverage) currentRoutes(all []*link, zone string) *routes {
 	now := time.Now()
 	r := c.routes.Load()
 	if r == nil || !now.Before(r.until) {
-		r = &routes{c.dispensableStale(all, now), c.preferredReserves(all, zone, now), now.Add(routesFor)}
+		r = &routes{stale: c.dispensableStale(all, now), reserves: c.preferredReserves(all, zone, now), until: now.Add(routesFor)}
+		r.local = c.sufficientLocal(all, r.reserves, r.until)
 		c.routes.Store(r)
 	}
 	return r
