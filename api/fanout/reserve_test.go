@@ -233,8 +233,8 @@ func TestLookupReadsTheLocalBackendDirectly(t *testing.T) {
 					backends = append(backends, Backend{p.reports[i].Backend, d, localTeller{reader: reader}})
 				}
 				p.SetBackends(backends)
-				if _, took := p.lookUp(t, mh); took > 2*minHedgeDelay+time.Millisecond {
-					t.Errorf("the first lookup took %v, want at most 1ms more than %v", took, 2*minHedgeDelay)
+				if _, took := p.lookUp(t, mh); took > 100*time.Millisecond {
+					t.Errorf("the first lookup took %v, want at most 100ms", took)
 				}
 				if got := p.queriedSets(t); got != c.want {
 					t.Errorf("lookups queried %q, want %q", got, c.want)

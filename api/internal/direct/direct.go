@@ -8,6 +8,7 @@ package direct
 import (
 	"context"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/multiformats/go-multihash"
@@ -18,12 +19,13 @@ import (
 )
 
 const (
-	// workersPerCPU leaves room for reads that wait for the disk. Workers are reused, because growing a new stack costs as much as a read.
+	// workersPerCPU leaves room for reads that wait for the disk. Workers are reused, so that a read need not grow a new stack.
 	workersPerCPU = 4
 	// maxResults is the size of the largest answer that is read directly.
 	maxResults = 1024
-	// maxWait is the limit of pending.Lookup.Wait.
-	maxWait = 20 * time.Millisecond
+	// Wait gives up between minWait and maxWait after the start of the lookup.
+	minWait = 10 * time.Millisecond
+	maxWait = 40 * time.Millisecond
 )
 
 type selector = selection.Selector[find.ProviderResult]
@@ -33,6 +35,13 @@ type Reader struct {
 	index   selector
 	url     func() string
 	lookups chan *lookup // unbuffered, so that no lookup queues behind a read that hangs
+	timeout atomic.Pointer[timeout]
+}
+
+// timeout is shared by the lookups that start at about the same time. A timer for each would add about a tenth to their CPU time.
+type timeout struct {
+	at      time.Time
+	expired chan struct{}
 }
 
 // NewReader returns a Reader for an index. url returns the URL under which the pool currently lists that index.
@@ -62,6 +71,7 @@ func (r *Reader) Reads(url string) bool { return r != nil && r.url() == url }
 // Start starts a lookup, or returns nil if no worker is idle. api is a client for the find API of the same indexer.
 func (r *Reader) Start(mh multihash.Multihash, api selector) pending.Lookup[find.ProviderResult] {
 	l := &lookup{api: api, started: time.Now(), done: make(chan struct{})}
+	l.expired = r.timeoutFor(l.started).expired
 	l.key = append(l.key, mh...) // the read can outlast the caller
 	select {
 	case r.lookups <- l:
@@ -71,11 +81,23 @@ func (r *Reader) Start(mh multihash.Multihash, api selector) pending.Lookup[find
 	}
 }
 
+// timeoutFor returns the timeout for a lookup that starts now. Concurrent calls may each create one.
+func (r *Reader) timeoutFor(now time.Time) *timeout {
+	if t := r.timeout.Load(); t != nil && t.at.Sub(now) >= minWait {
+		return t
+	}
+	t := &timeout{at: now.Add(maxWait), expired: make(chan struct{})}
+	time.AfterFunc(maxWait, func() { close(t.expired) })
+	r.timeout.Store(t)
+	return t
+}
+
 // lookup implements pending.Lookup.
 type lookup struct {
 	key     multihash.Multihash
 	api     selector
 	started time.Time
+	expired <-chan struct{}
 
 	done     chan struct{} // closed once the worker has set the fields below
 	results  []find.ProviderResult
@@ -112,16 +134,11 @@ func (l *lookup) Leads() bool { return false }
 func (l *lookup) Flush() {}
 
 func (l *lookup) Wait() bool {
-	if l.isDone() {
-		return l.complete
-	}
-	timer := time.NewTimer(maxWait - time.Since(l.started))
-	defer timer.Stop()
 	select {
 	case <-l.done:
 		return l.complete
-	case <-timer.C:
-		return false
+	case <-l.expired:
+		return l.isDone() && l.complete
 	}
 }
 

@@ -25,7 +25,7 @@ type Lookup[R any] interface {
 	Leads() bool
 	// Flush writes the queued requests of the lookup's connection.
 	Flush()
-	// Wait waits for the answer, for at most about 20 ms. It reports whether Select will return without blocking.
+	// Wait waits for the answer, for at most 20 to 40 ms. It reports whether Select will return without blocking.
 	Wait() bool
 	// Select is like selection.Selector.Select. It may be called once, with the multihash of the lookup.
 	Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(R) bool) (selection.Omitted, error)
