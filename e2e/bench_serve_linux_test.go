@@ -11,7 +11,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
-	coverage "github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // TestBenchServe compares the CPU time per lookup of "signpost serve" on one machine with that of a standalone indexer that has the same
@@ -78,7 +77,7 @@ func TestBenchServePool(t *testing.T) {
 		}
 		commandOK(t, "store", "compact", "--data", m.dir)
 	}
-	time.Sleep(coverage.ReportedAfter + coverage.PollEvery) // lookups query all machines for that long after one has joined
+	time.Sleep(18 * time.Second) // after a machine has joined, lookups query all machines for 15 seconds and one poll
 	var rows []*costRow
 	for _, machines := range pools[:3] {
 		rows = append(rows, serveCostRow(t, machines, 1, stocks))
