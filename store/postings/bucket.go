@@ -30,7 +30,7 @@ type sorter struct {
 }
 
 // maxBinSize is the largest bin for which insertion sort is fast enough. sorter.sort distributes postings into bins,
-// and falls back to a general sort if any bin is larger.
+// and uses a general sort for the larger ones.
 const maxBinSize = 32
 
 // sort returns ps sorted and deduplicated. The result is valid until the next call. Suffixes must be below 2^width.
@@ -55,7 +55,13 @@ func (s *sorter) sort(ps []posting, width uint) []posting {
 		places[p.suffix>>shift]++
 	}
 	if most > maxBinSize {
-		slices.SortFunc(out, posting.compare)
+		start := uint32(0)
+		for _, end := range places {
+			if end-start > maxBinSize {
+				slices.SortFunc(out[start:end], posting.compare)
+			}
+			start = end
+		}
 	}
 	for i := range out {
 		for j := i; j > 0 && out[j].suffix <= out[j-1].suffix && out[j].compare(out[j-1]) < 0; j-- {

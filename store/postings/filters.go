@@ -79,10 +79,10 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 }
 
 // startFilters creates empty Bloom filters in a new meta row, for each region that has no buckets yet. The filters are
-// sized for two flushes, each with the given number of entries.
-func (x *Index) startFilters(next *meta, entries int) {
-	words := x.filterWords(2 * uint64(entries) / regions)
+// sized for two flushes like that of m.
+func (x *Index) startFilters(next *meta, m *memtable) {
 	for i := range next.regions {
+		words := x.filterWords(2 * m.regionEntries(i))
 		if r := &next.regions[i]; r.bucketEntries() == 0 && words > 0 {
 			r.filter = newBloom(words)
 		}

@@ -114,7 +114,7 @@ func (x *Index) write(f *flushJob) error {
 	defer x.ingesting.Unlock()
 	next := *x.meta.Load()
 	if !x.pace.noRecentLookups() {
-		x.startFilters(&next, f.m.entries)
+		x.startFilters(&next, f.m)
 	}
 	t := x.newTables()
 	err := t.addMemtable(f.m, &next)

@@ -180,6 +180,18 @@ func (m *memtable) partitionEntries(h *Hash) uint32 {
 	return uint32(m.parts[h.top()>>(16-m.partBits)].Load())
 }
 
+// regionEntries estimates the number of entries in a region. It is far from the average during a load of sorted postings.
+func (m *memtable) regionEntries(region int) (n uint64) {
+	perRegion := len(m.parts) / regions
+	if perRegion == 0 {
+		return uint64(m.entries) / regions
+	}
+	for part := region * perRegion; part < (region+1)*perRegion; part++ {
+		n += uint64(uint32(m.parts[part].Load()))
+	}
+	return n
+}
+
 // buildFilter installs a Bloom filter, sized at one byte for each entry that the memtable can hold. It calls paceFn
 // between partitions. Only the memtable's writer may call buildFilter.
 func (m *memtable) buildFilter(paceFn func()) {
