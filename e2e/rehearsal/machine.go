@@ -120,8 +120,9 @@ func (m *machine) measure(ctx context.Context, s *sample) (metrics, error) {
 
 // saveProfiles saves profiles until the machine exits. Their names contain the time of their start.
 func (m *machine) saveProfiles(ctx context.Context) {
-	for ctx.Err() == nil && m.Alive() == nil {
-		if err := errors.Join(m.saveProfile(ctx, "cpu", "profile?seconds=20"), m.saveProfile(ctx, "heap", "heap")); err != nil {
+	for ctx.Err() == nil && !m.destroyed.Load() {
+		err := errors.Join(m.saveProfile(ctx, "cpu", "profile?seconds=20"), m.saveProfile(ctx, "heap", "heap"))
+		if err != nil && ctx.Err() == nil && !m.destroyed.Load() {
 			log.Printf("profiles of machine %d end: %v", m.number, err)
 			return
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 // minutes returns every minute of the samples; consecutive minutes overlap. Samples that span less than a minute count as one.
@@ -47,7 +48,8 @@ func report(r *record) string {
 	fmt.Fprintf(&b, "The backlog has %d entries in %d advertisements.\n", r.Entries, r.Ads)
 	fmt.Fprintf(&b, "%d lookups were timed, and %d answers had to contain a provider. %d answers were wrong, and %d requests failed.\n",
 		len(all.Lookups), all.Required, all.Wrong, all.Failed)
-	fmt.Fprintf(&b, "The peak memory of a machine was %d MiB.\n\n", all.PeakMemory>>20)
+	fmt.Fprintf(&b, "The peak memory of a machine was %d MiB.\n", all.PeakMemory>>20)
+	fmt.Fprintf(&b, "CPU: %s.\n\n", rig.Processor())
 	writePhases(&b, r)
 	writeCosts(&b, r)
 	writeConditions(&b, r)
