@@ -37,6 +37,7 @@ type options struct {
 	frontendFlags      string
 	rest               time.Duration
 	profiles           string
+	serial             bool
 }
 
 func main() {
@@ -55,6 +56,7 @@ func main() {
 	flag.StringVar(&o.frontendFlags, "frontend-flags", "", "additional `flags` for Signpost's separate frontend")
 	flag.DurationVar(&o.rest, "rest", 70*time.Second, "idle time before disk use is measured")
 	flag.StringVar(&o.profiles, "profiles", "", "`directory` for CPU profiles of Signpost's indexers")
+	flag.BoolVar(&o.serial, "serial", false, "instead of comparing systems, estimate how much of the work of serve is serial")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
 
@@ -141,6 +143,9 @@ func checkList(name, list string, known ...string) error {
 func (o *options) run(ctx context.Context) error {
 	if err := o.validate(); err != nil {
 		return err
+	}
+	if o.serial {
+		return o.measureSerial(ctx)
 	}
 	dir, err := os.MkdirTemp("", "signpost-side-by-side-")
 	if err != nil {

@@ -22,7 +22,7 @@ func startProfiles(ctx context.Context, admins []adminAPI, prefix string) (stop 
 	for indexer, admin := range admins {
 		profilers.Go(func() {
 			for n := 0; !stopped.Load(); n++ {
-				if err := saveProfile(ctx, admin, fmt.Sprintf("%s-%d-%d.pprof", prefix, indexer+1, n)); err != nil {
+				if err := saveProfile(ctx, admin, "profile?seconds=2", fmt.Sprintf("%s-%d-%d.pprof", prefix, indexer+1, n)); err != nil {
 					log.Printf("profile of indexer %d: %v", indexer+1, err)
 					return
 				}
@@ -35,8 +35,8 @@ func startProfiles(ctx context.Context, admins []adminAPI, prefix string) (stop 
 	}
 }
 
-func saveProfile(ctx context.Context, admin adminAPI, file string) error {
-	resp, body, err := rig.GetWith(ctx, admin.client, admin.url+"/debug/pprof/profile?seconds=2", "")
+func saveProfile(ctx context.Context, admin adminAPI, request, file string) error {
+	resp, body, err := rig.GetWith(ctx, admin.client, admin.url+"/debug/pprof/"+request, "")
 	if err != nil {
 		return err
 	}
