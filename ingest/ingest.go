@@ -28,6 +28,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -112,6 +113,7 @@ type Ingester struct {
 	capacity
 	express      capacity            // for express lanes
 	lanes        *semaphore.Weighted // see maxAllLanes
+	runningLanes atomic.Int64        // of all sessions, without express lanes
 	expressLanes *semaphore.Weighted // see maxAllExpressLanes
 	buffers      sync.Pool           // of *chunkBuffers
 	stages       *stageBook

@@ -75,7 +75,7 @@ func (s *session) finishLanes(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-s.w.wake:
-		case <-time.After(growEvery):
+		case <-time.After(s.i.cfg.RetryMin): // the retry of a sync request may be due
 		case <-ctx.Done():
 		}
 	}

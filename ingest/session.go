@@ -39,6 +39,9 @@ const (
 	contendedWaiters        = 32
 	contendedWaitersBatched = 8
 	firstLanes              = 4
+	// If the CPUs are contended and all sessions together have more than crowdedLanes lanes, each session runs only one. Every
+	// waiting lane holds a connection and a buffer.
+	crowdedLanes = maxSessions
 	// growEvery is the interval at which a session checks whether it can start more goroutines to apply ads.
 	growEvery = 100 * time.Millisecond
 )
@@ -283,6 +286,9 @@ func (s *session) usesBatches() bool {
 // laneLimit returns the current limit on the number of lanes (goroutines that apply ads). The caller must hold mu.
 func (s *session) laneLimit() int {
 	waiting := s.i.cpuSlots.waiting.Load()
+	if waiting >= contendedWaiters && s.i.runningLanes.Load() > crowdedLanes {
+		return 1
+	}
 	if !s.served || waiting >= contendedWaiters || waiting >= contendedWaitersBatched && s.batchSize() > 1 {
 		return min(firstLanes, s.i.maxLanes)
 	}
@@ -316,6 +322,7 @@ func (s *session) addLanes(ctx context.Context) {
 			return // the limit across all publishers is reached
 		}
 		s.lanes++
+		s.i.runningLanes.Add(1)
 		s.wg.Go(func() {
 			(&lane{session: s}).run(ctx)
 			if extra {
@@ -332,6 +339,7 @@ func (s *session) nextBatchSize(left bool) int {
 	defer s.mu.Unlock()
 	if !left || s.lanes > min(s.laneLimit(), s.quotaLanes()) {
 		s.lanes--
+		s.i.runningLanes.Add(-1)
 		return 0
 	}
 	return s.batchSize()
