@@ -228,3 +228,24 @@ func TestSeedDeterminesBlocks(t *testing.T) {
 		t.Errorf("seeds 1, 1 and 2 gave the heads %v, want only the first two to be equal", heads)
 	}
 }
+
+func TestModelOfARemovalInAnyOrder(t *testing.T) {
+	w := planProduction(1, 1000)
+	removal := slices.IndexFunc(w.Ads, func(ad Ad) bool { return ad.Kind == Removal })
+	for _, tc := range []struct {
+		content, removal  Stage
+		allowed, required bool
+	}{
+		{Unpublished, Unpublished, false, false},
+		{Published, Unpublished, true, false},
+		{Applied, Unpublished, true, true},
+		{Applied, Published, true, false},
+		{Published, Applied, false, false},
+	} {
+		stages := map[int]Stage{w.Ads[removal].target: tc.content, removal: tc.removal}
+		providers := w.ProvidersAt(w.KeyShowing(removal), AnyProtocol, func(n int) Stage { return stages[n] })
+		if required, allowed := providers[w.Ads[removal].Publisher]; allowed != tc.allowed || required != tc.required {
+			t.Errorf("got %v, want %+v", providers, tc)
+		}
+	}
+}
