@@ -155,7 +155,7 @@ var definitions = []Definition{
 		"check --follow, --follow-only and the network; indexed content is kept, and the daemon retries automatically"},
 	{FollowBehind, Warning, "indexer, assigner",
 		"this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers",
-		"wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"},
+		"check for frozen or overloaded indexers, and check the network"},
 	{ComponentFailed, Warning, "indexer, assigner", "a machine's assigner cannot run, or runs without gossip or its intents file",
 		"fix the cause in the detail, such as a full disk or a busy port; the machine retries automatically"},
 	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",

@@ -210,7 +210,7 @@ groups:
           code: follow-behind
           doc: doc/reference/health.md#follow-behind
           summary: "this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers"
-          remedy: "wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"
+          remedy: "check for frozen or overloaded indexers, and check the network"
       - alert: SignpostComponentFailed
         expr: signpost_health_condition{code="component-failed"} == 1
         for: 2m

@@ -40,12 +40,18 @@ const (
 // publisherLag describes a publisher with known ads that are not yet applied.
 type publisherLag struct {
 	publisher peer.ID
-	since     time.Time     // when the checkpoint stopped advancing
+	since     time.Time     // when the checkpoint and the walk stopped advancing
 	lag       time.Duration // duration of the stall when the report was made
 	mark      cid.Cid
-	pending   int     // number of pending ads
-	gap       cid.Cid // the missing or undecodable ad that stops the sync, if any
-	why       string  // the error for that ad
+	cursor    store.Position // of the oldest unfinished walk, or 0
+	pending   int            // number of pending ads
+	gap       cid.Cid        // the missing or undecodable ad that stops the sync, if any
+	why       string         // the error for that ad
+}
+
+// hasAdvancedSince reports whether the checkpoint has moved, or the walk toward it. The walk of a long chain can take days.
+func (l publisherLag) hasAdvancedSince(old publisherLag) bool {
+	return l.mark != old.mark || l.cursor != 0 && l.cursor < old.cursor
 }
 
 // lagReport is an immutable snapshot of the lag of all publishers.
@@ -112,6 +118,9 @@ func (w *Watch) Measure(ctx context.Context) {
 				break
 			}
 		}
+		if len(p.Scans) > 0 {
+			b.cursor = slices.MinFunc(p.Scans, func(x, y store.Scan) int { return cmp.Compare(x.Pos, y.Pos) }).Pos
+		}
 		v.pending += p.Pending
 		if b.gap.Defined() {
 			v.gaps++
@@ -119,7 +128,7 @@ func (w *Watch) Measure(ctx context.Context) {
 		if b.pending == 0 && len(p.Scans) == 0 {
 			continue
 		}
-		if old, known := before.byPublisher[id]; known && old.mark == b.mark {
+		if old, known := before.byPublisher[id]; known && !b.hasAdvancedSince(old) {
 			b.since = old.since
 		} else if before.byPublisher == nil && !w.cfg.Awaited(id) && !p.MarkTime.IsZero() {
 			b.since = p.MarkTime

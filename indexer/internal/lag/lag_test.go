@@ -133,3 +133,18 @@ func TestGapConditionNamesPublisher(t *testing.T) {
 		t.Errorf("%d gaps, want 1: a walk under way is none", n)
 	}
 }
+
+func TestLagExcludesAWalkThatAdvances(t *testing.T) {
+	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
+	book := make(lagBook)
+	s := book.watch(&now)
+	for step := range store.Position(3) {
+		book["long chain"] = store.Progress{Scans: []store.Scan{{Pos: 100 - step}}}
+		book["gap"] = store.Progress{Scans: []store.Scan{{Pos: 200 - step}, {Pos: 100}}}
+		s.Measure(t.Context())
+		now = now.Add(laggingAfter)
+	}
+	if long, gap := s.Of("long chain"), s.Of("gap"); long != 0 || gap != 2*laggingAfter {
+		t.Errorf("got lags of %v during a walk and %v at a gap, want 0 and %v", long, gap, 2*laggingAfter)
+	}
+}

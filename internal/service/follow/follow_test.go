@@ -462,6 +462,10 @@ func TestProgressAndLag(t *testing.T) {
 	if want := (admin.InitialSync{Done: 0.25, SecondsLeft: 3000}); s.InitialSync == nil || *s.InitialSync != want || s.AdsPerSecond != 1 {
 		t.Errorf("got %+v with %+v, want one advertisement per second and %+v", s, s.InitialSync, want)
 	}
+	if detail := detailOf(f, health.FollowBehind); detail != "" {
+		t.Errorf("got the warning %q, want none while the initial sync makes progress", detail)
+	}
+	survey(2000*time.Second, 1000, 3000, 2000*time.Second)
 	if detail := detailOf(f, health.FollowBehind); !strings.Contains(detail, "25 %") {
 		t.Errorf("got the detail %q, want the progress of the initial sync", detail)
 	}

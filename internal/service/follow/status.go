@@ -37,6 +37,7 @@ type summary struct {
 	done     uint64  // total finished advertisements of reachable publishers
 	unknown  bool    // the length of a chain in the initial sync is not known yet
 	initial  bool    // the initial sync of at least one publisher is unfinished
+	late     bool    // a publisher has a lag of maxLag, and is not making progress in the initial sync
 	example  peer.ID // the publisher that UnreachableError describes
 }
 
@@ -83,6 +84,8 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 		s.PendingAds += pending
 		s.LagSeconds = max(s.LagSeconds, now.Sub(e.behindSince).Seconds())
 		s.initial = s.initial || e.initial
+		expected := e.initial && !s.Paused && now.Sub(e.progressedAt) < maxLag
+		s.late = s.late || !expected && now.Sub(e.behindSince) >= maxLag
 		// The length of a chain is unknown both during its walk and before the walk has found anything.
 		s.unknown = s.unknown || e.initial && (p.Walking || pending == 0)
 	}
@@ -159,11 +162,11 @@ func ProgressBar(s admin.Followed) string {
 
 // Checks returns the follower's health checks.
 func (f *Follower) Checks() []health.Check {
-	check := func(code health.Code, problem func(admin.Followed) string) health.Check {
+	check := func(code health.Code, problem func(*tracker, admin.Followed) string) health.Check {
 		return health.Check{Code: code, Look: func(time.Time) string {
 			var details []string
-			for _, s := range f.Status() {
-				if detail := problem(s); detail != "" {
+			for n, s := range f.Status() {
+				if detail := problem(f.trackers[n], s); detail != "" {
 					details = append(details, s.URL+": "+detail)
 				}
 			}
@@ -171,17 +174,17 @@ func (f *Follower) Checks() []health.Check {
 		}}
 	}
 	return []health.Check{
-		check(health.FollowFailing, func(s admin.Followed) string { return cmp.Or(s.Error, DescribeUnmatched(s.Selection)) }),
-		check(health.FollowBehind, describeLag),
+		check(health.FollowFailing, func(_ *tracker, s admin.Followed) string { return cmp.Or(s.Error, DescribeUnmatched(s.Selection)) }),
+		check(health.FollowBehind, (*tracker).describeLag),
 	}
 }
 
 // describeLag returns the detail of health.FollowBehind, or "" if the condition does not hold.
-func describeLag(s admin.Followed) string {
+func (t *tracker) describeLag(s admin.Followed) string {
 	switch {
 	case reachesNoPublisher(s):
 		return "no publisher is reachable; for example " + s.UnreachableError
-	case s.LagSeconds < maxLag.Seconds():
+	case !t.late.Load():
 		return ""
 	case s.InitialSync != nil && s.InitialSync.TotalUnknown:
 		return fmt.Sprintf("the initial sync has finished %s, with %s behind",

@@ -56,7 +56,7 @@ const (
 
 // tracker compares the provider list of one followed index with the local index's progress. It fetches and announces
 // the heads that the local index needs. Only the goroutine that calls the run method may use its fields, except for the
-// atomic status and the directory.
+// atomic ones and the directory.
 type tracker struct {
 	site      Site
 	head      HeadFunc
@@ -64,6 +64,7 @@ type tracker struct {
 	log       *slog.Logger
 	metrics   *followMetrics
 	status    atomic.Pointer[admin.Followed] // never nil
+	late      atomic.Bool                    // see summary.late
 	directory *directory
 
 	entries map[peer.ID]*entry
@@ -226,6 +227,7 @@ func (t *tracker) survey(now time.Time) {
 	}
 	t.schedule(due)
 	sum.NoPublisher = t.directory.numChainless()
+	t.late.Store(sum.late)
 	t.publish(sum.status(t.rate.update(sum.finished, now)), now)
 }
 
