@@ -73,7 +73,10 @@ func writePhases(b *strings.Builder, r *record) {
 
 // writeCosts writes the CPU time per entry. The net figure omits what one machine uses for the clients at rest.
 func writeCosts(b *strings.Builder, r *record) {
-	rest := merge(r.of(phaseRest)).cores()
+	var rest float64
+	if samples := r.of(phaseRest); len(samples) > 0 {
+		rest = merge(samples).cores()
+	}
 	row := func(name string, s sample, entries int64) {
 		if s.Elapsed > 0 {
 			gross := s.CPU.Seconds()
