@@ -3,6 +3,7 @@ package postings
 import (
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -104,6 +105,11 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	return nil
 }
 
+// scanBuffers hold the postings of one prefix. In a large index, a call of AppendFrom reads only a few prefixes, so they are pooled.
+type scanBuffers struct{ inBuckets, inPages, all []posting }
+
+var spareScanBuffers = sync.Pool{New: func() any { return new(scanBuffers) }}
+
 // forEachPrefix iterates over the live postings of one region, in both buckets and pages. It calls fn once for each
 // 16-bit hash prefix, from the given prefix to the end of its region. fn receives the postings that have this prefix,
 // and their suffixes hold the other 64 bits. The slice is valid only during the call.
@@ -134,16 +140,17 @@ func (x *Index) forEachPrefix(from uint16, damageLog *losses, fn func(top uint16
 	if r.pages != nil {
 		pages.p, pages.next = r.pages, max(0, r.pages.lastPageBefore(uint32(from)<<16))
 	}
-	var ps, settled, all []posting
+	b := spareScanBuffers.Get().(*scanBuffers)
+	defer spareScanBuffers.Put(b)
 	for top := int(from); top>>8 == region; top++ {
-		if ps, err = buckets.read(ps[:0], uint16(top)); err != nil {
+		if b.inBuckets, err = buckets.read(b.inBuckets[:0], uint16(top)); err != nil {
 			return err
 		}
-		if settled, err = pages.read(settled[:0], uint16(top)); err != nil {
+		if b.inPages, err = pages.read(b.inPages[:0], uint16(top)); err != nil {
 			return err
 		}
-		all = mergeRuns(all[:0], ps, settled)
-		if err := fn(uint16(top), dropDead(all, x.cfg.Alive)); err != nil {
+		b.all = mergeRuns(b.all[:0], b.inBuckets, b.inPages)
+		if err := fn(uint16(top), dropDead(b.all, x.cfg.Alive)); err != nil {
 			return err
 		}
 	}

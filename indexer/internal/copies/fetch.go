@@ -70,7 +70,7 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledg
 }
 
 // open sends a request and calls handleFrame for each frame of the response, until handleFrame reports the last frame
-// or fails.
+// or fails. A frame's Postings are valid only during the call.
 func (c *Client) open(ctx context.Context, base string, q Request, handleFrame func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
@@ -100,8 +100,9 @@ func (c *Client) open(ctx context.Context, base string, q Request, handleFrame f
 	}
 	in := &io.LimitedReader{R: resp.Body}
 	dec := gob.NewDecoder(in)
+	var f frame
 	for {
-		var f frame
+		f = frame{Postings: f.Postings[:0]} // the decoder reuses the buffer
 		in.N = maxFrame
 		waits.Reset(stallTimeout)
 		err := dec.Decode(&f)

@@ -387,15 +387,16 @@ func (h *Handler) sendPostings(from postings.Hash, ids *idSet, p *Progress, send
 	// pass starts at a later hash, so first make a dummy call with the zero hash.
 	_, _, err := bulk.Of(h.Store).PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
 	var ps []postings.Posting
+	var encoded []byte
 	for more := true; more && err == nil; more = from != (postings.Hash{}) {
 		if ps, from, err = bulk.Of(h.Store).PostingsFrom(ctx, ps[:0], from, postingsAtOnce, ids.has); err != nil {
 			return err
 		}
-		f := frame{Next: from[:], Postings: make([]byte, 0, len(ps)*postingBytes)}
-		for _, one := range ps {
-			f.Postings = binary.BigEndian.AppendUint64(append(f.Postings, one.Hash[:]...), one.ID)
+		encoded = slices.Grow(encoded[:0], len(ps)*postingBytes)
+		for i := range ps {
+			encoded = binary.BigEndian.AppendUint64(append(encoded, ps[i].Hash[:]...), ps[i].ID)
 		}
-		err = send(f)
+		err = send(frame{Next: from[:], Postings: encoded})
 		p.add(len(ps), from)
 	}
 	return err

@@ -110,12 +110,15 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	bytes := int64(len(ps) * len(postings.Hash{}))
 	s.Quota.loaded.Add(bytes)
 	s.Quota.written.Add(bytes)
-	hs := make([]postings.Hash, len(ps))
-	for i := range ps {
-		hs[i] = ps[i].Hash
+	var buffer [1024]postings.Hash
+	for part := range slices.Chunk(ps, len(buffer)) {
+		hs := buffer[:len(part)]
+		for i := range part {
+			hs[i] = part[i].Hash
+		}
+		s.Watches.countPostings(hs)
+		s.tail.add(hs)
 	}
-	s.Watches.countPostings(hs)
-	s.tail.add(hs)
 	return number, s.Disk.Err()
 }
 
