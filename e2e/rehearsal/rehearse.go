@@ -95,9 +95,17 @@ func (r *rehearsal) resume(ctx context.Context) error {
 		first.checkReady(ctx)
 		return first.ready.Load(), first.Alive()
 	})
+	if err != nil {
+		return err
+	}
+	for _, m := range r.machines {
+		if _, err := m.measure(ctx, new(sample)); err != nil { // the start is not a part of any sample
+			return err
+		}
+	}
 	r.sampled = time.Now()
 	r.clients.start(ctx)
-	return err
+	return nil
 }
 
 // setMachines starts and destroys machines, so that exactly those with the given numbers run.
