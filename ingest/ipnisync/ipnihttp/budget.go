@@ -35,6 +35,10 @@ const freeBytes = 64 << 10
 // some blocks while it waits for another block that it must process first. This is safe only if the caller knows that
 // none of the kept blocks occupies the slot.
 type Budget struct {
+	*budgetState // a pointer, because Budget must stay comparable
+}
+
+type budgetState struct {
 	mu            sync.Mutex // guards the fields below, and those of all reservations
 	common, free  int64      // the size of the common part, and how much of it is not reserved
 	overflowTaken bool
@@ -51,7 +55,7 @@ const usualStep = 1 << 20
 // body at a time can grow beyond its first 64 KiB, which are not counted.
 func NewBudget(bytes int64) *Budget {
 	common := max(bytes-schema.MaxBlockBytes, 0)
-	return &Budget{common: common, free: common}
+	return &Budget{&budgetState{common: common, free: common}}
 }
 
 // Used returns the number of bytes currently reserved.
