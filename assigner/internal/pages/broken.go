@@ -86,7 +86,8 @@ func hasGap(r *admin.PublisherRole) bool { return r.Gaps > 0 }
 
 func isLagging(r *admin.PublisherRole) bool {
 	waits := r.Pending > 0 || r.Gaps > 0 || r.Awaited || r.Obstacles.Walking
-	return waits && r.IndexSeconds >= laggingAfter.Seconds()
+	readsLongChain := r.Obstacles.Walking && r.Gaps == 0 && r.LastError == ""
+	return waits && !readsLongChain && r.IndexSeconds >= laggingAfter.Seconds()
 }
 
 func isUnreachable(r *admin.PublisherRole) bool { return r.Obstacles.Unreachable }

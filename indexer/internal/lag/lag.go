@@ -40,18 +40,14 @@ const (
 // publisherLag describes a publisher with known ads that are not yet applied.
 type publisherLag struct {
 	publisher peer.ID
-	since     time.Time     // when the checkpoint and the walk stopped advancing
+	since     time.Time     // when the checkpoint stopped advancing
 	lag       time.Duration // duration of the stall when the report was made
 	mark      cid.Cid
 	cursor    store.Position // of the oldest unfinished walk, or 0
+	walked    time.Duration  // the lag when that walk last advanced
 	pending   int            // number of pending ads
 	gap       cid.Cid        // the missing or undecodable ad that stops the sync, if any
 	why       string         // the error for that ad
-}
-
-// hasAdvancedSince reports whether the checkpoint has moved, or the walk toward it. The walk of a long chain can take days.
-func (l publisherLag) hasAdvancedSince(old publisherLag) bool {
-	return l.mark != old.mark || l.cursor != 0 && l.cursor < old.cursor
 }
 
 // lagReport is an immutable snapshot of the lag of all publishers.
@@ -128,8 +124,11 @@ func (w *Watch) Measure(ctx context.Context) {
 		if b.pending == 0 && len(p.Scans) == 0 {
 			continue
 		}
-		if old, known := before.byPublisher[id]; known && !b.hasAdvancedSince(old) {
-			b.since = old.since
+		if old, known := before.byPublisher[id]; known && old.mark == b.mark {
+			b.since, b.walked = old.since, old.walked
+			if b.cursor != 0 && b.cursor < old.cursor {
+				b.walked = now.Sub(b.since)
+			}
 		} else if before.byPublisher == nil && !w.cfg.Awaited(id) && !p.MarkTime.IsZero() {
 			b.since = p.MarkTime
 		}
@@ -152,16 +151,14 @@ func (w *Watch) result() lagReport { return *cmp.Or(w.last.Load(), new(lagReport
 // Of returns a publisher's lag in the latest report.
 func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().byPublisher[publisher].lag }
 
-// describeLagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
+// describeLagging describes the publishers that have made no progress for laggingAfter. The walk of a long chain counts as progress,
+// because it can take days. It returns "" if there are none.
 func (v lagReport) describeLagging() string {
-	n := 0
-	for n < len(v.behind) && v.behind[n].lag >= laggingAfter {
-		n++
-	}
-	if n == 0 {
+	stalled := slices.DeleteFunc(slices.Clone(v.behind), func(b publisherLag) bool { return b.lag-b.walked < laggingAfter })
+	if len(stalled) == 0 {
 		return ""
 	}
-	b := v.behind[0]
+	n, b := len(stalled), stalled[0]
 	return fmt.Sprintf("%s; %s has lagged the longest, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher,
 		b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
 }

@@ -134,7 +134,7 @@ func TestGapConditionNamesPublisher(t *testing.T) {
 	}
 }
 
-func TestLagExcludesAWalkThatAdvances(t *testing.T) {
+func TestWalkThatAdvancesIsNotLagging(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	book := make(lagBook)
 	s := book.watch(&now)
@@ -144,7 +144,10 @@ func TestLagExcludesAWalkThatAdvances(t *testing.T) {
 		s.Measure(t.Context())
 		now = now.Add(laggingAfter)
 	}
-	if long, gap := s.Of("long chain"), s.Of("gap"); long != 0 || gap != 2*laggingAfter {
-		t.Errorf("got lags of %v during a walk and %v at a gap, want 0 and %v", long, gap, 2*laggingAfter)
+	if got, want := s.result().describeLagging(), "1 publisher; "+peer.ID("gap").String(); !strings.HasPrefix(got, want) {
+		t.Errorf("got %q, want it to start with %q", got, want)
+	}
+	if got := s.Of("long chain"); got != 2*laggingAfter {
+		t.Errorf("the content of the long chain has waited for %v, want %v", got, 2*laggingAfter)
 	}
 }
