@@ -69,16 +69,17 @@ func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 	if w.Above == 0 {
 		return next, false, nil
 	}
-	refs, err := listAds(t.Batch, rows.PrefixAbove, pub, w.Mark.Pos, 1)
-	if err != nil {
+	lowest, err := ListRefs(t.Batch, rows.PrefixAbove, pub, w.Mark.Pos, 1)
+	if err != nil || len(lowest) == 0 {
 		return next, false, err
 	}
+	if ok, err = isNext(t, pub, lowest[0]); ok || err != nil {
+		return lowest[0], err == nil, err
+	}
 	newest, err := collectRows(engine.ScanBack, t.Batch, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
-		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), maxAdsPerMove, rows.DecodeAd)
-	refs = append(refs, newest...)
-	for i := 0; i < len(refs) && !ok && err == nil; i++ {
-		next = refs[i].AdRef
-		if i == 0 || i+1 < len(refs) && !next.Prev.Equals(refs[i+1].Ad) {
+		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), maxAdsPerMove, decodeRef)
+	for i := 0; i+1 < len(newest) && !ok && err == nil; i++ {
+		if next = newest[i]; !next.Prev.Equals(newest[i+1].Ad) {
 			ok, err = isNext(t, pub, next)
 		}
 	}

@@ -152,12 +152,16 @@ func collectRows[T any](scanFn func(r engine.Reader, start, end []byte, fn func(
 }
 
 // ListRefs is like listAds, but omits the retry state of the ads.
-func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (refs []rows.AdRef, err error) {
-	ads, err := listAds(r, prefix, pub, after, limit)
-	for _, ad := range ads {
-		refs = append(refs, ad.AdRef)
+func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) ([]rows.AdRef, error) {
+	if limit <= 0 || after >= rows.MaxPosition {
+		return nil, nil
 	}
-	return refs, err
+	return collectRows(engine.Scan, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), limit, decodeRef)
+}
+
+func decodeRef(k, v []byte) (rows.AdRef, error) {
+	ad, err := rows.DecodeAd(k, v)
+	return ad.AdRef, err
 }
 
 // SetTrouble implements store.Store.SetTrouble.

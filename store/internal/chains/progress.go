@@ -196,18 +196,27 @@ func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Po
 const maxSearchedAds = 64
 
 // NewestApplied returns a publisher's newest applied ad above the progress mark, or cid.Undef if none of the newest done ads is applied.
-func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (cid.Cid, error) {
-	done, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
-		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), maxSearchedAds, rows.DecodeAd)
-	if err != nil {
-		return cid.Undef, err
-	}
-	for _, ad := range done {
-		if st, _, err := readAdState(s, r, ad.Ad); err != nil || st.Verdict == rows.Applied {
-			return ad.Ad, err
+func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (newest cid.Cid, err error) {
+	start, end := rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub))
+	searched := 0
+	err = engine.ScanBack(r, start, end, func(k, v []byte) error {
+		ad, err := rows.DecodeAd(k, v)
+		if err != nil {
+			return err
 		}
-	}
-	return cid.Undef, nil
+		st, _, err := readAdState(s, r, ad.Ad)
+		if err != nil {
+			return err
+		}
+		if st.Verdict == rows.Applied {
+			newest = ad.Ad
+		}
+		if searched++; newest.Defined() || searched == maxSearchedAds {
+			return engine.ErrStop
+		}
+		return nil
+	})
+	return newest, err
 }
 
 // NewestDoneHeight returns the height of a publisher's newest done ad between the progress mark and the oldest unfinished chain walk.
