@@ -5,9 +5,9 @@ VERSION ?= $(shell git describe --tags --exact-match --dirty 2>/dev/null || git 
 LDFLAGS := -s -w -X main.version=$(VERSION)
 FUZZTIME ?= 5s
 COUNT   ?= 1
-# The first seed and the number of random histories that histories runs.
+# The first seed and the number of histories of each kind.
 SEED      ?= $(shell date +%s)
-HISTORIES ?= 1000
+HISTORIES ?= 500
 KUBO    ?= v0.42.0
 # npm installs the newest versions of Helia 7 and its dependencies as of this date.
 HELIA   ?= 2026-12-20
@@ -45,7 +45,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories serve-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -126,7 +126,7 @@ PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- 
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
 # compile time. Version control stamps are off because git refuses to read another user's checkout.
-SAME_FLAGS = std quick lint unit checks simulator histories processes e2e kubernetes debian interop golden
+SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories processes e2e kubernetes debian interop golden
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
@@ -176,11 +176,13 @@ checks: ## run the tests in the subpackages of e2e: the promised interfaces, the
 simulator: ## test whole pools in virtual time, with fixed seeds
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
 
-histories: ## test HISTORIES random and as many combined histories of simulated pools, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run 'Test(Random|Combined)Histories' ./sim -seed $(SEED) -histories $(HISTORIES)
+histories: single-fault-histories overlapping-histories ## test both kinds of histories of simulated pools
 
-serve-histories: ## test HISTORIES random histories of simulated pools of signpost serve, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestRandomHistories ./sim -serve -seed $(SEED) -histories $(HISTORIES)
+single-fault-histories: ## test HISTORIES histories with one fault or planned operation at a time, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestSingleFaultHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+
+overlapping-histories: ## test HISTORIES histories with overlapping faults, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

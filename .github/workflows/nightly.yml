@@ -21,7 +21,7 @@ jobs:
           go-version-file: go.mod
           cache-dependency-path: e2e/go.sum
       # The first seed is the current time, so each run tests new histories.
-      - run: make histories
+      - run: make --keep-going histories HISTORIES=1000
 
   soak:
     runs-on: ubuntu-24.04

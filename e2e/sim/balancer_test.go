@@ -95,12 +95,17 @@ func (w *world) observeBalancer() {
 			sent := time.Now()
 			err := w.lookUpThroughBalancer(round)
 			w.locked(func() {
-				if err != nil && w.ctx.Err() == nil && !w.faultlessSince.IsZero() && sent.After(w.faultlessSince) {
+				if err != nil && w.ctx.Err() == nil && w.mustServe(sent) {
 					w.report(violation{property: plannedIsInvisible, text: "a lookup has failed without a fault: " + err.Error()})
 				}
 			})
 		})
 	})
+}
+
+// mustServe reports whether property 6 applies to a lookup that was sent at the given time. The caller must hold world.mu.
+func (w *world) mustServe(sent time.Time) bool {
+	return !w.shape.overlapping && !w.faultlessSince.IsZero() && !sent.Before(w.faultlessSince)
 }
 
 // lookUpThroughBalancer looks up a sample of the records, and then as many unknown multihashes as there are machines. A miss needs
@@ -118,17 +123,4 @@ func (w *world) lookUpThroughBalancer(round int) error {
 		}))
 	}
 	return err
-}
-
-// checkServing checks that a single fault is invisible once the load balancer has had time to notice it (property 4).
-func (w *world) checkServing() {
-	time.Sleep(noticeWithin)
-	if len(w.members()) < 2 || w.shape.replicas < 2 {
-		return
-	}
-	if err := w.lookUpThroughBalancer(0); err != nil {
-		w.locked(func() {
-			w.report(violation{property: healthyIsRedundant, text: "the fault is visible: " + err.Error()})
-		})
-	}
 }

@@ -49,7 +49,7 @@ func (w *world) repeat(m *machine, fn func(round int)) {
 		for round := 0; ; round++ {
 			w.mu.Lock()
 			running, stepped := m == nil || m.proc != nil, w.stepped
-			if !w.faultlessSince.IsZero() {
+			if w.mustServe(time.Now()) {
 				pause = min(pause, maxFaultlessPause)
 			}
 			w.mu.Unlock()
@@ -83,8 +83,8 @@ func (w *world) allRecords() []*record {
 	return slices.Clip(w.records)
 }
 
-// sample returns the records of each publisher's newest advertisements, and a rotating selection of the other records. Looking up all
-// records in every round would dominate the cost of a simulation.
+// sample returns the records of each publisher's newest advertisements, those that are removed or excused, and a rotating selection of
+// the others. Looking up all records in every round would dominate the cost of a simulation.
 func (w *world) sample(round int) (records []*record) {
 	const newest, others = 2, 8
 	w.mu.Lock()
@@ -95,8 +95,10 @@ func (w *world) sample(round int) (records []*record) {
 		}
 	}
 	stride := len(w.records)/others + 1
-	for i := round % stride; i < len(w.records); i += stride {
-		records = append(records, w.records[i])
+	for i, r := range w.records {
+		if i%stride == round%stride || r.removal != nil || r.excused {
+			records = append(records, r)
+		}
 	}
 	return records
 }
@@ -120,9 +122,8 @@ func (a *ad) noteReport(by *machine, route string) {
 		a.reported = time.Now()
 		a.reporter = by
 		a.reportedBy = by.name + " " + route
-		a.partitioned = by.w.isCutFromAnIndexer(by)
-		running := slices.Concat(by.w.running(indexerKind), by.w.running(assignerKind))
-		a.witnesses = slices.DeleteFunc(running, func(m *machine) bool { return m.hung })
+		a.witnesses = nil
+		a.noteWitnesses(a.reported)
 	}
 }
 

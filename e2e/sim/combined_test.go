@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 )
 
@@ -48,17 +49,18 @@ var changes = []string{
 }
 
 // generateCombined returns the combined history of a seed.
-func generateCombined(seed uint64) script {
+func generateCombined(seed uint64, serve bool) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 2)), publishers: 3}
 	g.shape = shape{seed: seed, indexers: 3, replicas: []int{1, 2, 2, 2, 2, 3}[g.IntN(6)], assigners: 1 + g.IntN(2), frontends: 2}
 	g.shape.uncached = g.IntN(2) == 0
 	if g.IntN(4) == 0 {
 		g.shape.zones, g.shape.indexers = 2, 4
 	}
-	g.indexers = g.shape.indexers
+	g.completeShape(serve)
 
 	// The letter P would be replaced with one publisher, so it is hidden from expand.
 	expand := func(options ...string) string {
+		options = slices.DeleteFunc(slices.Clone(options), func(text string) bool { return !g.applies(text) })
 		return g.expand(strings.ReplaceAll(options[g.IntN(len(options))], " P", " *"))
 	}
 	parts := []string{expand("publish P 6; wait 20s"), expand(arrangements...)}

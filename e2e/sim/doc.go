@@ -13,14 +13,15 @@
 //  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do.
 //  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
 //
-// limits_test.go lists the situations in which a property cannot hold. Any other violation fails the test.
+// situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
+// optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
+// probes that it has skipped, and fails if there are too many.
 //
 // # Running it
 //
-//	go test -C e2e ./sim -run TestRandomHistories -seed 1000 -histories 200 -timeout 0
-//	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
-//	go test -C e2e ./sim -run TestRandomHistories -serve -seed 1000 -histories 300 -timeout 0
-//	go test -C e2e ./sim -run TestCombinedHistories -seed 1000 -histories 500 -timeout 0
+//	go test -C e2e ./sim -v -run TestSingleFaultHistories -seed 1000 -histories 500 -timeout 0
+//	go test -C e2e ./sim -v -run TestOverlappingHistories -seed 1000 -histories 500 -timeout 0
+//	go test -C e2e ./sim -run Histories -serve -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
 // A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to
@@ -31,7 +32,8 @@
 //
 // A script has one step on each line, or several with semicolons between them. Comments start with "#". The first line
 // describes the pool, and has the word "pool-file" if the assigners read their first members from a file. The word "uncached"
-// disables the recent blocks, so that replicas must merge their stores instead:
+// disables the recent blocks, so that replicas must merge their stores instead. The word "overlapping" says that faults may
+// overlap, so that property 6 does not apply, and the pool may need an operator:
 //
 //	pool indexers=3 replicas=2 assigners=2 frontends=2 seed=7
 //	publish p1 3; wait 5s
@@ -46,7 +48,9 @@
 //	idle D                 let time pass while only the indexers run, which is much cheaper
 //	heal                   end all faults of machines and the network
 //	settle                 heal, undo freezes and blocks, and check properties 3 and 5
-//	probe M                check property 4 by crashing M, and start it again
+//	probe M                check property 4 by crashing M, and start it again; skipped if health warns, unless it follows
+//	                       "settle" in a pool without the word "overlapping"
+//	serving                wait 30 seconds, and check that lookups succeed despite a fault (property 4)
 //	get M PATH             log the response of its admin API, for debugging
 //
 // M may also be a host. The host m1 consists of i1, a1 and f1, as with signpost serve.
@@ -54,7 +58,7 @@
 // With "zones=N" in the first line, the machines of each kind are assigned round-robin to the zones z1 to zN. M may then also be a
 // zone Z.
 //
-//	isolate Z              drop all connections between a zone and the other machines
+//	isolate Z              drop all connections between a zone or a host and the other machines
 //
 //	publish P N            advertise N new contexts
 //	stream P D             advertise one every D, until "heal" or "settle"
@@ -128,7 +132,6 @@
 //	renumber S             kill it, and give it another address
 //	garble S FILE          kill it, and damage a file in its data directory
 //	restore-pool D         destroy all machines, restore the backup at new addresses, and start them D apart
-//	serving                wait 30 seconds, and check that lookups succeed despite the fault (property 4)
 //
 // After "wipe", a machine starts with its usual flags. If it refuses to, "settle" gives it --join and the current token.
 //

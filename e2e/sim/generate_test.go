@@ -83,6 +83,15 @@ var zoneEvents = []event{
 	{2, "isolate Z ... mend Z"},
 }
 
+// serveEvents occur in every history of signpost serve.
+var serveEvents = []event{
+	{2, "isolate I ... mend I"},
+	{1, "crash all; start I ... heal"},
+}
+
+// needsSeparateDaemons matches the events that do not apply to signpost serve, or whose counterparts there wait for a pool without faults.
+var needsSeparateDaemons = regexp.MustCompile(`\b(N|unlist|upgrade|remove)\b`)
+
 const pause = "wait {10ms,300ms,1s,1s,3s,3s,8s,20s,20s,70s}"
 
 var (
@@ -101,9 +110,9 @@ type generator struct {
 // generate returns the script of the random history for a seed. The script has at least the given number of steps, not counting
 // pauses. If focus is not nil, the faults whose text it matches are frequent in every history.
 //
-// Two in five histories have zones. One in 20 lasts longer than six hours, after which indexers reject an advertisement that they
-// cannot fetch. One in 500 lasts longer than a week, after which they hide a dead publisher.
-func generate(seed uint64, length int, focus *regexp.Regexp) script {
+// Two in five pools of separate daemons have zones. One seed in 20 lasts longer than six hours, after which indexers reject an
+// advertisement that they cannot fetch. One in 500 lasts longer than a week, after which they hide a dead publisher.
+func generate(seed uint64, serve bool, length int, focus *regexp.Regexp) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]
 	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
@@ -113,11 +122,14 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 		g.shape.zones = 2 + g.IntN(3)/2
 		g.shape.indexers = max(g.shape.indexers, 3+g.IntN(2))
 	}
-	g.indexers = g.shape.indexers
+	g.completeShape(serve)
 	g.publishers = 3 + g.IntN(3)
 
 	var events []event
 	for _, e := range slices.Concat(ordinaryEvents, faults) {
+		if !g.applies(e.text) {
+			continue
+		}
 		if focus != nil && focus.MatchString(e.text) {
 			events = append(events, slices.Repeat([]event{e}, 4*e.weight)...)
 		}
@@ -125,10 +137,14 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 			events = append(events, slices.Repeat([]event{e}, e.weight)...)
 		}
 	}
-	if g.shape.zones > 0 {
-		for _, e := range zoneEvents {
-			events = append(events, slices.Repeat([]event{e}, e.weight)...)
-		}
+	var extra []event
+	if serve {
+		extra = serveEvents
+	} else if g.shape.zones > 0 {
+		extra = zoneEvents
+	}
+	for _, e := range extra {
+		events = append(events, slices.Repeat([]event{e}, e.weight)...)
 	}
 	s := script{shape: g.shape}
 	for n := range g.publishers - 1 {
@@ -150,6 +166,7 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 		s.steps = append(s.steps, splitSteps(g.expand(pause)+";"+text)...)
 	}
 	switch {
+	case serve: // its indexers cannot run alone, so long histories would be too expensive
 	case seed%500 == 0:
 		s.steps = append(s.steps, splitSteps(g.expand("expire P"))...)
 	case seed%20 == 0:
@@ -157,6 +174,21 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	}
 	s.steps = append(s.steps, "settle", g.expand("probe I"))
 	return s
+}
+
+// completeShape allows overlapping faults. If serve is true, it also replaces each indexer with a machine of signpost serve. Those have
+// the same settings, so that none creates a new pool after it has lost its disk.
+func (g *generator) completeShape(serve bool) {
+	g.indexers = g.shape.indexers
+	if serve {
+		g.shape = shape{seed: g.shape.seed, serve: g.indexers, replicas: g.shape.replicas, uncached: g.shape.uncached, sameSettings: true}
+	}
+	g.shape.overlapping = true
+}
+
+// applies reports whether the pool supports the steps in an event's text.
+func (g *generator) applies(text string) bool {
+	return g.shape.serve == 0 || !needsSeparateDaemons.MatchString(text)
 }
 
 // choose replaces each choice in a text, such as {a,b}, with one of its options.
@@ -171,6 +203,13 @@ func choose(rng *rand.Rand, text string) string {
 func (g *generator) expand(text string) string {
 	text = choose(g.Rand, text)
 	pick := func(kind string, count int) string { return fmt.Sprint(kind, 1+g.IntN(count)) }
+	if g.shape.serve > 0 {
+		names := map[string]string{"P": pick("p", g.publishers)}
+		for _, letter := range []string{"I", "J", "A", "M", "O", "H"} {
+			names[letter] = pick("s", g.shape.serve)
+		}
+		return replaceNames(text, names)
+	}
 	anyMachine := func() string {
 		return []string{pick("i", g.indexers), pick("i", g.indexers), pick("a", g.shape.assigners), pick("f", g.shape.frontends)}[g.IntN(4)]
 	}
@@ -192,5 +231,10 @@ func (g *generator) expand(text string) string {
 		g.indexers++
 		names["N"] = fmt.Sprint("i", g.indexers)
 	}
+	return replaceNames(text, names)
+}
+
+// replaceNames replaces each placeholder in a text with its name.
+func replaceNames(text string, names map[string]string) string {
 	return namePattern.ReplaceAllStringFunc(text, func(letter string) string { return names[letter] })
 }

@@ -13,13 +13,13 @@ import (
 )
 
 var (
-	firstSeed     = flag.Uint64("seed", 1, "the first seed of the random and the combined histories")
+	firstSeed     = flag.Uint64("seed", 1, "the first seed of the histories")
 	seedCount     = flag.Uint64("histories", 20, "the number of histories of each kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
-	onlyServe     = flag.Bool("serve", false, "run signpost serve in every random history, not only for odd seeds")
+	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
-	wantedLimit   = flag.String("limit", "", "a known limit that fails a random history, which is then minimized")
+	wantedLimit   = flag.String("limit", "", "a known limit that fails a history, which is then minimized")
 	scriptFiles   = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
 	printLogs     = flag.Bool("logs", false, "print the steps and the logs of all daemons")
 	saveTo        = flag.String("save", "", "a directory for the logs of failed histories")
@@ -27,30 +27,65 @@ var (
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
-func TestRandomHistories(t *testing.T) {
+// The bounds are about twice the shares that large runs have.
+var (
+	singleFaultBounds = bounds{
+		skipped: map[probeResult]float64{probeUnreplicated: 0.1},
+		excused: map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02},
+	}
+	overlappingBounds = bounds{
+		skipped: map[probeResult]float64{probeUnreplicated: 0.3, probeDuringFault: 0.3, probeAfterWarning: 0.3},
+		excused: map[knownLimit]float64{
+			cutOff: 0.06, allDown: 0.02, noCurrentReplica: 0.1, differentChains: 0.02, overridden: 0.02,
+			unheardFrontend: 0.01, forkDuringBacklog: 0.01, unnoticedDamage: 0.01,
+			undecidedFork: 0.05, lossAfterFork: 0.05, checkpointBeyondSource: 0.02, contentBeyondHolder: 0.02,
+		},
+	}
+)
+
+// TestSingleFaultHistories checks that all properties hold without an operator, if there is one fault or planned operation at a time.
+func TestSingleFaultHistories(t *testing.T) {
+	playSeeds(t, singleFaultBounds, func(seed uint64, focus *regexp.Regexp) script {
+		return generateSingleFaults(seed, *onlyServe || seed%4 != 0, focus)
+	})
+}
+
+// TestOverlappingHistories checks that overlapping faults cause no loss, no wrong answer outside the five situations, and no outage that
+// health's command does not end.
+func TestOverlappingHistories(t *testing.T) {
+	playSeeds(t, overlappingBounds, func(seed uint64, focus *regexp.Regexp) script {
+		serve := *onlyServe || slices.Contains([]uint64{2, 3, 6}, seed%8)
+		if seed%2 == 1 {
+			return generateCombined(seed, serve)
+		}
+		return generate(seed, serve, *stepCount, focus)
+	})
+}
+
+// playSeeds plays the history of each seed that the flags select, and minimizes those that fail. It then logs a summary, and checks it
+// against the bounds.
+func playSeeds(t *testing.T, b bounds, historyOf func(seed uint64, focus *regexp.Regexp) script) {
 	var focus *regexp.Regexp
 	if *focusOn != "" {
 		focus = regexp.MustCompile(*focusOn)
 	}
-	playSeeds(t, func(seed uint64) script {
-		if *onlyServe || seed%2 == 1 {
-			return generateServe(seed, focus)
+	counts := newTally()
+	t.Cleanup(func() {
+		t.Log("summary:", counts)
+		if focus == nil { // a focus changes the shares
+			for _, problem := range counts.exceeded(b) {
+				t.Error(problem)
+			}
 		}
-		return generate(seed, *stepCount, focus)
 	})
-}
-
-func TestCombinedHistories(t *testing.T) { playSeeds(t, generateCombined) }
-
-// playSeeds plays the history of each seed that the flags select, and minimizes those that fail.
-func playSeeds(t *testing.T, historyOf func(seed uint64) script) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := historyOf(seed)
+			s := historyOf(seed, focus)
 			w := s.play(t)
+			defer func() { counts.add(w, t.Failed()) }()
 			for _, v := range w.violations {
-				if v.known == "" || v.known == knownLimit(*wantedLimit) {
+				if b.excused[v.known] == 0 || v.known == knownLimit(*wantedLimit) {
 					w.saveLog(t)
 					t.Fatalf("seed %d: %v\nSave this script in testdata, and run it with -run TestScripts -logs:\n%s",
 						seed, v, s.minimize(t, v, *minimizeFor))
@@ -79,7 +114,11 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 			if err != nil {
 				t.Fatal(err)
 			}
-			check(t, name, s.play(t).violations)
+			w := s.play(t)
+			if len(w.probes) > 0 {
+				t.Log("probes:", w.probes)
+			}
+			check(t, name, w.violations)
 		})
 	}
 }
@@ -94,10 +133,15 @@ func TestScripts(t *testing.T) {
 }
 
 // TestLimits checks that each known limit can still be reproduced, so that a limit is removed from the list once its cause is fixed.
+// The name of a script, up to its first dot, is that of its limit.
 func TestLimits(t *testing.T) {
 	playFiles(t, "testdata/limits/*.txt", func(t *testing.T, name string, violations []violation) {
-		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownLimit(name) }) {
-			t.Errorf("got %v, want the limit; if it is gone, remove it from limits_test.go and move its script to testdata", violations)
+		limit, _, _ := strings.Cut(name, ".")
+		if i := slices.IndexFunc(violations, func(v violation) bool { return v.known == "" }); i >= 0 {
+			t.Error(violations[i])
+		}
+		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownLimit(limit) }) {
+			t.Errorf("got %v, want the limit; if it is gone, remove it and move its script to testdata", violations)
 		}
 	})
 }
@@ -108,7 +152,7 @@ func (w *world) saveLog(t *testing.T) {
 		return
 	}
 	text := strings.NewReplacer(w.log.names...).Replace(w.log.String())
-	if err := os.WriteFile(filepath.Join(*saveTo, fmt.Sprint(w.shape.seed, ".log")), []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(*saveTo, strings.ReplaceAll(t.Name(), "/", "-")+".log"), []byte(text), 0o600); err != nil {
 		t.Error(err)
 	}
 }

@@ -90,21 +90,22 @@ type machine struct {
 	unlisted bool      // its line was deleted from the pool file
 	impaired time.Time // when it was last seen unable to apply changes
 
-	isolation isolation // the last period in which a frontend was isolated; unused for other daemons
-	unheard   bool      // at the last probe, no assigner had heard of this frontend
+	started      time.Time   // when its daemon last started
+	disksLost    []time.Time // when its disk was replaced, oldest first
+	damagedFiles []string    // the tables that the script has damaged
+	content      []*record   // what its indexer had at the last call of noteContent
 
 	// These fields apply only to signpost serve.
 	flags     serveFlags
 	balanced  bool          // the load balancer sends requests to it
 	emptied   bool          // it has lost its disk, and may refuse to start until an operator makes it join
-	content   []*record     // what its indexer had when it last stopped
 	unmounted simdisk.Image // its own disk, while it runs without it
 }
 
 // process is one run of a daemon.
 type process struct {
 	started  time.Time
-	heardOf  map[*machine]bool // the frontends that have been able to reach an assigner; guarded by world.mu
+	closed   bool // a separate indexer has closed its store; guarded by world.mu
 	host     *simnet.Host
 	disk     *simdisk.Disk
 	indexer  *indexer.Indexer   // nil for other daemons, and while signpost serve starts; guarded by world.mu
@@ -279,7 +280,8 @@ func (m *machine) start() {
 	w.locked(func() {
 		m.proc = p
 		m.exit = nil
-		m.impaired = time.Now()
+		m.started, m.impaired = p.started, p.started
+		w.noteContacts()
 	})
 	w.tasks.Go(func() {
 		defer close(p.exited)
@@ -294,6 +296,7 @@ func (m *machine) start() {
 func (m *machine) noteExit(err error) {
 	m.w.log.printf("", "%s: %v", m, err)
 	m.exit = err
+	m.w.noteContacts()
 	isOutsider := m.kind() == serveKind && !m.member
 	mayRefuse := m.emptied && !m.w.shape.sameSettings
 	if !m.damaged && !mayRefuse && !isOutsider {
@@ -336,9 +339,16 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	if err != nil {
 		return nil, err
 	}
-	m.w.locked(func() { p.indexer = ix })
+	m.w.locked(func() { p.indexer, p.closed = ix, false })
 	return func(ctx context.Context) error {
-		err := errors.Join(ix.Run(ctx), ix.Close())
+		err := ix.Run(ctx)
+		m.w.locked(func() {
+			if m.proc == p {
+				m.noteContent()
+			}
+			p.closed = true
+		})
+		err = errors.Join(err, ix.Close())
 		if !errors.Is(err, indexer.ErrReopen) || ctx.Err() != nil {
 			return err
 		}
@@ -435,11 +445,10 @@ func (m *machine) crash() {
 	p.crashed.Store(true)
 	p.host.Kill()
 	m.w.locked(func() {
-		if m.kind() == serveKind && p.indexer != nil {
-			m.noteContent()
-		}
+		m.noteContent()
 		m.proc = nil
 		m.hung = false
+		m.w.noteContacts()
 		if m.runs(indexerKind) {
 			m.w.forgetVolatile()
 		}
@@ -467,7 +476,10 @@ func (m *machine) stop() {
 func (m *machine) setHung(hung bool) {
 	if m.proc != nil {
 		m.proc.host.SetHung(hung)
-		m.w.locked(func() { m.hung = hung })
+		m.w.locked(func() {
+			m.hung = hung
+			m.w.noteContacts()
+		})
 	}
 }
 
@@ -475,6 +487,7 @@ func (m *machine) setHung(hung bool) {
 func (m *machine) replaceDisk(image simdisk.Image) {
 	m.crash()
 	m.image = image
+	m.w.locked(func() { m.disksLost = append(m.disksLost, time.Now()) })
 	if m.runs(indexerKind) {
 		m.w.locked(func() {
 			m.w.excuseOnlyCopies(m)

@@ -35,16 +35,17 @@ const (
 
 // ad is an advertisement.
 type ad struct {
-	cid    cid.Cid
-	record *record
+	cid       cid.Cid
+	record    *record
+	published time.Time
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
 	reported   time.Time
 	reporter   *machine
 	reportedBy string
-	// partitioned is set if the daemon that reported the advertisement was cut off from a running indexer at that time.
-	partitioned bool
-	// witnesses lists the indexers and assigners that were running, and not hung, at that time.
-	witnesses []*machine
+	// witnesses lists the responding indexers that had applied it at that time, and those that were later seen to have.
+	witnesses []witness
+	// skippedAt lists the indexers at which an operator has skipped it while they could not compare it with another replica.
+	skippedAt []*machine
 }
 
 // record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.
@@ -59,14 +60,14 @@ type record struct {
 
 	findable bool // a lookup has found the record, and no later crash can have lost it
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
-	excused bool
+	excused  bool
+	regained witness // the sound member that has an excused record again, if any
 	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain, or if the pool
 	// has deleted its provider and allowed it again. Every answer is then acceptable.
 	unspecified bool
 
-	removedFrom []*machine // the running members that had the record when its removal was published
-	// removalLost is set if a disk was destroyed while none of the other members in removedFrom had applied the removal.
-	removalLost bool
+	removedFrom []*machine              // the running members that had the record when its removal was published
+	staleCauses map[*machine]staleCause // by frontend
 }
 
 // outcome is what an answer says about a record.
@@ -84,6 +85,7 @@ type violation struct {
 	record   *record  // may be nil
 	machine  *machine // may be nil
 	text     string
+	sent     time.Time // when the lookup was sent, for a wrong answer
 
 	at    time.Duration
 	step  int
@@ -105,12 +107,17 @@ func (v violation) String() string {
 	return text
 }
 
-// report records a violation, unless the simulation has already recorded one with the same property and known limit.
+// report records a violation, unless the simulation has already recorded one with the same property and known limit. The miss of
+// an excused record is only counted, because a script that destroys the last replica expects it.
 func (w *world) report(v violation) {
 	v.at = elapsed()
 	v.step = w.steps
 	v.known = w.explain(v)
-	if !slices.ContainsFunc(w.violations, v.sameKind) {
+	if v.known != "" {
+		w.excuses[excuse{v.known, v.record, v.machine}] = true
+	}
+	isExpected := v.property == indexedIsFound && v.record.excused
+	if !isExpected && !slices.ContainsFunc(w.violations, v.sameKind) {
 		w.violations = append(w.violations, v)
 		w.log.printf("!!!", "%v", v)
 		w.logCoverage()
@@ -150,19 +157,20 @@ func (r *record) visible() bool {
 
 // judge checks the outcome of a lookup that was sent to a frontend at the given time.
 func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
+	w.reviewExcuses(f, r, sent, got)
 	uncached := sent.Add(-fanout.DefaultCacheFor)
 	switch {
 	case got == found && w.mustHide(f, r.publisher, sent):
 		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.publisher.block.since), w.holders(r))
 		w.report(violation{property: blockedIsHidden, record: r, machine: f, text: text})
-	case got == notFound && r.visible() && !r.excused && r.added.reportedBefore(sent):
+	case got == notFound && r.visible() && r.added.reportedBefore(sent):
 		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
 			r.added.reportedBy, sent.Sub(r.added.reported), w.holders(r))
-		w.report(violation{property: indexedIsFound, record: r, machine: f, text: text})
+		w.report(violation{property: indexedIsFound, record: r, machine: f, text: text, sent: sent})
 	case got == found && !r.unspecified && r.removal.reportedBefore(uncached):
 		text := fmt.Sprintf("is found, but %s reported its removal %v ago; it is on %v",
 			r.removal.reportedBy, sent.Sub(r.removal.reported), w.holders(r))
-		w.report(violation{property: removedIsGone, record: r, machine: f, text: text})
+		w.report(violation{property: removedIsGone, record: r, machine: f, text: text, sent: sent})
 	case got == found && uncached.After(w.volatile):
 		r.findable = true
 	}
@@ -177,29 +185,18 @@ func (w *world) forgetVolatile() {
 	}
 }
 
-// excuseOnlyCopies is called when an indexer's data is destroyed. It marks a record as excused unless another undamaged indexer is
-// known to have it. An indexer that has only just started does not count, because frontends still treat it as down. Neither does one
-// that an operator has deleted from the pool file.
-func (w *world) excuseOnlyCopies(destroyed *machine) {
-	sound := func(m *machine) bool {
-		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled &&
-			time.Since(m.proc.started) > invisibleAfter && !(m.unlisted && w.shape.poolFile)
-	}
-	for _, r := range w.records {
-		mayHaveHadIt := destroyed.kind() != serveKind || slices.Contains(destroyed.content, r)
-		if mayHaveHadIt && !slices.ContainsFunc(w.holders(r), sound) {
-			r.excused = true
-		}
-		hasRemoved := func(m *machine) bool { return m != destroyed && m.member && m.proc != nil && !m.has(r) }
-		if slices.Contains(r.removedFrom, destroyed) && !slices.ContainsFunc(r.removedFrom, hasRemoved) {
-			r.removalLost = true
-		}
-	}
-}
-
-// noteContent records what a running indexer has, so that the loss of its disk excuses nothing else.
+// noteContent records what a running indexer may have, so that the loss of its disk excuses nothing else. That includes the records that
+// it hides or cannot read, and those that it had before its disk was damaged.
 func (m *machine) noteContent() {
-	m.content = slices.DeleteFunc(slices.Clone(m.w.records), func(r *record) bool { return !m.has(r) })
+	if m.proc == nil || m.proc.indexer == nil || m.proc.closed {
+		return
+	}
+	m.content = slices.DeleteFunc(slices.Clone(m.w.records), func(r *record) bool {
+		for range m.proc.indexer.Finder().Find(context.Background(), r.multihashes[0]) {
+			return false
+		}
+		return !r.publisher.blocked && !(m.damaged && slices.Contains(m.content, r))
+	})
 }
 
 // holders returns the running indexers of the pool that have the record.

@@ -75,7 +75,9 @@ func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
 	}
 	if original != nil {
 		m.image, m.key, m.id = original.currentImage(), original.key, original.id
-		w.locked(func() { m.cloneOf, m.damaged = original, original.damaged })
+		w.locked(func() {
+			m.cloneOf, m.damaged, m.damagedFiles = original, original.damaged, slices.Clone(original.damagedFiles)
+		})
 	}
 	m.start()
 	if w.logResult(c.Add(w.ctx, admin.PoolLine{PoolMember: m.poolMember()}, assigner.Wish{})) {

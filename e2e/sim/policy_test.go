@@ -87,11 +87,14 @@ func (w *world) witnessesOf(b *poolBlock) []*machine {
 	})
 }
 
-// mustHide reports whether a frontend must omit a provider from a lookup that was sent at the given time. With separate daemons, faults
-// overlap, so that requires a connection to an indexer that knows of the block. The caller must hold world.mu.
+// mustHide reports whether a frontend must omit a provider from a lookup that was sent at the given time. If faults can overlap,
+// that requires a connection to an indexer that knows of the block. The caller must hold world.mu.
 func (w *world) mustHide(f *machine, p *publisher, sent time.Time) bool {
 	if p.block == nil || sent.Sub(p.block.since) < blockedWithin {
 		return false
 	}
-	return w.shape.serve > 0 || len(w.witnessesOf(p.block)) > 0 && !w.isCutOff(f) && sent.Sub(f.cutOff) >= blockedWithin
+	if w.shape.serve > 0 && !w.shape.overlapping {
+		return true
+	}
+	return len(w.witnessesOf(p.block)) > 0 && !w.isCutOff(f) && sent.Sub(f.cutOff) >= blockedWithin
 }

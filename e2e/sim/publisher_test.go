@@ -64,8 +64,11 @@ type publisher struct {
 	forked   time.Time // when it has last abandoned advertisements
 	// lostAfterFork is set if the disk of an indexer was destroyed or damaged before the pool could copy the abandoned branch.
 	lostAfterFork bool
-	shortened     bool // a fork has made the chain shorter
-	skipped       bool // an operator has told an indexer to skip an advertisement
+
+	forks []fork
+	// lastRequest and fetched record when each indexer has last sent any request, and last got each block.
+	lastRequest map[netip.Addr]time.Time
+	fetched     map[netip.Addr]map[cid.Cid]time.Time
 }
 
 // publisher returns the publisher of the given name, and starts it if it is new.
@@ -76,6 +79,7 @@ func (w *world) publisher(name string) *publisher {
 	n := len(w.publishers) + 1
 	p := &publisher{w: w, name: name, number: n, only: make(map[cid.Cid]netip.Addr), stopAnnounces: func() {}, stopStream: func() {}}
 	p.addr = netip.AddrFrom4([4]byte{127, byte(2 + n>>8), byte(n), 1})
+	p.lastRequest, p.fetched = make(map[netip.Addr]time.Time), make(map[netip.Addr]map[cid.Cid]time.Time)
 	p.key, p.id = w.identity(name)
 	p.blocks = ipnihttp.NewMemory(p.key, "/indexer/ingest/mainnet")
 	w.locked(func() { w.publishers = append(w.publishers, p) })
@@ -117,7 +121,11 @@ func (p *publisher) stop() {
 
 func (p *publisher) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	var delay time.Duration
-	p.w.locked(func() { delay = p.delay })
+	client := netip.MustParseAddrPort(r.RemoteAddr).Addr()
+	p.w.locked(func() {
+		delay = p.delay
+		p.lastRequest[client] = time.Now()
+	})
 	if delay > 0 && !wait.For(r.Context(), delay) {
 		return
 	}
@@ -125,7 +133,7 @@ func (p *publisher) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		http.NotFound(rw, r)
 		return
 	}
-	ipnihttp.NewHandler(chainView{p, netip.MustParseAddrPort(r.RemoteAddr).Addr()}).ServeHTTP(rw, r)
+	ipnihttp.NewHandler(chainView{p, client}).ServeHTTP(rw, r)
 }
 
 // chainView is what a publisher serves to one client.
@@ -142,6 +150,10 @@ func (v chainView) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 	if only, restricted := v.only[c]; restricted && only != v.client {
 		return nil, ipnihttp.ErrNotFound
 	}
+	if v.fetched[v.client] == nil {
+		v.fetched[v.client] = make(map[cid.Cid]time.Time)
+	}
+	v.fetched[v.client][c] = time.Now()
 	return v.blocks.Block(ctx, c)
 }
 
@@ -256,7 +268,7 @@ func (p *publisher) push(r *record, content schema.Advertisement) *ad {
 	p.w.must(content.Sign(p.key))
 	block, err := content.Encode(schema.DagCBOR)
 	p.w.must(err)
-	a := &ad{cid: p.blocks.Put(block, schema.DagCBOR), record: r}
+	a := &ad{cid: p.blocks.Put(block, schema.DagCBOR), record: r, published: time.Now()}
 	p.w.log.name(a.cid, fmt.Sprintf("%s@%d", p.name, len(p.chain)+1))
 	p.w.must(p.blocks.SetHead(a.cid))
 	p.w.locked(func() { p.chain = append(p.chain, a) })

@@ -16,8 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
-// This file checks that a pool survives a failure and recovers (properties 3 to 5 in doc.go). These checks act on the pool, for example by
-// crashing a machine, instead of only observing it.
+// This file checks that a pool recovers, and has lost nothing (properties 3 and 5 in doc.go).
 
 const (
 	// noticeWithin is how long the health report may take to reflect the most recent step of a script.
@@ -28,50 +27,6 @@ const (
 	// both the assigner's --grace and the ten minutes for which the assigner distrusts an indexer after a crash loop.
 	limitPatience = 11 * time.Minute
 )
-
-// healthy reports whether signpost health would print "ok" at every assigner.
-func (w *world) healthy() bool {
-	for _, a := range w.machines {
-		if a.kind() != assignerKind && a != w.primary() {
-			continue
-		}
-		report, err := a.askHealth(membership.Pool)
-		if err != nil || report.Doubt != "" || report.Severity == health.Warning || report.Severity == health.Critical {
-			w.log.printf("", "health at %s: %v %s %v", a, report.Conditions, report.Doubt, err)
-			return false
-		}
-	}
-	return true
-}
-
-// probe crashes the given machines, checks that clients do not notice the loss, and restarts the machines. It does nothing unless the pool
-// is healthy and replicated.
-func (w *world) probe(machines ...*machine) {
-	if w.shape.replicas < 2 || slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas == 1 }) {
-		return
-	}
-	time.Sleep(noticeWithin)
-	if slices.ContainsFunc(machines, func(m *machine) bool { return m.proc == nil }) || !w.healthy() {
-		return
-	}
-	w.log.printf("", "the pool is healthy, and loses %v", machines)
-	w.locked(w.noteProbe)
-	for _, m := range machines {
-		m.crash()
-	}
-	for range 3 {
-		time.Sleep(invisibleAfter)
-		for _, f := range w.running(frontendKind) {
-			if err := w.lookUpAll(f).err; err != nil {
-				text := fmt.Sprintf("health was ok, but the loss of %v is visible: %v", machines, err)
-				w.locked(func() { w.report(violation{property: healthyIsRedundant, machine: f, text: text}) })
-			}
-		}
-	}
-	for _, m := range machines {
-		m.start()
-	}
-}
 
 // heal ends all faults of machines and of the network. Dead publishers stay dead, and lost blocks stay lost.
 func (w *world) heal() {
@@ -91,9 +46,7 @@ func (w *world) heal() {
 			p.delay = 0
 			p.stopStream()
 		}
-		for _, f := range w.running(frontendKind) {
-			f.noteIsolation()
-		}
+		w.noteContacts()
 	})
 }
 

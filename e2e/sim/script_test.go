@@ -27,6 +27,8 @@ type shape struct {
 	// uncached disables the indexers' cache of recent blocks. Replicas must then repair every difference by merging their stores, as
 	// they do for differences that are too old for the cache.
 	uncached bool
+	// overlapping says that faults may overlap. Lookups may then fail, and the pool may need the command that its health names.
+	overlapping bool
 }
 
 // parseShape parses words such as "indexers=3".
@@ -46,6 +48,8 @@ func parseShape(words []string) (shape, error) {
 			s.unobserved = true
 		case word == "uncached":
 			s.uncached = true
+		case word == "overlapping":
+			s.overlapping = true
 		case word == "same-settings":
 			s.sameSettings = true
 		case word == "pool-file":
@@ -107,6 +111,9 @@ func (s script) String() string {
 	if s.shape.uncached {
 		pool += " uncached"
 	}
+	if s.shape.overlapping {
+		pool += " overlapping"
+	}
 	return pool + "\n" + strings.Join(s.steps, "\n") + "\n"
 }
 
@@ -122,7 +129,7 @@ func (s script) play(t *testing.T) *world {
 	})
 }
 
-// newBug returns the first violation that is not one of the known limitations in limits_test.go.
+// newBug returns the first violation that no known limit explains.
 func (w *world) newBug() (violation, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

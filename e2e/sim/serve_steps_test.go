@@ -209,7 +209,6 @@ func (m *machine) rejoin() {
 
 // isolate drops all connections between the machine and the other members. Clients and publishers still reach it.
 func (m *machine) isolate() {
-	m.w.locked(func() { m.isolation = isolation{start: time.Now()} })
 	for _, other := range m.w.members() {
 		if other != m {
 			m.w.net.Cut(simnet.Link{From: m.addr, To: other.addr})

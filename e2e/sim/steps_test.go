@@ -37,12 +37,8 @@ func (w *world) do(text string) {
 				if m.member && w.isImpaired(m) {
 					m.impaired = time.Now()
 				}
-				if m.runs(frontendKind) {
-					m.noteIsolation()
-					m.noteReachedAssigners()
-					if w.isCutOff(m) {
-						m.cutOff = time.Now()
-					}
+				if m.runs(frontendKind) && w.isCutOff(m) {
+					m.cutOff = time.Now()
 				}
 			}
 		})
@@ -50,6 +46,8 @@ func (w *world) do(text string) {
 		if !w.dispatch(words[0], words[1], words[2:]) {
 			w.t.Fatalf("unknown step %q", step)
 		}
+		w.locked(w.noteContacts)
+		w.previousStep = step
 	}
 }
 
@@ -202,16 +200,24 @@ func (p *publisher) restrict(block cid.Cid, except *machine) {
 	}
 }
 
+// fork describes how a publisher has continued from an older advertisement.
+type fork struct {
+	length    int // of the chain before the fork
+	abandoned []*ad
+	first     *ad // of the new branch
+}
+
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
 func (p *publisher) fork(forgotten int) {
+	f := fork{length: len(p.chain)}
 	p.w.locked(func() {
 		p.forked = time.Now()
 		if slices.ContainsFunc(p.w.machines, func(m *machine) bool { return m.damaged }) {
 			p.lostAfterFork = true
 		}
 		kept := max(len(p.chain)-forgotten, 0)
-		p.shortened = p.shortened || len(p.chain)-kept > 1
-		for _, a := range p.chain[kept:] {
+		f.abandoned = p.chain[kept:]
+		for _, a := range f.abandoned {
 			p.blocks.Delete(a.cid)
 			if a != a.record.added {
 				a.record.unspecified = true
@@ -219,7 +225,8 @@ func (p *publisher) fork(forgotten int) {
 		}
 		p.chain = slices.Clip(p.chain[:kept])
 	})
-	p.add(3)
+	f.first = p.add(3).added
+	p.w.locked(func() { p.forks = append(p.forks, f) })
 	p.announce()
 }
 
@@ -232,7 +239,7 @@ func (w *world) skipUnavailable(p *publisher) {
 				only, restricted = p.only[a.record.entries]
 			}
 			if restricted && only != m.addr {
-				w.locked(func() { p.skipped = true })
+				w.locked(func() { m.noteSkip(a) })
 				skip := func() error { return m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it") }
 				err := skip()
 				if errors.Is(err, admin.ErrBusy) && strings.Contains(err.Error(), "has skipped the content") {
@@ -415,6 +422,7 @@ func (m *machine) damageTable(subdir string, damage func(*simdisk.Disk, string, 
 	if m.proc == nil {
 		return
 	}
+	m.w.locked(m.noteContent) // before the compaction, so that the new tables are in no cache
 	m.runJob(admin.JobCompact)
 	synctest.Wait()
 	file, err := damage(m.proc.disk, subdir, m.w.rng)
@@ -423,6 +431,7 @@ func (m *machine) damageTable(subdir string, damage func(*simdisk.Disk, string, 
 	if file != "" {
 		m.w.locked(func() {
 			m.damaged = true
+			m.damagedFiles = append(m.damagedFiles, file)
 			m.w.noteLossAfterFork(m)
 		})
 	}

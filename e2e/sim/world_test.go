@@ -39,6 +39,9 @@ type world struct {
 	tasks    sync.WaitGroup // everything that runs in the background
 	backup   poolBackup     // the last one
 
+	previousStep string
+	probes       map[probeResult]int
+
 	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
 	// held while virtual time passes.
 	mu         sync.Mutex
@@ -49,7 +52,8 @@ type world struct {
 	stepped    chan struct{} // closed and replaced at each step
 	steps      int           // the number of steps that have begun
 	volatile   time.Time     // content that a lookup found before this time may have been lost with unsynced data
-	probed     time.Time     // when world.probe last crashed a machine
+	contacts   map[route][]contact
+	excuses    map[excuse]bool
 	// faultlessSince is when a pool of signpost serve last settled. It is zero if a fault has occurred since.
 	faultlessSince time.Time
 	replicated     bool // when the pool last settled, it had at least two replicas
@@ -68,6 +72,7 @@ func simulate(t *testing.T, s shape, body func(w *world)) *world {
 	defer os.RemoveAll(dir)
 
 	w := &world{shape: s, dir: dir, rng: rand.New(rand.NewPCG(s.seed, 1))}
+	w.contacts, w.excuses, w.probes = make(map[route][]contact), make(map[excuse]bool), make(map[probeResult]int)
 	var ticks atomic.Int64
 	defer w.watchClock(t.Name(), &ticks)()
 	synctest.Test(t, func(t *testing.T) {

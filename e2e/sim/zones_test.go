@@ -40,7 +40,7 @@ func (w *world) groupStep(verb string, machines []*machine, args []string) bool 
 	case "isolate":
 		for _, inside := range machines {
 			for _, outside := range w.machines {
-				if outside.zone() != inside.zone() {
+				if !slices.Contains(machines, outside) {
 					w.net.Cut(simnet.Link{From: inside.addr, To: outside.addr})
 					w.net.Cut(simnet.Link{From: outside.addr, To: inside.addr})
 				}

@@ -1,0 +1,200 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file has the five situations in which doc/manual/guarantees.md allows a wrong answer. Each check concerns the record and the
+// frontend of that answer, and holds only while its cause lasts. It uses what the script has done, what the publishers have served and
+// what the stores contain, but nothing that the pool says about itself. Callers of all functions must hold world.mu.
+
+const (
+	// cutOff means that an indexer with the change is running, but the network has kept the frontend from hearing of the change.
+	cutOff knownLimit = "cut-off"
+	// allDown means that the indexers with the change have stopped before the frontend could hear of it.
+	allDown knownLimit = "all-down"
+	// noCurrentReplica means that the last replica of a record was destroyed, or that lookups need an indexer that cannot get a removal.
+	noCurrentReplica knownLimit = "no-current-replica"
+	// differentChains means that an indexer is on a branch that the publisher has abandoned, and cannot read the new one.
+	differentChains knownLimit = "different-chains"
+	// overridden means that an operator has skipped the advertisement without a comparison, or runs two indexers with one identity.
+	overridden knownLimit = "overridden"
+)
+
+const (
+	// catchUpWithin is how long a pool may need to stop returning removed content, once nothing prevents that.
+	catchUpWithin = holdings.RelayedAfter
+	// longestSyncBackoff is the default of ingest.Config.RetryMax.
+	longestSyncBackoff = 5 * time.Minute
+)
+
+// reviewExcuses brings a record's excuses up to date before an answer about it is judged.
+func (w *world) reviewExcuses(f *machine, r *record, sent time.Time, got outcome) {
+	if r.excused {
+		w.reviewLoss(r, sent)
+	}
+	if got == found && r.removal.reportedBefore(sent) {
+		w.noteStaleCause(f, r, sent)
+	}
+}
+
+// explainMiss returns the situation in which a frontend may deny an indexed record to a lookup that was sent at the given time, or "".
+func (w *world) explainMiss(f *machine, r *record, sent time.Time) knownLimit {
+	hasOwnIdentity := func(x witness) bool { return !x.machine.sharesIdentity() }
+	witnesses := r.added.witnesses
+	switch {
+	case r.excused:
+		return noCurrentReplica
+	case slices.ContainsFunc(r.added.skippedAt, func(m *machine) bool { return m.responds() && !m.has(r) && !m.canCompare(r) }):
+		return overridden
+	case len(witnesses) > 0 && !slices.ContainsFunc(witnesses, hasOwnIdentity) && len(w.holders(r)) == 0:
+		return overridden
+	}
+	return f.explainIgnorance(r.added, sent)
+}
+
+// explainIgnorance returns the situation that has kept the frontend from hearing of a reported advertisement until time t, or "".
+func (f *machine) explainIgnorance(a *ad, t time.Time) knownLimit {
+	if len(a.witnesses) == 0 {
+		return "" // the pool has reported what no indexer had
+	}
+	a.noteWitnesses(time.Now().Add(polledWithin))
+	isUp := func(x witness) bool {
+		return x.machine.proc != nil && t.Sub(x.machine.started) > polledWithin && x.since.Before(t)
+	}
+	switch {
+	case f.mustKnowOf(a, t):
+		return ""
+	case slices.ContainsFunc(a.witnesses, isUp):
+		return cutOff
+	}
+	return allDown
+}
+
+// staleCause is the last situation in which a frontend was allowed to return a removed record.
+type staleCause struct {
+	situation knownLimit
+	seen      time.Time
+}
+
+// explainStaleHit returns the situation in which a frontend may return a removed record to a lookup that was sent at the given time, or
+// "". The situation may have ended up to catchUpWithin earlier.
+func (w *world) explainStaleHit(f *machine, r *record, sent time.Time) knownLimit {
+	if cause := r.staleCauses[f]; sent.Sub(cause.seen) < catchUpWithin {
+		return cause.situation
+	}
+	return ""
+}
+
+// noteStaleCause records the situation that now allows a frontend to return a removed record, if there is one.
+func (w *world) noteStaleCause(f *machine, r *record, sent time.Time) {
+	situation := f.explainIgnorance(r.removal, sent)
+	for _, m := range w.holders(r) {
+		switch {
+		case situation != "" || !f.reaches(m):
+		case m.sharesIdentity():
+			situation = overridden
+		case m.canFetch(r.removal):
+		case m.hasMissedFork(r.publisher):
+			situation = differentChains
+		case f.dependsOn(m, r):
+			situation = noCurrentReplica
+		}
+	}
+	if situation == "" {
+		return
+	}
+	if r.staleCauses == nil {
+		r.staleCauses = make(map[*machine]staleCause)
+	}
+	r.staleCauses[f] = staleCause{situation, time.Now()}
+}
+
+// canFetch reports whether nothing keeps an indexer from getting an advertisement from its publisher, and applying it. After a fault,
+// the indexer's next request can be delayed by a backoff.
+func (m *machine) canFetch(a *ad) bool {
+	p := a.record.publisher
+	if m.w.isImpaired(m) || !p.serves(a) || p.delay > 0 {
+		return false
+	}
+	recovered := slices.MaxFunc([]time.Time{m.impaired, p.revived}, time.Time.Compare)
+	if recovered.Before(a.published) {
+		return true
+	}
+	hasRetried := p.lastRequest[m.addr].After(recovered) && time.Since(recovered) > polledWithin
+	return hasRetried || time.Since(recovered) > longestSyncBackoff
+}
+
+// hasMissedFork reports whether an indexer has read some of a branch that p has abandoned, but not the start of the new branch.
+func (m *machine) hasMissedFork(p *publisher) bool {
+	hasRead := func(a *ad) bool { return m.hasFetched(a) || a == a.record.added && m.has(a.record) }
+	return slices.ContainsFunc(p.forks, func(f fork) bool { return slices.ContainsFunc(f.abandoned, hasRead) && !hasRead(f.first) })
+}
+
+// dependsOn reports whether the frontend cannot do without an indexer that still has a removed record. It can if the indexers that it
+// reaches, and that have applied the removal, have all of the stale indexer's other content of that publisher.
+func (f *machine) dependsOn(stale *machine, removed *record) bool {
+	current := slices.DeleteFunc(f.w.members(), func(m *machine) bool {
+		return !f.hasReachedFor(m, polledWithin) || !m.isSound() || !m.isWritable() || !m.hasApplied(removed.removal)
+	})
+	others := slices.DeleteFunc(slices.Clone(f.w.records), func(r *record) bool {
+		return r.publisher != removed.publisher || r.removal != nil || !stale.has(r)
+	})
+	if len(others) == 0 { // only an indexer that had the record shows that there is no other content
+		return !slices.ContainsFunc(current, func(m *machine) bool { return slices.Contains(removed.removedFrom, m) })
+	}
+	return slices.ContainsFunc(others, func(r *record) bool {
+		return !slices.ContainsFunc(current, func(m *machine) bool { return m.has(r) })
+	})
+}
+
+// noteSkip is called before an operator tells an indexer to skip an advertisement. If the indexer cannot read that advertisement, the
+// skip gives up the older ones too.
+func (m *machine) noteSkip(skipped *ad) {
+	p := skipped.record.publisher
+	ads := []*ad{skipped}
+	if _, isGap := p.only[skipped.cid]; isGap {
+		ads = p.chain[:slices.Index(p.chain, skipped)+1]
+	}
+	for _, a := range ads {
+		if !m.has(a.record) && !m.canCompare(a.record) {
+			a.skippedAt = append(a.skippedAt, m)
+		}
+	}
+}
+
+// canCompare reports whether an indexer has had the time to compare its advertisements with a working one that has the record.
+func (m *machine) canCompare(r *record) bool {
+	return slices.ContainsFunc(m.w.holders(r), func(other *machine) bool {
+		return other.isWritable() && m.hasReachedFor(other, noticeWithin) && other.hasReachedFor(m, noticeWithin)
+	})
+}
+
+// excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the loss of each record that the indexer may have had,
+// unless a sound member has it too.
+func (w *world) excuseOnlyCopies(destroyed *machine) {
+	destroyed.noteContent()
+	for _, r := range destroyed.content {
+		if !slices.ContainsFunc(w.holders(r), func(m *machine) bool { return m != destroyed && m.isSound() }) {
+			r.excused, r.regained = true, witness{}
+		}
+	}
+}
+
+// reviewLoss ends the excuse for the loss of a record once a sound member has had it for as long as the pool needs to report new content.
+func (w *world) reviewLoss(r *record, sent time.Time) {
+	sound := slices.DeleteFunc(w.holders(r), func(m *machine) bool { return !m.isSound() || !m.responds() })
+	switch {
+	case len(sound) == 0:
+		r.regained = witness{}
+	case !slices.Contains(sound, r.regained.machine) || r.regained.machine.started.After(r.regained.since):
+		r.regained = witness{sound[0], time.Now()}
+	case sent.Sub(r.regained.since) > holdings.ReportedAfter:
+		r.excused, r.regained = false, witness{}
+		r.added.reporter, r.added.witnesses = nil, nil // what frontends knew of the destroyed replica is of no use
+		r.added.noteWitnesses(sent)
+	}
+}
