@@ -43,6 +43,7 @@ type Teller interface {
 //   - The assigner's report is newer than the backend's last report.
 //   - The backend has not promised to stay frozen.
 func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(context.Context) []Holdings) error {
+	f.traceVerdicts(ctx)
 	tick := time.Tick(holdingsEvery)
 	var own, previous map[string]Holdings
 	for {

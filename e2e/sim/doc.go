@@ -2,7 +2,7 @@
 //
 // Real indexers, stores, assigners and frontends run in one testing/synctest bubble, on the network of package simnet
 // and the disks of package simdisk. A seed chooses the pool, the publishers and a history of faults and commands. Clients
-// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check seven properties:
+// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check eight properties:
 //
 //  1. Content that was reported as indexed is never "not found".
 //  2. Content whose removal was reported as indexed is never returned, once caches have expired.
@@ -12,6 +12,8 @@
 //     An operator is needed only to give up content whose last copy was destroyed.
 //  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do.
 //  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
+//  8. If a frontend would answer without some indexers, the stores of the others have all reported content. If an indexer deletes a
+//     replica, other stores have all of its content. Scripts and histories check this even while nothing fails (verdicts_test.go).
 //
 // situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the

@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/coverage/verdicts"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -245,6 +246,7 @@ func (m *machine) start() {
 	w.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &process{host: w.net.NewHost(m.addr), draining: make(chan struct{}), cancel: cancel, exited: make(chan struct{})}
+	ctx = verdicts.WithObserver(ctx, verdictObserver{m, p})
 	p.started = time.Now()
 	p.host.KeepAlive = 4 * time.Second // as set by package deadconn
 	p.disk, err = simdisk.Mount(dir, m.image)

@@ -20,7 +20,7 @@ import (
 // This file is the model against which the pool's answers are checked. It tracks what publishers have advertised and what the pool has
 // reported, and derives which answers are wrong. Callers of all its functions must hold world.mu.
 
-// property is one of the seven promises that the package comment lists.
+// property is one of the promises that the package comment lists.
 type property int
 
 const (
@@ -31,6 +31,7 @@ const (
 	recovers
 	plannedIsInvisible
 	blockedIsHidden
+	verdictIsTrue
 )
 
 // ad is an advertisement.

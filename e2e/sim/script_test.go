@@ -120,6 +120,7 @@ func (s script) String() string {
 // play runs the script until it ends or finds a new bug.
 func (s script) play(t *testing.T) *world {
 	return simulate(t, s.shape, func(w *world) {
+		w.locked(func() { w.verdicts.enabled = true })
 		for _, step := range s.steps {
 			w.do(step)
 			if _, failed := w.newBug(); failed {

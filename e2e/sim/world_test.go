@@ -49,6 +49,7 @@ type world struct {
 	publishers []*publisher
 	records    []*record
 	violations []violation
+	verdicts   verdictChecker
 	stepped    chan struct{} // closed and replaced at each step
 	steps      int           // the number of steps that have begun
 	volatile   time.Time     // content that a lookup found before this time may have been lost with unsynced data

@@ -6,6 +6,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/internal/coverage/verdicts"
 )
 
 // ReleaseAll makes the indexer give up the publishers and delete their content. It returns the errors by publisher.
@@ -29,6 +30,9 @@ func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[pe
 // removal. A new sync may start before the removal is complete, so the steps are repeated until nothing remains.
 func (h *Handover) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
 	h.cfg.Liveness.Forget(id)
+	if observer := verdicts.ObserverOf(ctx); observer != nil {
+		observer.Releasing(id)
+	}
 	gone := func(p peer.ID) bool { return p == id }
 	providers, err := liveness.ServedOnlyBy(ctx, h.cfg.Store, candidates, gone)
 	if err != nil {
