@@ -73,6 +73,7 @@ type machine struct {
 	proc     *process      // nil while the daemon is down
 	image    simdisk.Image // the disk while the daemon is down
 	snapshot simdisk.Image
+	faults   faultHistory
 	// cutOff is the last step before which world.isCutOff was true for a frontend.
 	cutOff time.Time
 	// blockedInSnapshot lists the publishers that were blocked when the snapshot was taken.

@@ -168,7 +168,7 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
 			r.added.reportedBy, sent.Sub(r.added.reported), w.holders(r))
 		w.report(violation{property: indexedIsFound, record: r, machine: f, text: text, sent: sent})
-	case got == found && !r.unspecified && r.removal.reportedBefore(uncached):
+	case got == found && !r.unspecified && r.removal.reportedBefore(uncached) && !w.isInRemovalGrace(f, r, sent):
 		text := fmt.Sprintf("is found, but %s reported its removal %v ago; it is on %v",
 			r.removal.reportedBy, sent.Sub(r.removal.reported), w.holders(r))
 		w.report(violation{property: removedIsGone, record: r, machine: f, text: text, sent: sent})

@@ -33,6 +33,7 @@ func (w *world) do(text string) {
 		w.wakeClients()
 		w.locked(func() {
 			w.steps++
+			w.noteFaults()
 			for _, m := range w.machines {
 				if m.member && w.isImpaired(m) {
 					m.impaired = time.Now()
