@@ -103,17 +103,10 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		},
 		Incomplete: ix.damage.Incomplete,
 		Untried:    ix.ingester.FirstAttemptPending,
-		Walking:    ix.isWalking,
 		Repaired:   ix.repaired,
 		Log:        ix.log,
 		Registerer: ix.registry,
 	})
-}
-
-// isWalking reports whether the ingester is reading a publisher's chain.
-func (ix *Indexer) isWalking(publisher peer.ID) bool {
-	status, _ := ix.ingester.Status(publisher)
-	return status.Scan != nil && status.Scan.Ongoing
 }
 
 func (ix *Indexer) openRestored() *restore.Tracker {

@@ -268,8 +268,8 @@ type Coverage struct {
 	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
 	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
-	// Unwritable is true if the indexer cannot apply changes, as in NodeStatus, or could not a few seconds ago. It is also
-	// true if the store's rows are damaged. The indexer's results may then include removed content.
+	// Unwritable is true if the indexer cannot apply changes, as in NodeStatus, or if the store's rows are damaged.
+	// The indexer's results may then include removed content.
 	Unwritable bool `json:",omitzero"`
 	// Incomplete is true if the indexer has lost content that another member may have, and an operator has marked its store as
 	// complete. Its lookups do not reveal that loss, so it replaces no other indexer until it has repaired it.

@@ -42,8 +42,6 @@ const (
 	// unfulfilled requests are reconsidered.
 	batchDelay      = 2 * time.Second
 	recheckInterval = 30 * time.Second
-	// firstSyncPoll is the interval at which awaitFirstSyncs checks the syncs.
-	firstSyncPoll = 500 * time.Millisecond
 )
 
 // Config holds the settings and components that a Copier uses.
@@ -61,7 +59,6 @@ type Config struct {
 	CurrentFor  func(copies.Part) time.Duration // see copies.Handler
 	Incomplete  func() bool                     // see copies.Handler
 	Untried     func(peer.ID) bool              // see ingest.Ingester.FirstAttemptPending
-	Walking     func(peer.ID) bool              // reports whether the ingester is reading the publisher's chain
 	Repaired    prometheus.Counter              // counts the ads that merges supply
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
@@ -160,7 +157,7 @@ func (c *Copier) Run(ctx context.Context) error {
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
-		if len(cp.Parts) == 0 && wait.Or(ctx, pause, c.wake) && wait.For(ctx, batchDelay) && c.awaitFirstSyncs(ctx) {
+		if len(cp.Parts) == 0 && wait.Or(ctx, pause, c.wake) && wait.For(ctx, batchDelay) {
 			cp = c.planCopy(ctx)
 		}
 		if len(cp.Parts) > 0 {

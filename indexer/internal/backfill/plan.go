@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -12,8 +11,6 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -22,36 +19,6 @@ import (
 // more than LargeSource postings. Fetching one multihash takes about as long as scanning SourceReads postings. Tests
 // change both values.
 var LargeSource, SourceReads uint64 = 50_000_000, 64
-
-// awaitFirstSyncs waits until the indexer has read the new advertisements of the publishers that it has just been given. It returns
-// false if ctx is done.
-//
-// The only source of a copy may be an indexer that was down, and has missed removals or a fork. Frontends know that this source is stale,
-// but would need holdings.StaleAfter to find out the same about its copy.
-func (c *Copier) awaitFirstSyncs(ctx context.Context) bool {
-	waiting := c.PendingBackfills()
-	for first := true; ; first = false {
-		if waiting = slices.DeleteFunc(waiting, c.isReadyForCopy); len(waiting) == 0 {
-			return true
-		}
-		if first {
-			c.cfg.Log.Info("the copy waits for the first sync with new publishers",
-				"publishers", len(waiting), "limit", holdings.CatchUpWithin)
-		}
-		if !wait.For(ctx, firstSyncPoll) {
-			return false
-		}
-	}
-}
-
-// isReadyForCopy reports whether the first sync with the publisher of p has ended, has failed, or has taken too long.
-func (c *Copier) isReadyForCopy(p copies.Part) bool {
-	age := time.Since(p.Opened) // negative if the clock has been set back
-	if age < 0 || age >= holdings.CatchUpWithin || c.PublisherUnavailable(p.Publisher) {
-		return true
-	}
-	return !c.cfg.Liveness.State(p.Publisher).Contact.Before(p.Opened) && !c.cfg.Walking(p.Publisher)
-}
 
 // planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
 // fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to

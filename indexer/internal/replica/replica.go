@@ -40,7 +40,6 @@ type Reporter struct {
 	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
 	lastProgress time.Time
 	polled       atomic.Pointer[time.Time] // when an assigner last asked for the roles
-	unwritable   atomic.Pointer[time.Time] // when Unwritable last returned true; nil if it never has
 }
 
 // New returns a new Reporter.
@@ -65,24 +64,7 @@ func (r *Reporter) Polled() {
 // Unwritable returns the value of admin.NodeStatus.Unwritable.
 func (r *Reporter) Unwritable() bool {
 	c := r.cfg.Store.Condition()
-	if c.Failed == nil && c.DurableLag < holdings.StalledAfter {
-		return false
-	}
-	now := time.Now()
-	r.unwritable.Store(&now)
-	return true
-}
-
-// RecentlyUnwritable returns the value of admin.Coverage.Unwritable. A daemon that has seen the indexer unwritable reports removals
-// without waiting for it. Every frontend must therefore learn of the fault, even if it ends between two of its polls.
-//
-// Damaged rows have the same effect: they can fail both changes and status requests, while lookups still succeed.
-func (r *Reporter) RecentlyUnwritable() bool {
-	if r.Unwritable() || r.cfg.Store.Condition().Corrupt != nil {
-		return true
-	}
-	last := r.unwritable.Load()
-	return last != nil && time.Since(*last) < holdings.UnwritableFor
+	return c.Failed != nil || c.DurableLag >= holdings.StalledAfter
 }
 
 // watchedUntil returns the time up to which ages are measured. They stop growing while no assigner polls the indexer, because

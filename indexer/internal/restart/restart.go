@@ -96,8 +96,8 @@ func (p Pool) CatchUp(ctx context.Context) {
 	}
 }
 
-// awaitFrontends gives frontends the time to see that this indexer has caught up. Until then, they want another replica to confirm its
-// results, which fails for new content once that replica stops. It waits only while another member is ready.
+// awaitFrontends gives frontends the time to see that this indexer has caught up. Until then, they cannot do without the other
+// replicas. It waits only while another member is ready.
 func (p Pool) awaitFrontends(ctx context.Context, s survey) {
 	ctx, cancel := context.WithTimeout(ctx, seenWithin)
 	defer cancel()

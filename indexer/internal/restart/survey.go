@@ -158,8 +158,8 @@ func (s survey) alternatives(r holdings.Replica) (replicas []holdings.Replica) {
 	return replicas
 }
 
-// isReplaced reports whether lookups could do without a replica. Frontends withhold the results of a replica that has read less of the
-// chain, because it may have missed removals. Having the same content is therefore not enough.
+// isReplaced reports whether lookups could do without a replica. Having the same content is not enough, because a replica that
+// has read less of the chain may return removed content.
 func (s survey) isReplaced(r holdings.Replica) bool {
 	others := s.alternatives(r)
 	hasReadAsMuch := func(other holdings.Replica) bool {

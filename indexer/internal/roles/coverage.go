@@ -107,7 +107,7 @@ func (k *Keeper) updateCoverage() error {
 		return k.updateCoverage() // the freeze has ended in the meantime
 	}
 	c.Version = k.versionOf(r.sum)
-	c.Unwritable = k.cfg.Replica.RecentlyUnwritable()
+	c.Unwritable = k.cfg.Replica.Unwritable() || k.cfg.Store.Condition().Corrupt != nil
 	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
 	c.PoolPolicy = k.cfg.Policy.Pool().Digest()
 	c.Incomplete = k.cfg.Damage.Incomplete()
