@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,6 +28,9 @@ const (
 	healthyPublishers = 3
 )
 
+// removalGrace is how long lookups may return removed content after a fault.
+const removalGrace = time.Minute
+
 // auditedContent is the content of one advertisement. Its fields are guarded by auditedLoad.mu.
 type auditedContent struct {
 	name     string
@@ -34,8 +38,7 @@ type auditedContent struct {
 	versions []holding // the valid lookup results: one for each version of the metadata
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
-	// excusedUntil is set if the old release still returned this content after its removal. Lookups that are sent earlier than
-	// excusedUntil may then return the content.
+	// excusedUntil is set for offline publishers. Until then, lookups may return the content although it has been removed.
 	excusedUntil time.Time
 }
 
@@ -111,8 +114,8 @@ func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
 	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced())
 }
 
-// track makes the load look up the content of an offline publisher too. If the frontend currently returns content that the publisher has
-// removed, lookups may keep returning that content until endExcuses is called.
+// track makes the load look up the content of an offline publisher too. One of its replicas may have missed a removal, so lookups
+// may return removed content until endExcuses is called.
 func (l *auditedLoad) track(b *ledger) {
 	var list []*auditedContent
 	l.mu.Lock()
@@ -121,11 +124,9 @@ func (l *auditedLoad) track(b *ledger) {
 	}
 	l.mu.Unlock()
 	for _, c := range list {
+		c.excusedUntil = time.Now().Add(time.Hour)
 		eventually(l.t, "a complete answer for "+c.name, func() error {
-			got, err := findJSON(l.pool.frontend, raw(c.mhs[0]))
-			if c.removal.Defined() && len(got) > 0 {
-				c.excusedUntil = time.Now().Add(time.Hour)
-			}
+			_, err := findJSON(l.pool.frontend, raw(c.mhs[0]))
 			return err
 		})
 	}
@@ -244,7 +245,8 @@ func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a answer) string 
 	if a.status != http.StatusOK {
 		return ""
 	}
-	if wasReported(c.removal) && !sent.Before(c.excusedUntil) {
+	// The test keeps restarting indexers that lookups need, so a live publisher's removals always have the grace period.
+	if wasReported(c.removal) && !sent.Before(cmp.Or(c.excusedUntil, l.reported[c.removal].Add(removalGrace))) {
 		return "found " + c.name + ", whose removal was reported"
 	}
 	var r find.Response

@@ -94,12 +94,14 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	}
 
 	r.failed = time.Now()
+	r.load.setFaulty(true)
 	repair := row.inject(r.pool)
 	r.injected = time.Now()
 	r.observe("during the failure", failureTime+row.grace, r.checkFailure)
 	r.indexedMeanwhile = r.load.countIndexedSince(r.failed)
 
 	r.repaired = time.Now()
+	r.load.setFaulty(false)
 	repair()
 	r.observe("after the repair", recoveryTime, r.checkRecovery)
 	r.load.stop()

@@ -57,7 +57,8 @@ type checkedAd struct {
 // lookupResult is the outcome of one lookup. At most one of failure and wrong is set.
 type lookupResult struct {
 	sent    time.Time
-	removed bool   // whether the content's removal was reported as indexed before the lookup was sent
+	removed bool // whether the content's removal was reported as indexed before the lookup was sent
+	found   bool
 	failure string // why the client got no complete answer in time
 	wrong   string // describes how the answer is wrong
 	detail  string // the request and the whole response, if failure or wrong is set
@@ -84,6 +85,9 @@ type checkedLoad struct {
 	ads      map[cid.Cid]*checkedAd
 	reported []*checkedAd   // the ads with content that were reported as indexed, in the order of their reports
 	results  []lookupResult // all lookups through the load balancer, plus direct lookups that got a wrong answer
+
+	faulty       bool      // see setFaulty
+	faultChanged time.Time // when a fault last began or ended
 }
 
 func startCheckedLoad(pool loadTarget, clients, publisherHost *netMachine) *checkedLoad {
@@ -162,8 +166,8 @@ func (l *checkedLoad) extend(b *ledger) *checkedAd {
 	return ad
 }
 
-// removalState reports whether a removal of ad's content has been published, and whether that removal is due: a lookup sent at the given
-// time must not find the content. The frontends have no caches, so a removal is due as soon as it is reported as indexed.
+// removalState reports whether a removal of ad's content has been published, and whether it was reported as indexed before
+// the given time. The frontends have no caches, so a lookup must then not find the content, unless there has been a fault.
 func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -173,9 +177,23 @@ func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, du
 	return true, !ad.removal.reported.IsZero() && sent.After(ad.removal.reported)
 }
 
-// checkRemoved returns nil once a lookup of removed content, sent at or after the given time, has been answered.
+// setFaulty tells the load that a fault is about to begin or end.
+func (l *checkedLoad) setFaulty(faulty bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.faulty, l.faultChanged = faulty, time.Now()
+}
+
+// isInRemovalGrace reports whether a fault allows a lookup to find ad's content, although its removal has been reported.
+func (l *checkedLoad) isInRemovalGrace(ad *checkedAd, sent time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return sent.Sub(l.faultChanged) < removalGrace || l.faulty && sent.Sub(ad.removal.reported) < removalGrace
+}
+
+// checkRemoved returns nil once a lookup of removed content, sent at or after the given time, has returned 404.
 func (l *checkedLoad) checkRemoved(since time.Time) error {
-	if !slices.ContainsFunc(l.resultsSince(since), func(r lookupResult) bool { return r.removed && r.failure == "" }) {
+	if !slices.ContainsFunc(l.resultsSince(since), func(r lookupResult) bool { return r.removed && !r.found && r.failure == "" }) {
 		return errors.New("no lookup of removed content has been answered")
 	}
 	return nil
@@ -279,11 +297,11 @@ func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
 	r := lookupResult{sent: time.Now()}
 	a, err := l.get(context.Background(), at, "/multihash/"+key.B58String())
 	withdrawn, due := l.removalState(ad, r.sent)
-	r.removed = due
+	r.removed, r.found = due, a.status == http.StatusOK
 	switch {
 	case err != nil:
 		r.failure = "no answer"
-	case a.status == http.StatusOK && due:
+	case a.status == http.StatusOK && due && !l.isInRemovalGrace(ad, r.sent):
 		r.wrong = fmt.Sprintf("%s: found %s of %s, reported as removed at %s", at.name, ad.name, ad.provider, clockTime(ad.removal.reported))
 	case a.status == http.StatusNotFound && ad != nil && !withdrawn:
 		r.wrong = fmt.Sprintf("%s: 404 for %s of %s, reported as indexed at %s", at.name, ad.name, ad.provider, clockTime(ad.reported))

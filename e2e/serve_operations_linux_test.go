@@ -27,7 +27,7 @@ func TestOperations(t *testing.T) {
 		defer p.report()
 		p.run(phase{name: "grow"}, p.grow)
 		p.run(phase{name: "restart"}, p.restartAll)
-		p.run(phase{name: "replace after a crash", mayFailFor: noticedWithin}, p.replaceCrashed)
+		p.run(phase{name: "replace after a crash", mayFailFor: noticedWithin, isFault: true}, p.replaceCrashed)
 	})
 	t.Run("upgraded", func(t *testing.T) {
 		t.Parallel()
@@ -40,7 +40,7 @@ func TestOperations(t *testing.T) {
 		p.run(phase{name: "restart"}, p.restartAll)
 		p.run(phase{name: "reinstall"}, p.reinstall)
 		p.run(phase{name: "replace"}, p.replace)
-		p.run(phase{name: "partition", mayFailFor: noticedWithin}, p.partition)
+		p.run(phase{name: "partition", mayFailFor: noticedWithin, isFault: true}, p.partition)
 		p.run(phase{name: "back up"}, p.backUp)
 		p.run(phase{name: "restore", mayFailFor: throughout, losesRemovals: true}, p.restore)
 		p.run(phase{name: "after the restore"}, func() {})
@@ -57,6 +57,7 @@ const (
 type phase struct {
 	name          string
 	mayFailFor    time.Duration // how long lookups may fail after it has begun; zero for a planned operation
+	isFault       bool          // removed content may be found for a minute
 	losesRemovals bool          // recently removed content may be found
 	began         time.Time
 }
@@ -69,6 +70,10 @@ func (p *operatedPool) run(ph phase, operation func()) {
 	p.t.Logf("%s: %s", clockTime(ph.began), ph.name)
 	// Let the lookups of the previous phase finish, so that a fault is not blamed on that phase.
 	p.awaitSteady()
+	if ph.isFault {
+		p.load.setFaulty(true)
+		defer p.load.setFaulty(false)
+	}
 	operation()
 	end := time.Now()
 	p.awaitRedundancy()

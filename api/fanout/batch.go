@@ -70,7 +70,7 @@ func (f *Finder) selectBatch(
 		return find.Batch{}, context.Cause(ctx)
 	}
 	found, denials := make([][]find.ProviderResult, len(keys)), make([]denial, len(keys))
-	suspects := make(map[int][]withheld) // by the index of the key
+	suspects := make(map[int][]suspect) // by the index of the key
 	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {
@@ -81,8 +81,8 @@ func (f *Finder) selectBatch(
 		for _, r := range b.Results {
 			n := index[string(r.Multihash)]
 			for _, result := range r.ProviderResults {
-				if result.Provider != nil && held.isSuspect(asked[i], result.Provider.ID) {
-					suspects[n] = append(suspects[n], withheld{asked[i].Name, result})
+				if replacement := held.replacementFor(asked[i].Name, &result); replacement != nil {
+					suspects[n] = append(suspects[n], suspect{asked[i].Name, result, replacement})
 				} else {
 					found[n] = append(found[n], result)
 				}
@@ -99,14 +99,15 @@ func (f *Finder) selectBatch(
 	partial, denied, now := make([]bool, len(keys)), make([]*find.DeniedError, len(keys)), time.Now()
 	for n, mh := range keys {
 		slices.Sort(unresponsive[n])
-		var passed []find.ProviderResult
-		var doubtful []string
 		if suspects[n] != nil {
-			passed, doubtful = held.resolve(suspects[n], unresponsive[n], found[n])
+			failed := slices.DeleteFunc(slices.Clone(unresponsive[n]), func(name string) bool { return slices.Contains(omit, name) })
+			isTruncated := slices.ContainsFunc(truncated, func(key multihash.Multihash) bool { return slices.Equal(key, mh) })
+			needed, unconfirmed := resolveSuspects(suspects[n], found[n], failed, isTruncated)
+			found[n] = append(found[n], needed...)
+			missing = append(missing, unconfirmed...)
+			unresponsive[n] = sortedUnion(unresponsive[n], unconfirmed)
 		}
-		found[n] = append(found[n], passed...)
-		missing = append(missing, doubtful...)
-		partial[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(unresponsive[n], now), denials[n].err
+		partial[n], denied[n] = !held.completeWithout(unresponsive[n], now), denials[n].err
 		if !partial[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}

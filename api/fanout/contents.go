@@ -19,11 +19,10 @@ type contents struct {
 	// frozen and replicated list, by backend name, the content that other backends must have for the corresponding
 	// requirement in coverage.
 	frozen, replicated map[string][]holdings.Replica
-	// lags lists the replicas that have read less of a chain than others, and behind those of them that are stale. See stale.go.
-	lags   map[lagKey]lag
-	behind map[lagKey]bool
-	// replacements lists, for each replica that is behind, the other backends that have its content. See withhold.go.
-	replacements map[lagKey]*replacement
+	// lags lists the replicas that have read less of a chain than others. See stale.go.
+	lags map[replicaKey]lag
+	// replacements lists, for each stale replica, the other backends that have its content. See suspect.go.
+	replacements map[replicaKey]*replacement
 	// hidesLive is true if one backend hides the content of a publisher that another can reach.
 	hidesLive bool
 
@@ -50,6 +49,13 @@ func (h Holdings) content() []holdings.Replica {
 	return content
 }
 
+// baselineContent returns the content that other backends must have to replace this one; see baseline.
+func (h Holdings) baselineContent() []holdings.Replica {
+	baseline := h.baseline()
+	baseline.known = h.known
+	return baseline.content()
+}
+
 // newContents evaluates shard n of the reports. before is the previous result for that shard, or nil. The result is nil if the
 // shard has no publishers.
 func newContents(reports []Holdings, n int, before *contents, now time.Time) *contents {
@@ -70,9 +76,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	}
 	for _, h := range all {
 		if h.Coverage.Replicas > 1 {
-			baseline := h.baseline()
-			baseline.known = h.known
-			c.replicated[h.Backend] = baseline.content()
+			c.replicated[h.Backend] = h.baselineContent()
 		}
 		if h.expired {
 			continue
@@ -90,12 +94,12 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		reached := slices.ContainsFunc(replicas, func(h holding) bool { return !h.Hidden && !h.Unreachable })
 		c.hidesLive = c.hidesLive || hidden && reached
 	}
-	var earlierLags map[lagKey]lag
+	var earlierLags map[replicaKey]lag
 	if before != nil {
 		earlierLags = before.lags
 	}
-	c.lags, c.behind = findLags(all, earlierLags, now)
-	c.replacements = c.findReplacements(all, now)
+	c.lags = findLags(all, earlierLags, now)
+	c.replacements = c.findReplacements(all)
 	return c
 }
 

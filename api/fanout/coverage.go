@@ -57,15 +57,11 @@ type coverage struct {
 	unreported []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
-	// unknown lists the backends that may be stale, because they had never responded when the coverage was built.
-	unknown []string
 	// disturbed is when a backend was last away or left the pool.
 	disturbed time.Time
 	// reserves is the result of findReserves. It is nil if there are none, or if they are not computed yet.
 	reserves atomic.Pointer[[]reserve]
 	routes   atomic.Pointer[routes] // caches the result of currentRoutes
-	// processes has each replicated backend's process at the time of its report. See withhold.go.
-	processes map[string]string
 	// reporters lists the backends whose reports are recent.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
@@ -113,26 +109,23 @@ type verdict []struct{ frozen, replicated bool }
 func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 	c := &coverage{
 		reports:  sortedReports(all),
-		versions: make(map[string]string), processes: make(map[string]string),
-		frozen: make(map[string]requirement), replicated: make(map[string]requirement),
+		versions: make(map[string]string),
+		frozen:   make(map[string]requirement), replicated: make(map[string]requirement),
 	}
+	c.disturbed = before.disturbed
 	for i := range c.reports {
 		h := &c.reports[i]
 		h.expired = now.After(h.until())
 		earlier := slices.IndexFunc(before.reports, func(r Holdings) bool { return r.Backend == h.Backend && r.process == h.process })
-		h.wasAway = h.silent || earlier < 0
 		h.hasReturned = !h.silent && len(before.reports) > 0 && (earlier < 0 || before.reports[earlier].silent)
-		if !h.wasAway {
+		if h.silent || earlier < 0 {
+			h.lastAway, c.disturbed = now, now
+		} else {
 			h.lastAway = before.reports[earlier].lastAway
-			h.hasReconnected = h.hasReturned || before.reports[earlier].hasReconnected
-		} else if len(before.reports) > 0 {
-			h.lastAway = now
 		}
-		h.wasUnwritable = h.Coverage.Unwritable || slices.Contains(before.unwritable, h.Backend)
 		c.addBackend(*h, now)
 	}
-	c.disturbed = before.disturbed
-	if len(c.reports) != len(before.reports) || slices.ContainsFunc(c.reports, func(h Holdings) bool { return h.wasAway }) {
+	if len(c.reports) != len(before.reports) {
 		c.disturbed = now
 	}
 	changed := changedShards(before.reports, c.reports)
@@ -169,7 +162,6 @@ func (c *coverage) addBackend(h Holdings, now time.Time) {
 		// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
 		// a suspended process.
 		c.replicated[h.Backend] = requirement{until: now.Add(ConfirmedFor), domain: h.domain(), replicas: n}
-		c.processes[h.Backend] = h.process
 		if n > 0 && h.silent && h.expired {
 			c.unreported = append(c.unreported, h.Backend)
 		}

@@ -22,7 +22,7 @@
 //     content (SetHoldings).
 //   - In a replicated pool, a lookup queries only backends that together have all confirmed content, preferably in Config.Zone.
 //     It queries the others if one of those fails or is slow.
-//   - A replicated backend that reports that it cannot apply changes is not queried while the others have its content.
+//   - A replicated backend that cannot apply changes, or has lagged for 30 seconds, is not queried while the others have its content.
 //   - A key on the denylist of one backend is denied even if other backends have results (find.DeniedError). A denial
 //     is a valid response, not a failure.
 //   - The set of results does not depend on the order in which backends respond, on how results are distributed among

@@ -103,17 +103,17 @@ func (f *Finder) find(
 	if !g.queryAll(mh, give) {
 		return nil, selection.Nothing, nil
 	}
-	passed, doubtful := g.resolveSuspects()
-	if len(skipped) > 0 && (len(doubtful) > 0 || !g.isComplete()) && ctx.Err() == nil {
-		// Another backend has just failed or restarted, so the stale ones are needed after all.
+	needed := g.resolveSuspects()
+	if len(skipped) > 0 && !g.isComplete() && ctx.Err() == nil {
+		// Another backend has just failed or restarted, or has returned a suspect result, so the stale ones are needed after all.
 		asked, skipped = f.candidates(known, mh), nil
 		g = f.newGathering(ctx, q, held, asked, len(asked), nil)
 		if !g.queryAll(mh, give) {
 			return nil, selection.Nothing, nil
 		}
-		passed, doubtful = g.resolveSuspects()
+		needed = g.resolveSuspects()
 	}
-	if !yieldAll(passed, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
+	if !yieldAll(needed, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
 		return nil, selection.Nothing, nil
 	}
 	for _, o := range g.omitted {
@@ -121,7 +121,7 @@ func (f *Finder) find(
 	}
 	evidence := selection.Evidence{
 		HasResults:    len(toCache) > 0,
-		Partial:       len(doubtful) > 0 || !g.isComplete(),
+		Partial:       !g.isComplete(),
 		Truncated:     omitted == selection.Truncated,
 		KeyDenied:     g.denial.deniesKey(),
 		RecordsDenied: g.denial.deniesRecords(),
@@ -131,7 +131,7 @@ func (f *Finder) find(
 	case outcome == selection.Denied:
 		err = g.denial.err
 	case evidence.Partial:
-		err = partialError(ctx, slices.Concat(doubtful, skipped, missingOf(asked, g.errs)))
+		err = partialError(ctx, slices.Concat(g.unconfirmed, skipped, missingOf(asked, g.errs)))
 	case outcome == selection.NotFound && omitted == selection.Nothing:
 		if !yieldAll(f.spotCheck(ctx, mh), give) {
 			return nil, selection.Nothing, nil

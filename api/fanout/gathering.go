@@ -46,7 +46,9 @@ type gathering struct {
 	finished   atomic.Int32       // number of backends that have answered completely
 	errs       []error            // each backend's error; nil for success or a denial
 	denial     denial
-	suspects   []withheld
+
+	suspects    []suspect // see suspect.go
+	unconfirmed []string  // the backends that count as unresponsive because of their suspect results
 
 	query    selection.Query
 	omitted  []selection.Omitted     // what each backend omitted from its answer
@@ -253,19 +255,22 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 
 // withhold keeps a result of backend i back if it is suspect, and reports whether it has.
 func (g *gathering) withhold(i int, r find.ProviderResult) bool {
-	if len(g.suspects) == checkedResults || !g.coverage.isSuspect(g.backends[i], r.Provider.ID) {
+	replacement := g.coverage.replacementFor(g.backends[i].Name, &r)
+	if replacement == nil || len(g.suspects) == checkedResults {
 		return false
 	}
-	g.suspects = append(g.suspects, withheld{g.backends[i].Name, r})
+	g.suspects = append(g.suspects, suspect{g.backends[i].Name, r, replacement})
 	return true
 }
 
-// resolveSuspects returns the results of coverage.resolve for the withheld results.
-func (g *gathering) resolveSuspects() (pass []find.ProviderResult, doubtful []string) {
+// resolveSuspects sets g.unconfirmed, and returns the withheld results that must be used after all.
+func (g *gathering) resolveSuspects() (needed []find.ProviderResult) {
 	if len(g.suspects) == 0 {
-		return nil, nil
+		return nil
 	}
-	return g.coverage.resolve(g.suspects, g.unresponsive(), g.received...)
+	truncated := slices.Contains(g.omitted, selection.Truncated)
+	needed, g.unconfirmed = resolveSuspects(g.suspects, slices.Concat(g.received...), missingOf(g.backends, g.errs), truncated)
+	return needed
 }
 
 // sendEvent sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
@@ -396,12 +401,12 @@ func (g *gathering) isComplete() bool {
 
 // unresponsive returns the sorted names of the backends that may have the key, and did not answer.
 func (g *gathering) unresponsive() []string {
-	unresponsive := slices.Clone(g.skipped)
+	unresponsive := slices.Concat(g.skipped, g.unconfirmed)
 	for i, err := range g.errs {
 		if err != nil {
 			unresponsive = append(unresponsive, g.backends[i].Name)
 		}
 	}
 	slices.Sort(unresponsive)
-	return unresponsive
+	return slices.Compact(unresponsive)
 }

@@ -51,15 +51,10 @@ type Holdings struct {
 
 	// newCoverage sets these fields.
 	expired bool // see the method until
-	wasAway bool // the backend is silent or new, or has restarted
 	// hasReturned is true if the backend's process has answered this poll, but not the previous one.
 	hasReturned bool
-	// hasReconnected is true if the backend's last absence has ended without a restart.
-	hasReconnected bool
-	// lastAway is the last polling round in which wasAway was true, apart from the frontend's first round.
+	// lastAway is the last polling round in which the backend was silent or new, or had restarted.
 	lastAway time.Time
-	// wasUnwritable is true if this report or the previous one says that the backend cannot write.
-	wasUnwritable bool
 }
 
 // domain returns the backend's failure domain. Without a zone, each address is a domain of its own.
@@ -214,7 +209,7 @@ func (f *Finder) updateCoverage(set *links) {
 		}
 	}
 	c := newCoverage(all, before, now)
-	c.moved, c.clones, c.unknown = moved, clones, unknownBackends(links, all)
+	c.moved, c.clones = moved, clones
 	c.formerAddresses = formerAddresses(links, all)
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
 	for _, h := range c.reports {

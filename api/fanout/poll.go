@@ -73,14 +73,8 @@ func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(contex
 
 // AwaitHoldings waits until FollowHoldings has finished its first round, or until that round is overdue. Before that, the Finder
 // cannot tell which backends have missed removals. Signpost's own components use AwaitHoldings.
-//
-// In the first round, every backend that lags is stale, even if its report is merely a second older than another. If lookups need such a
-// backend, AwaitHoldings also waits for the second round, which shows whether it has caught up.
 func (f *Finder) AwaitHoldings(ctx context.Context) {
 	wait.Or(ctx, holdingsWithin+pollOverdue, f.roundDone)
-	if f.coverage.Load().needsStaleBackend(time.Now()) {
-		wait.Or(ctx, holdingsEvery+pollOverdue, f.roundDone)
-	}
 }
 
 // awaitRound waits until the next polling round is due, and returns false if ctx ends first.

@@ -1,7 +1,6 @@
 package fanout
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -12,137 +11,101 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// A backend is stale if it may return content that has been removed. Lookups treat it as if it had crashed, provided that the
-// other backends have its content; otherwise see withhold.go. A backend is stale in these cases:
+// An indexer that misses a removal keeps returning the content. Three rules end that within a minute:
 //
-//   - It cannot write to its disk, or has not caught up since it could not.
-//   - It has not read as much of a chain as another backend had read holdings.StaleAfter ago.
-//   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
-//     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
+//  1. A replica is stale if it has still not read what another had read holdings.StaleAfter ago.
+//  2. Lookups leave out a backend that has a stale replica, cannot write, or has returned with a lag, if the others have all of its
+//     content. The last case keeps a planned restart from showing removed content at all.
+//  3. If lookups need the backend, they drop the results of each stale replica whose content current replicas have; see suspect.go.
 //
-// A backend reads a chain from the newest advertisement backward, so it can have read many and still miss an old removal. One that is
-// stale or was away therefore stays stale while it reads, if another backend's checkpoint is higher. The same applies if it has
-// taken the publisher over at a newer checkpoint, and has yet to read the advertisements before that.
-//
-// A backend on a branch that another has left has read less than that backend, whatever their heights. That cannot be shown if the
-// other has never seen its newest advertisement. It is then stale only while it catches up after it was away.
+// The pool waits for longer than that before it reports a removal without a working indexer (see Awaits), so a replica that is merely
+// slow returns no content whose removal has been reported.
 
-type lagKey struct {
+// replicaKey identifies what one backend stores of one publisher.
+type replicaKey struct {
 	backend   string
 	publisher peer.ID
 }
 
-// lag is a number of advertisements that a backend must have read by some time, or else it is stale.
+// lag describes a replica that has read less of its chain than another.
 type lag struct {
-	ads uint64
-	due time.Time
-	// away is when the backend was last away. It is zero if the backend has fallen behind while it was responding.
-	away time.Time
-	// mark and walked are the backend's progress in the last polling round in which another had read further.
-	mark   string
-	walked uint64
+	targets []target // the reports that it has yet to reach, oldest first
+	// stale is true if the oldest target is overdue, and returned if it dates from the backend's last absence. Both are false while
+	// only unresponsive backends are ahead, because no lookup could then get a better answer.
+	stale, returned bool
 }
 
-// outlastsLeader reports whether the lag still applies, although no report shows it any more. The backend that had read further may
-// have lost its disk. One that was away is then still catching up, for as long as it has not moved.
-func (l lag) outlastsLeader(own *admin.CoveredPublisher, now time.Time) bool {
-	return l.isCatchingUp(now) && own.Mark == l.mark && holdings.Walked(own) == l.walked
+// target is the report of a replica that was ahead, and the time at which the frontend first saw it.
+type target struct {
+	report *admin.CoveredPublisher
+	seen   time.Time
 }
 
-// isCatchingUp reports whether the backend has been away so recently that it has not had the time to apply what it has missed.
-func (l lag) isCatchingUp(now time.Time) bool { return now.Sub(l.away) < holdings.StaleAfter }
+func (t target) isOverdue(now time.Time) bool { return now.Sub(t.seen) >= holdings.StaleAfter }
 
-// findLags returns the replicas that have read less of a chain than others, and those of them that make their backend stale.
-// earlier is the first result of the previous polling round.
-func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[lagKey]lag, behind map[lagKey]bool) {
-	lags, behind = make(map[lagKey]lag), make(map[lagKey]bool)
+// leader is the report of a replica that others must keep up with.
+type leader struct {
+	report *admin.CoveredPublisher
+	silent bool
+}
+
+// hasReadLess reports whether the replica of own may miss a removal that the other has applied. The number of advertisements does not
+// always show that, because an indexer reads a chain backward, and can take it over at a checkpoint that it has not reached.
+func hasReadLess(own, other *admin.CoveredPublisher) bool {
+	missesOlderAds := own.Walking && !other.Walking && own.Height < other.Height && own.Mark != other.Mark
+	return holdings.MayMissRemovals(own, other) || missesOlderAds || own.Following && !other.Following
+}
+
+// findLags returns the replicas that have read less of a chain than another. earlier is the result of the previous polling round.
+// A replica on a branch that another has left has read less than all others, whatever their heights.
+func findLags(all []Holdings, earlier map[replicaKey]lag, now time.Time) map[replicaKey]lag {
 	passed := passedReplicas(all)
-	furthest := furthestWalks(all, passed)
-	responding := slices.DeleteFunc(slices.Clone(all), Holdings.isSilent)
-	furthestResponding := furthestWalks(responding, passed)
-	furthestReturned := furthestWalks(slices.DeleteFunc(responding, func(h Holdings) bool { return !h.hasReturned }), passed)
+	leaders := make(map[peer.ID][]leader)
 	for _, h := range all {
 		for i := range h.Coverage.Publishers {
-			own := &h.Coverage.Publishers[i]
-			key := lagKey{h.Backend, own.Publisher}
-			current, known := earlier[key]
-			other := furthestResponding[own.Publisher]
-			if h.wasAway || current.isCatchingUp(now) {
-				other = furthest[own.Publisher] // the backend that applied a removal in the meantime may have failed since
-			}
-			justAway := h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor
-			wasStale := known && !now.Before(current.due)
-			readsOlderAds := (justAway || wasStale) && (isWalkingBelow(own, all, passed) || isFollowing(own, all, passed))
-			missedFork := now.Sub(h.lastAway) < holdings.StaleAfter && mayHaveMissedFork(own, all, passed)
-			lagsDespiteHeight := readsOlderAds || missedFork
-			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !lagsDespiteHeight {
-				if current.outlastsLeader(own, now) {
-					if h.wasAway {
-						current.away = now
-					}
-					lags[key], behind[key] = current, true
-				}
-				continue
-			}
-			ads := holdings.Walked(other)
-			if passed[key] {
-				ads = holdings.Walked(own) + 1
-			}
-			// A backend that returns may only have been cut off from this frontend, so its lead can be old.
-			returned := furthestReturned[own.Publisher]
-			// The other reports can be a few seconds old, so a later round may be the first to show what the backend has missed.
-			if justAway {
-				current = lag{ads: ads, due: now, away: now}
-			} else if h.wasUnwritable || returned != nil && holdings.MayMissRemovals(own, returned) {
-				current.ads, current.due = ads, now
-			} else if !known || holdings.Walked(own) >= current.ads && !lagsDespiteHeight {
-				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
-			}
-			current.mark, current.walked = own.Mark, holdings.Walked(own)
-			lags[key] = current
-			if !now.Before(current.due) {
-				behind[key] = true
+			if p := &h.Coverage.Publishers[i]; !passed[replicaKey{h.Backend, p.Publisher}] {
+				leaders[p.Publisher] = append(leaders[p.Publisher], leader{p, h.silent})
 			}
 		}
 	}
-	return lags, behind
-}
-
-// isWalkingBelow reports whether a replica has yet to read a part of its chain, and another backend's checkpoint is higher. It ignores
-// the passed replicas.
-func isWalkingBelow(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
-	isHigher := func(p admin.CoveredPublisher) bool { return p.Height > own.Height && p.Mark != own.Mark }
-	return own.Walking && anyReplica(own.Publisher, all, passed, isHigher)
-}
-
-// isFollowing reports whether a replica has yet to apply removals that are older than its checkpoint, and another backend has applied
-// them. It ignores the passed replicas.
-func isFollowing(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
-	hasRemovals := func(p admin.CoveredPublisher) bool { return !p.Following && p.Height >= own.Height }
-	return own.Following && anyReplica(own.Publisher, all, passed, hasRemovals)
-}
-
-// mayHaveMissedFork reports whether another backend is at a different advertisement, and has left a branch that the replica does not
-// know to be abandoned. It ignores the passed replicas. It also ignores those without an exact height, because their off-chain content
-// may be an import.
-func mayHaveMissedFork(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
-	isUnknown := func(part string) bool { return !slices.Contains(own.OffChainParts, part) }
-	hasForked := func(p admin.CoveredPublisher) bool {
-		isElsewhere := cmp.Or(p.Passed, p.Mark) != cmp.Or(own.Passed, own.Mark)
-		return p.ExactHeight && isElsewhere && slices.ContainsFunc(p.OffChainParts, isUnknown)
+	lags := make(map[replicaKey]lag)
+	for _, h := range all {
+		for i := range h.Coverage.Publishers {
+			own := &h.Coverage.Publishers[i]
+			key := replicaKey{h.Backend, own.Publisher}
+			isAhead := func(other *admin.CoveredPublisher) bool { return passed[key] || hasReadLess(own, other) }
+			if l := earlier[key].next(leaders[own.Publisher], isAhead, h.lastAway, now); len(l.targets) > 0 {
+				lags[key] = l
+			}
+		}
 	}
-	return anyReplica(own.Publisher, all, passed, hasForked)
+	return lags
 }
 
-// anyReplica reports whether a replica of the publisher satisfies the predicate, and is not among the passed replicas.
-func anyReplica(publisher peer.ID, all []Holdings, passed map[lagKey]bool, matches func(admin.CoveredPublisher) bool) bool {
-	isMatch := func(p admin.CoveredPublisher) bool { return p.Publisher == publisher && matches(p) }
-	return slices.ContainsFunc(all, func(h Holdings) bool {
-		return !passed[lagKey{h.Backend, publisher}] && slices.ContainsFunc(h.Coverage.Publishers, isMatch)
-	})
+// next returns the lag after another polling round. An unresponsive leader sets no targets, but preserves those that exist, so that
+// a missed poll does not restart the clock.
+func (l lag) next(leaders []leader, isAhead func(*admin.CoveredPublisher) bool, lastAway, now time.Time) (next lag) {
+	if !slices.ContainsFunc(leaders, func(other leader) bool { return isAhead(other.report) }) {
+		return lag{}
+	}
+	next.targets = slices.DeleteFunc(slices.Clone(l.targets), func(t target) bool { return !isAhead(t.report) })
+	for len(next.targets) > 1 && next.targets[1].isOverdue(now) {
+		next.targets = next.targets[1:]
+	}
+	for _, other := range leaders {
+		if other.silent || !isAhead(other.report) {
+			continue
+		}
+		if n := len(next.targets); n == 0 || hasReadLess(next.targets[n-1].report, other.report) {
+			next.targets = append(next.targets, target{new(*other.report), now}) // a copy, so that its shard can be freed
+		}
+		oldest := next.targets[0]
+		next.stale, next.returned = oldest.isOverdue(now), oldest.seen.Before(lastAway.Add(holdings.ReturnedFor))
+	}
+	return next
 }
 
-// findStale returns the names of the stale backends in sorted order.
+// findStale returns the sorted names of the backends that lookups should leave out.
 func (c *coverage) findStale() (stale []string) {
 	for _, h := range c.reports {
 		if h.Coverage.Unwritable {
@@ -153,29 +116,29 @@ func (c *coverage) findStale() (stale []string) {
 		if shard == nil {
 			continue
 		}
-		for key := range shard.behind {
-			stale = append(stale, key.backend)
+		for key, l := range shard.lags {
+			if l.stale || l.returned {
+				stale = append(stale, key.backend)
+			}
 		}
 	}
 	return sortedUnion(stale)
 }
 
-func (h Holdings) isSilent() bool { return h.silent }
-
 // passedReplicas returns the replicas that are on a branch which another backend has left; see branch.Known.HasPassed.
-func passedReplicas(all []Holdings) map[lagKey]bool {
-	var passed map[lagKey]bool
+func passedReplicas(all []Holdings) map[replicaKey]bool {
+	var passed map[replicaKey]bool
 	for _, witness := range all {
 		if !witness.known.HasPassedAny() {
 			continue
 		}
 		if passed == nil {
-			passed = make(map[lagKey]bool)
+			passed = make(map[replicaKey]bool)
 		}
 		for _, h := range all {
 			for i := range h.Coverage.Publishers {
 				if p := &h.Coverage.Publishers[i]; witness.known.HasPassed(h.end(p)) {
-					passed[lagKey{h.Backend, p.Publisher}] = true
+					passed[replicaKey{h.Backend, p.Publisher}] = true
 				}
 			}
 		}
@@ -183,26 +146,7 @@ func passedReplicas(all []Holdings) map[lagKey]bool {
 	return passed
 }
 
-// furthestWalks returns, for each publisher, the report of the backend that has read the most of its chain. It ignores the passed
-// replicas.
-func furthestWalks(all []Holdings, passed map[lagKey]bool) map[peer.ID]*admin.CoveredPublisher {
-	furthest := make(map[peer.ID]*admin.CoveredPublisher)
-	for _, h := range all {
-		for i := range h.Coverage.Publishers {
-			p := &h.Coverage.Publishers[i]
-			if passed[lagKey{h.Backend, p.Publisher}] {
-				continue
-			}
-			if best := furthest[p.Publisher]; best == nil || holdings.Walked(p) > holdings.Walked(best) {
-				furthest[p.Publisher] = p
-			}
-		}
-	}
-	return furthest
-}
-
-// dispensableStale returns the names of as many stale backends as lookups can do without. A backend that is stale for one publisher
-// can be the only current replica of another, so it is not left out if another stale backend is then queried without a replacement.
+// dispensableStale returns the names of as many stale backends as lookups can do without.
 func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []string) {
 	if len(c.stale) == 0 {
 		return nil
@@ -215,19 +159,11 @@ func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []s
 	}
 	for _, name := range c.stale {
 		trial := sortedUnion(absent, dispensable, []string{name})
-		if len(trial) < len(all) && c.completeWithout(trial, now) && !c.isNeededAsReplacement(name, trial) {
+		if len(trial) < len(all) && c.completeWithout(trial, now) {
 			dispensable = append(dispensable, name)
 		}
 	}
 	return dispensable
-}
-
-// needsStaleBackend reports whether the other backends do not have all the content of some stale backend that responds and can write.
-func (c *coverage) needsStaleBackend(now time.Time) bool {
-	return slices.ContainsFunc(c.stale, func(name string) bool {
-		works := !slices.Contains(c.silent, name) && !slices.Contains(c.unwritable, name)
-		return works && !c.completeWithout([]string{name}, now)
-	})
 }
 
 // Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if

@@ -2,14 +2,15 @@ package fanout
 
 import (
 	"context"
-	"fmt"
-	"slices"
+	"iter"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/api/admin"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -27,6 +28,7 @@ func TestLagsFindStaleBackends(t *testing.T) {
 	silent := func(b *Holdings) { b.silent = true }
 	restarted := func(b *Holdings) { b.process = "new" }
 	walking := func(b *Holdings) { b.Coverage.Publishers[0].Walking, b.Coverage.Publishers[0].Ahead = true, 2 }
+	following := func(b *Holdings) { b.Coverage.Publishers[0].Following = true }
 	for name, rounds := range map[string][]round{
 		"stuck": {
 			equal,
@@ -45,7 +47,7 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			equal,
 			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
 			{a: "p[..]@3", b: "p[..]@2", want: "b"},
-			{a: "p[..]@4", b: "p[..]@3"},
+			{after: holdings.ReturnedFor, a: "p[..]@4", b: "p[..]@3"},
 		},
 		"returns, and reads newer ads first": {
 			equal,
@@ -54,25 +56,27 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			{after: wait, a: "p[..]@3", b: "p[..]@1", change: walking, want: "b"},
 			{a: "p[..]@5", b: "p[..]@5"},
 		},
-		"returns after the other has lost its disk, and catches up": {
+		"reaches only the oldest of the reports that it has missed": {
 			equal,
-			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
-			{after: wait / 2, a: "q[..]@1", b: "p[..]@1", change: silent, want: "b"},
-			{after: wait / 2, a: "q[..]@1", b: "p[..]@1", want: "b"},
-			{a: "q[..]@1", b: "p[..]@3"},
+			{a: "p[..]@2", b: "p[..]@1"},
+			{after: time.Second, a: "p[..]@3", b: "p[..]@1"},
+			{after: wait, a: "p[..]@3", b: "p[..]@2", want: "b"},
 		},
-		"returns after the other has lost its disk, and cannot catch up": {
+		"reads only newer ads": {
 			equal,
-			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
-			{a: "q[..]@1", b: "p[..]@1", want: "b"},
-			{after: wait, a: "q[..]@1", b: "p[..]@1"},
+			{a: "p[..]@3", b: "p[..]@1", change: walking},
+			{after: wait, a: "p[..]@3", b: "p[..]@1", change: walking, want: "b"},
 		},
-		"reads newer ads first, but was not away": {equal, {a: "p[..]@3", b: "p[..]@1", change: walking}},
-		"the other returns with more": {
+		"has taken over at a checkpoint that it has not reached": {
 			equal,
-			{a: "p[..]@1", b: "p[..]@1", change: silent},
+			{a: "p[..]@3", b: "p[..]@3", change: following},
+			{after: wait, a: "p[..]@4", b: "p[..]@4", change: following, want: "b"},
+		},
+		"the other misses a poll": {
+			equal,
+			{a: "p[..]@1", b: "p[..]@2"},
+			{after: wait, a: "p[..]@1", b: "p[..]@2", change: silent},
 			{a: "p[..]@1", b: "p[..]@2", want: "a"},
-			{a: "p[..]@2", b: "p[..]@3"},
 		},
 		"rolled back between two polls": {
 			{a: "p[..]@3", b: "p[..]@3"},
@@ -88,6 +92,9 @@ func TestLagsFindStaleBackends(t *testing.T) {
 		now := time.Now()
 		for n, r := range rounds {
 			now = now.Add(r.after)
+			if n == 1 {
+				now = now.Add(holdings.ReturnedFor) // all backends are new in the first round
+			}
 			all := []Holdings{replica("a", now, r.a), replica("b", now, r.b)}
 			for i, words := range []string{r.a, r.b} {
 				all[i].Coverage.Publishers[0].Mark = words
@@ -103,104 +110,80 @@ func TestLagsFindStaleBackends(t *testing.T) {
 	}
 }
 
-// TestLookupQueriesAStaleBackendThatReplacesAnother has two stale backends, of which lookups can leave out only one. Backend b is behind
-// on p, and c is behind on q. Only b can confirm the results of c for q, so b must not be the one that is left out.
-func TestLookupQueriesAStaleBackendThatReplacesAnother(t *testing.T) {
-	const record = "q/context/metadata"
+// positioned is an actor whose results are from the advertisement at a given height.
+type positioned struct {
+	*actor
+	height uint64
+}
+
+func (p positioned) Find(ctx context.Context, key multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return func(yield func(find.ProviderResult, error) bool) {
+		for r, err := range p.actor.Find(ctx, key) {
+			r.Position.Height = p.height
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+// TestLookupWithANeededBackendThatLags looks up a record that backend b returns. That backend has read less of p's chain than a, but has
+// the only replica of q.
+func TestLookupWithANeededBackendThatLags(t *testing.T) {
+	const record, long = "p/context/metadata", holdings.StaleAfter
+	type outcome struct{ found, partial bool }
 	for _, c := range []struct {
-		name string
-		atB  []string // the results of b; c always returns the record
-		want []string
+		name   string
+		lag    time.Duration
+		a, c   string   // the reports of the other backends
+		atA    []string // the response of a
+		height uint64   // of b's result
+		above  uint64   // the number of advertisements that b has applied beyond its checkpoint
+		want   outcome
 	}{
-		{name: "both have the record", atB: []string{record}, want: []string{record}},
-		{name: "b has removed the record"},
+		{name: "b has just joined", a: "p[..]@5", want: outcome{found: true}},
+		{name: "a has removed the record", lag: long, a: "p[..]@5", height: 5, want: outcome{partial: true}},
+		{name: "a has the record", lag: long, a: "p[..]@5", atA: []string{record}, want: outcome{found: true}},
+		{name: "a fails", lag: long, a: "p[..]@5", atA: []string{"fail"}, want: outcome{found: true}},
+		{name: "a has only the newer content", lag: long, a: "p[x..]@5", want: outcome{found: true}},
+		{name: "b has applied more", lag: long, a: "p[..]@5", above: 1, want: outcome{found: true}},
+		{name: "the record is newer than the reports", lag: long, a: "p[..]@5", height: 6, want: outcome{found: true}},
+		{name: "a is left out, and has the record", lag: long, a: "p[..]@5 r[..]@1", c: "r[..]@1", atA: []string{record},
+			want: outcome{found: true}},
+		{name: "a is left out, and has removed the record", lag: long, a: "p[..]@5 r[..]@1", c: "r[..]@1", want: outcome{partial: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			f := New(Config{Backends: []Backend{
-				{Name: "a", Finder: &actor{}}, {Name: "b", Finder: &actor{steps: c.atB}}, {Name: "c", Finder: &actor{steps: []string{record}}},
-			}})
-			now := time.Now()
-			all := []Holdings{replica("a", now, "p[..]@1"), replica("b", now, "p[..]@1 q[..]@1"), replica("c", now, "q[..]@1")}
-			qAtB, qAtC := &all[1].Coverage.Publishers[1], &all[2].Coverage.Publishers[0]
-			qAtB.Publisher, qAtC.Publisher = peerNamed("q"), peerNamed("q") // the provider of the record
-			all[0].Coverage.Publishers[0].Ahead, qAtB.Ahead = 1, 1
-			f.SetHoldings(all)
-			if got := strings.Join(f.coverage.Load().stale, " "); got != "b c" {
-				t.Fatalf("got the stale backends %q, want b and c", got)
-			}
-
-			var got []string
-			for r, err := range f.Find(t.Context(), mh) {
-				if err != nil {
-					t.Fatalf("got %v, want a complete answer", err)
+			synctest.Test(t, func(t *testing.T) {
+				f := New(Config{Backends: []Backend{
+					{Name: "a", Finder: &actor{steps: c.atA}},
+					{Name: "b", Finder: positioned{&actor{steps: []string{record}}, c.height}},
+					{Name: "c", Finder: &actor{}},
+				}})
+				for _, pause := range []time.Duration{0, c.lag} {
+					time.Sleep(pause)
+					now := time.Now()
+					all := []Holdings{replica("a", now, c.a), replica("b", now, "p[..]@5 q[..]@1"), replica("c", now, c.c)}
+					atA, atB := &all[0].Coverage.Publishers[0], &all[1].Coverage.Publishers[0]
+					atA.Publisher, atB.Publisher = peerNamed("p"), peerNamed("p") // the provider of the record
+					atA.Ahead, atB.Above = 2, c.above
+					if c.c != "" {
+						all[2].Coverage.Publishers[0].Ahead = 1
+					}
+					f.SetHoldings(all)
 				}
-				got = append(got, formatResult(r))
-			}
-			if !slices.Equal(got, c.want) {
-				t.Errorf("got %q, want %q", got, c.want)
-			}
-		})
-	}
-}
 
-// TestLookupFindsContentOfOwnersThatSeemToLag ends a partition of the machine that runs the frontend and backend a. That backend has only
-// the start of the chain, but its report is the first to show the newest advertisement.
-func TestLookupFindsContentOfOwnersThatSeemToLag(t *testing.T) {
-	const record = "p/context/metadata"
-	owner := &actor{steps: []string{record}}
-	f := New(Config{Backends: []Backend{{Name: "a", Finder: &actor{}}, {Name: "b", Finder: owner}, {Name: "c", Finder: owner}}})
-	for _, cutOff := range []bool{true, false} {
-		now := time.Now()
-		all := []Holdings{replica("a", now, "p[..x]@9"), replica("b", now, "p[..]@9"), replica("c", now, "p[..]@9")}
-		for _, h := range all {
-			h.Coverage.Publishers[0].Publisher = peerNamed("p") // the provider of the record
-		}
-		holder := &all[0].Coverage.Publishers[0]
-		holder.Role, holder.EndHeight, holder.Ahead = admin.RoleHolder, 5, 1
-		all[1].silent, all[2].silent = cutOff, cutOff
-		f.SetHoldings(all)
-	}
-	var got []string
-	for r, err := range f.Find(t.Context(), mh) {
-		if err != nil {
-			t.Fatalf("got %v, want a complete answer", err)
-		}
-		got = append(got, formatResult(r))
-	}
-	if !slices.Equal(got, []string{record}) {
-		t.Errorf("got %q, want %q", got, record)
-	}
-}
-
-// owning is a teller that is not frozen, and whose checkpoint changes with its height.
-type owning struct{ *teller }
-
-func (o owning) Coverage(context.Context) (admin.Coverage, error) {
-	c := replica("", time.Time{}, *o.holds.Load()).Coverage
-	c.Publishers[0].Mark = fmt.Sprint(c.Publishers[0].Height)
-	return c, nil
-}
-
-// TestStartWaitsForANeededBackendThatLags starts a frontend while the report of b is slightly older than that of a. If only b has the
-// start of the chain, lookups must not be served while b is considered stale, because they would withhold its results.
-func TestStartWaitsForANeededBackendThatLags(t *testing.T) {
-	for _, c := range []struct {
-		a, b string
-		want time.Duration
-	}{
-		{"p[x..]@3", "p[..]@2", holdingsEvery},
-		{"p[x..]@3", "p[..]@3", 0},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			b, start := tells(c.b), time.Now()
-			f := New(Config{Backends: []Backend{{"a", &actor{}, owning{tells(c.a)}}, {"b", &actor{}, owning{b}}}})
-			go f.FollowHoldings(t.Context(), nil)
-			synctest.Wait()
-			b.holds.Store(new("p[..]@3"))
-			f.AwaitHoldings(t.Context())
-			if waited, stale := time.Since(start), f.coverage.Load().stale; waited != c.want || len(stale) > 0 {
-				t.Errorf("a has %s, b has %s: waited %v, and %v is stale; want %v and none", c.a, c.b, waited, stale, c.want)
-			}
+				var got outcome
+				for _, err := range f.Find(t.Context(), mh) {
+					got.found, got.partial = got.found || err == nil, err != nil
+				}
+				if got != c.want {
+					t.Errorf("Find: got %+v, want %+v", got, c.want)
+				}
+				batch, err := f.FindBatch(t.Context(), []multihash.Multihash{mh})
+				if got = (outcome{len(batch.Results) > 0, len(batch.Missing) > 0}); err != nil || got != c.want {
+					t.Errorf("FindBatch: got %+v and %v, want %+v", got, err, c.want)
+				}
+			})
 		})
 	}
 }

@@ -41,14 +41,10 @@ const (
 	RelayedAfter = time.Minute
 	// StalledAfter is how long a commit may wait for the disk before the indexer reports that it is unwritable.
 	StalledAfter = 10 * time.Second
-	// UnwritableFor is how long the coverage report says that an indexer is unwritable, after the indexer has last found that it is.
-	UnwritableFor = 6 * time.Second
 	// ReturnedFor is how long after an indexer's return frontends assume that it has missed whatever it lags by.
 	ReturnedFor = 6 * time.Second
-	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
+	// StaleAfter is how long a replica may lag behind another before frontends stop using it.
 	StaleAfter = 30 * time.Second
-	// CatchUpWithin is how long a new owner waits for its first sync with a publisher before it copies the older content anyway.
-	CatchUpWithin = 42 * time.Second
 	// UnreplicatedAfter is how long content may be on only one indexer before the assigner durably records that. The assigner
 	// checks this every UnreplicatedEvery.
 	UnreplicatedAfter = 10 * time.Second
@@ -62,12 +58,10 @@ const (
 	// Frontends compare a failed indexer's report of the previous round, and that report has every advertisement that the
 	// pool has reported. The content is therefore found, or the miss is inconclusive.
 	_ = uint64(ReportedAfter - (SyncedWithin + WatchedFor + noticedWithin + PollEvery + PollWithin))
-	// Frontends stop querying an indexer that lags or cannot write before the pool reports a removal that it has missed.
-	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
-	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
-	// If one daemon has seen that an indexer cannot write, all frontends see it.
-	_ = uint64(UnwritableFor - noticedWithin)
-	// Within that time, a polling round shows all that the others had applied when the indexer returned.
+	// Frontends stop using a replica that lags before the pool reports a removal without it. If the pool has not waited because of
+	// a fault, they still do so within a minute.
+	_ = uint64(min(RelayedAfter, time.Minute) - (noticedWithin + StaleAfter + noticedWithin))
+	// Within ReturnedFor, a polling round shows all that the others had applied when the indexer returned.
 	_ = uint64(ReturnedFor - (SyncedWithin + CoverageAge + PollEvery))
 	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
 	_ = uint64(ReportedAfter - (usualSync + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
@@ -77,8 +71,6 @@ const (
 	_ = uint64(ReleaseNoticeDelay - noticedWithin)
 	// Frontends stop relying on an indexer's misses before it reports lost content as not found.
 	_ = uint64(IncompleteNoticeDelay - noticedWithin)
-	// Frontends stop querying a new owner that lags before it copies content that may have been removed.
-	_ = uint64(CatchUpWithin - (noticedWithin + StaleAfter + noticedWithin))
 	// A report stays valid until the next one arrives, even if one poll fails.
 	_ = uint64(ReliedOn - (2*PollEvery + PollWithin))
 )
