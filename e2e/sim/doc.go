@@ -5,7 +5,8 @@
 // outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check eight properties:
 //
 //  1. Content that was reported as indexed is never "not found".
-//  2. Content whose removal was reported as indexed is never returned, once caches have expired.
+//  2. Content whose removal was reported as indexed is never returned, once caches have expired. A fault allows it for a minute
+//     (removals_test.go).
 //  3. No drain, move or cleanup loses content that was findable.
 //  4. If health is ok in a replicated pool, the loss of any one machine or zone is invisible after 5 seconds.
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.

@@ -44,11 +44,11 @@ func (w *world) noteFaults() {
 			h.started, h.downAt = m.proc.started, make(map[*ad]bool)
 		}
 		var state faultState
-		if w.faultlessSince.IsZero() {
+		if !w.mustServe(time.Now()) {
 			state = m.currentFaults()
 		}
 		if m.proc != nil && m.proc.started.After(h.started) {
-			if w.faultlessSince.IsZero() || m.proc.started.Before(w.faultlessSince) {
+			if !w.mustServe(m.proc.started) {
 				h.changed, h.state.down = m.proc.started, false
 			}
 			h.started = m.proc.started
