@@ -233,7 +233,7 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 				mh := r.multihashes[0]
 				s.outcomes[r] = cmp.Or(outcomes[string(mh)], notFound)
 				for _, result := range results[string(mh)] {
-					if result.Provider.ID == r.publisher.id && string(result.ContextID) == r.name {
+					if result.Provider.ID == r.provider().id && string(result.ContextID) == r.contextID() {
 						s.outcomes[r] = found
 						s.metadata[r] = result.Metadata
 					}

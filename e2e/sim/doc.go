@@ -65,6 +65,9 @@
 //
 //	publish P N            advertise N new contexts
 //	stream P D             advertise one every D, until "heal" or "settle"
+//	extend P K             add multihashes to a context
+//	reuse P K              add multihashes to a context that was removed
+//	share P OTHER          advertise a new context for another publisher's provider; the pool then runs with --any-publisher
 //	withdraw P K           remove a context
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another

@@ -34,7 +34,9 @@ func (w *world) expire(p *publisher) {
 	}
 	var stored []*record
 	w.locked(func() {
-		stored = slices.DeleteFunc(p.live(), func(r *record) bool { return !r.visible() || len(w.holders(r)) == 0 })
+		stored = slices.DeleteFunc(p.live(), func(r *record) bool {
+			return !r.visible() || len(w.holders(r)) == 0 || len(r.provider().agents) > 0
+		})
 	})
 
 	w.idle(hiddenAfter)

@@ -335,6 +335,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	cfg.Find, cfg.Ingest, cfg.Admin = p.host.Listen(findPort), p.host.Listen(ingestPort), p.host.Listen(adminPort)
 	cfg.Access = admin.Access{Insecure: true}
 	cfg.AssignedOnly, cfg.AllowPrivate = true, true
+	cfg.AnyPublisher = m.w.shape.anyPublisher
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
 	}

@@ -49,10 +49,12 @@ type ad struct {
 	skippedAt []*machine
 }
 
-// record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.
+// record is the content of one advertisement. It is added once, may be updated, and is removed at most once.
 type record struct {
 	publisher   *publisher
-	name        string // the record's name in logs, which is also its context ID
+	name        string     // the record's name in logs
+	context     string     // its context ID, if that is not its name
+	onBehalfOf  *publisher // its provider, if that is not its publisher
 	multihashes []multihash.Multihash
 	entries     cid.Cid
 	metadata    []byte // from the most recent advertisement
@@ -149,11 +151,15 @@ func (a *ad) reportedBefore(t time.Time) bool {
 }
 
 // visible reports whether lookups must return the record if the pool has it. Indexers hide the records of publishers that are blocked,
-// or that have been dead for a week.
+// or that have been dead for a week. If a provider has several publishers, each indexer goes by the one that it has last heard from.
 func (r *record) visible() bool {
-	p := r.publisher
-	inactive := p.returning || p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
-	return r.removal == nil && !r.unspecified && !p.blocked && !inactive
+	p := r.provider()
+	inactive := p.isInactive() || slices.ContainsFunc(p.agents, (*publisher).isInactive)
+	return r.removal == nil && !r.unspecified && !p.blocked && !r.publisher.blocked && !inactive
+}
+
+func (p *publisher) isInactive() bool {
+	return p.returning || p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
 }
 
 // judge checks the outcome of a lookup that was sent to a frontend at the given time.
@@ -161,8 +167,8 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 	w.reviewExcuses(f, r, sent, got)
 	uncached := sent.Add(-fanout.DefaultCacheFor)
 	switch {
-	case got == found && w.mustHide(f, r.publisher, sent):
-		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.publisher.block.since), w.holders(r))
+	case got == found && w.mustHide(f, r.provider(), sent):
+		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.provider().block.since), w.holders(r))
 		w.report(violation{property: blockedIsHidden, record: r, machine: f, text: text})
 	case got == notFound && r.visible() && r.added.reportedBefore(sent):
 		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
@@ -196,7 +202,7 @@ func (m *machine) noteContent() {
 		for range m.proc.indexer.Finder().Find(context.Background(), r.multihashes[0]) {
 			return false
 		}
-		return !r.publisher.blocked && !(m.damaged && slices.Contains(m.content, r))
+		return !r.provider().blocked && !(m.damaged && slices.Contains(m.content, r))
 	})
 }
 

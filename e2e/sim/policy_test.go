@@ -49,11 +49,11 @@ func (w *world) allowInPool(p *publisher) error {
 	var mustBeGone []*record
 	w.locked(func() {
 		for _, r := range w.records {
-			if r.publisher != p || !p.deleted {
+			if r.provider() != p || !p.deleted {
 				continue
 			}
 			r.unspecified = true // a new replica may fetch it from the publisher again
-			if p.host == nil && p.block != nil && p.block.deletes && len(w.witnessesOf(p.block)) > 0 {
+			if r.publisher.host == nil && p.block != nil && p.block.deletes && len(w.witnessesOf(p.block)) > 0 {
 				mustBeGone = append(mustBeGone, r)
 			}
 		}

@@ -46,6 +46,8 @@ type publisher struct {
 	stopAnnounces func()
 	stopStream    func()
 
+	agents []*publisher // the other publishers that have advertised for its provider
+
 	chain []*ad // oldest first
 	delay time.Duration
 	// The keys of this map are the blocks that the publisher withholds. Each value is the address of the one indexer that can still
@@ -209,7 +211,13 @@ func (p *publisher) announce() {
 // add appends an advertisement for a new context with the given number of multihashes, but does not announce it. If there are several
 // multihashes, they are split into two entry chunks.
 func (p *publisher) add(multihashes int) *record {
-	r := &record{publisher: p, name: fmt.Sprintf("%s/%d", p.name, len(p.w.records)+1), metadata: bitswap}
+	return p.advertise(&record{metadata: bitswap}, multihashes)
+}
+
+// advertise is like add, for a record whose context, provider and metadata the caller has chosen.
+func (p *publisher) advertise(r *record, multihashes int) *record {
+	r.publisher = p
+	r.name = fmt.Sprintf("%s/%d", p.name, len(p.w.records)+1)
 	for n := range multihashes {
 		r.multihashes = append(r.multihashes, digest(fmt.Sprint(r.name, " ", n)))
 	}
@@ -241,7 +249,11 @@ func (p *publisher) stream(interval time.Duration) {
 // withdraw advertises the removal of a context.
 func (p *publisher) withdraw(r *record) {
 	removal := p.push(r, schema.Advertisement{Entries: schema.NoEntries, IsRm: true})
-	p.w.locked(func() { r.removal, r.removedFrom = removal, p.w.holders(r) })
+	p.w.locked(func() {
+		for _, r := range p.w.inContextOf(r) {
+			r.removal, r.removedFrom = removal, p.w.holders(r)
+		}
+	})
 }
 
 // update advertises new metadata for a context.
@@ -252,19 +264,21 @@ func (p *publisher) update(r *record) {
 	}
 	update := p.push(r, schema.Advertisement{Entries: schema.NoEntries, Metadata: metadata})
 	p.w.locked(func() {
-		r.update = update
-		r.metadata = metadata
+		for _, r := range p.w.inContextOf(r) {
+			r.update = update
+			r.metadata = metadata
+		}
 	})
 }
 
 // push completes and signs an advertisement about a record, and makes it the head.
 func (p *publisher) push(r *record, content schema.Advertisement) *ad {
 	content.PreviousID = p.head()
-	content.Provider = cmp.Or(content.Provider, p.id.String())
+	content.Provider = cmp.Or(content.Provider, cmp.Or(r.onBehalfOf, p).id.String())
 	if content.Addresses == nil {
 		content.Addresses = []string{"/dns/" + p.name + ".example.com/tcp/443/https"}
 	}
-	content.ContextID = []byte(r.name)
+	content.ContextID = []byte(r.contextID())
 	p.w.must(content.Sign(p.key))
 	block, err := content.Encode(schema.DagCBOR)
 	p.w.must(err)

@@ -22,6 +22,8 @@ type shape struct {
 	seed uint64
 	// If stopped is set, the test starts the daemons itself. If unobserved is set, no clients run in the background.
 	stopped, unobserved bool
+	// anyPublisher sets --any-publisher. A script has it if it has the step "share".
+	anyPublisher bool
 	// poolFile makes the assigners read the pool's initial indexers from a file.
 	poolFile bool
 	// uncached disables the indexers' cache of recent blocks. Replicas must then repair every difference by merging their stores, as
@@ -119,6 +121,7 @@ func (s script) String() string {
 
 // play runs the script until it ends or finds a new bug.
 func (s script) play(t *testing.T) *world {
+	s.shape.anyPublisher = slices.ContainsFunc(s.steps, func(step string) bool { return strings.HasPrefix(step, "share ") })
 	return simulate(t, s.shape, func(w *world) {
 		w.locked(func() { w.verdicts.enabled = true })
 		for _, step := range s.steps {

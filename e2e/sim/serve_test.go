@@ -47,7 +47,7 @@ type serveFlags struct {
 
 // poolSettings returns the settings with which the pool is created.
 func (w *world) poolSettings() node.Settings {
-	return node.Settings{Replication: w.shape.replicas, Grace: serveGrace, AllowPrivate: true}
+	return node.Settings{Replication: w.shape.replicas, Grace: serveGrace, AllowPrivate: true, AnyPublisher: w.shape.anyPublisher}
 }
 
 // sharedTokenFile returns the path of the token that all machines use if they have the same settings.
@@ -139,7 +139,7 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	defer public.Close()
 	defer poolPort.Close()
 	isSet := func(flag string) bool {
-		return flags.settings.Replication > 0 && slices.Contains([]string{"replication", "grace", "allow-private"}, flag)
+		return flags.settings.Replication > 0 && slices.Contains([]string{"replication", "grace", "allow-private", "any-publisher"}, flag)
 	}
 	member, err := membership.Open(signaled, membership.Config{
 		Host:       host.Host{Simulated: p.host},

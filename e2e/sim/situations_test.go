@@ -135,13 +135,15 @@ func (m *machine) hasMissedFork(p *publisher) bool {
 }
 
 // dependsOn reports whether the frontend cannot do without an indexer that still has a removed record. It can if the indexers that it
-// reaches, and that have applied the removal, have all of the stale indexer's other content of that publisher.
+// reaches, and that have applied the removal, have all of the stale indexer's other content of that publisher. Results do not name
+// their publisher, so if that is not the record's provider, they must have its content of all publishers.
 func (f *machine) dependsOn(stale *machine, removed *record) bool {
 	current := slices.DeleteFunc(f.w.members(), func(m *machine) bool {
 		return !f.hasReachedFor(m, polledWithin) || !m.isSound() || !m.isWritable() || !m.hasApplied(removed.removal)
 	})
 	others := slices.DeleteFunc(slices.Clone(f.w.records), func(r *record) bool {
-		return r.publisher != removed.publisher || r.removal != nil || !stale.has(r)
+		isUnrelated := r.publisher != removed.publisher && removed.provider() == removed.publisher
+		return isUnrelated || r.removal != nil || !stale.has(r)
 	})
 	if len(others) == 0 { // only an indexer that had the record shows that there is no other content
 		return !slices.ContainsFunc(current, func(m *machine) bool { return slices.Contains(removed.removedFrom, m) })

@@ -33,6 +33,7 @@ func (w *world) do(text string) {
 		w.wakeClients()
 		w.locked(func() {
 			w.steps++
+			w.noteRejections()
 			w.noteFaults()
 			for _, m := range w.machines {
 				if m.member && w.isImpaired(m) {
@@ -136,6 +137,19 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 			p.add(3)
 		}
 		p.announce()
+	case "extend":
+		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
+			p.addToContextOf(r)
+			p.announce()
+		}
+	case "reuse":
+		if r := fromEnd(p.reusable(), w.number(args[0])); r != nil {
+			p.addToContextOf(r)
+			p.announce()
+		}
+	case "share":
+		p.addOnBehalfOf(w.publisher(args[0]))
+		p.announce()
 	case "stream":
 		p.stream(w.duration(args[0]))
 	case "withdraw":
@@ -220,8 +234,10 @@ func (p *publisher) fork(forgotten int) {
 		f.abandoned = p.chain[kept:]
 		for _, a := range f.abandoned {
 			p.blocks.Delete(a.cid)
-			if a != a.record.added {
-				a.record.unspecified = true
+			for _, r := range p.w.records {
+				if a == r.update || a == r.removal {
+					r.unspecified = true
+				}
 			}
 		}
 		p.chain = slices.Clip(p.chain[:kept])
