@@ -107,6 +107,9 @@ func joinNames(names []ChainID) (name ChainID) {
 
 // Leave returns rs with the positions in (forkPos, lastPos] marked as an abandoned branch. The chain continues at
 // nextPos. branchName identifies the branch's content, and is zero if this store may be missing some of that content.
+//
+// The branch can enclose older ones. Its name then covers their content too, but their names are also kept, because a replica that has
+// not seen this fork still reports them.
 func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Runs {
 	kept := rs.Before(forkPos+1, lastPos)
 	if forkPos >= lastPos {
@@ -115,15 +118,25 @@ func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Run
 	left := append(kept.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
 	// The branch's name is stored in a separate Run. That Run needs an unused position between the end of the branch
 	// and the next ad.
-	branchName = joinNames(append(rs[len(kept):].LeftNames(), branchName))
+	enclosed := rs[len(kept):].LeftNames()
+	branchName = joinNames(append(enclosed, branchName))
 	if branchName != (ChainID{}) && lastPos+1 < nextPos {
 		left = append(left, Run{Pos: lastPos + 1, lastPos: lastPos + 1, Place: Place{Chain: branchName}})
+	}
+	pos := lastPos + 2
+	for _, name := range enclosed[:min(len(enclosed), maxBranchNames)] {
+		if name != (ChainID{}) && pos+1 < nextPos {
+			left = append(left.makeRoom(2),
+				Run{Pos: pos, lastPos: pos, Place: Place{Chain: abandonedBranch}},
+				Run{Pos: pos + 1, lastPos: pos + 1, Place: Place{Chain: name}})
+			pos += 2
+		}
 	}
 	return left
 }
 
-// maxBranchNames limits the number of branch names that WithLeft stores. If there are more, WithLeft combines them into
-// one name.
+// maxBranchNames limits the number of branch names that Leave keeps, and that WithLeft stores. If there are more, WithLeft
+// combines them into one name.
 const maxBranchNames = 64
 
 // WithLeft returns rs with an abandoned branch added for each name. It is for branches whose real positions are
