@@ -20,7 +20,7 @@ const (
 	// forkDuringBacklog means that an indexer fails after it has applied advertisements beyond its checkpoint, and the chain has forked
 	// to a shorter branch. Its last report only counts those advertisements, so they may be newer than what the other replica has.
 	forkDuringBacklog knownLimit = "fork-during-backlog"
-	// unnoticedDamage means that a remaining indexer had a damaged file that it had not read yet.
+	// unnoticedDamage means that a remaining indexer had a damaged file that it had not read yet, and thus fails too.
 	unnoticedDamage knownLimit = "unnoticed-damage"
 )
 
@@ -120,10 +120,7 @@ func (w *world) explainOptimism(f *machine, lost []*machine) knownLimit {
 		}
 	}
 	for _, m := range w.running(indexerKind) {
-		sharesContent := func(r *record) bool {
-			return slices.ContainsFunc(lost, func(other *machine) bool { return other.has(r) })
-		}
-		if m.member && !slices.Contains(lost, m) && m.hasDamagedFile() && slices.ContainsFunc(m.content, sharesContent) {
+		if m.member && !slices.Contains(lost, m) && m.hasDamagedFile() {
 			return unnoticedDamage
 		}
 	}
