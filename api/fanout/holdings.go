@@ -133,6 +133,8 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 		p.EndHeight = q.EndHeight // the assigner does not know it
 		if holdings.Progress(q) > holdings.Progress(p) {
 			*p = *q
+		} else if q.Mark == p.Mark && q.Above == p.Above && q.Unsure == p.Unsure {
+			p.Gaps, p.More, p.Ahead = q.Gaps, q.More, q.Ahead // nor does it know which advertisements are missing
 		}
 	}
 	return h
