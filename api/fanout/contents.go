@@ -44,7 +44,7 @@ type holding struct {
 func (h Holdings) content() []holdings.Replica {
 	content := holdings.ReplicasOf(h.Coverage, h.known)
 	for i := range content {
-		content[i].Rough = h.Rough
+		content[i].FromAssigner = h.Rough
 	}
 	return content
 }
@@ -113,7 +113,7 @@ func (c *contents) verdictOn(key string, unresponsive []string) verdict {
 	}
 	v := make(verdict, len(unresponsive))
 	for i, name := range unresponsive {
-		v[i].frozen = c.isCovered(c.frozen[name], unresponsive, holdings.FinalContent)
+		v[i].frozen = c.isCovered(c.frozen[name], unresponsive, holdings.ReportedContent)
 		v[i].replicated = c.isCovered(c.replicated[name], unresponsive, holdings.ConfirmedContent)
 	}
 	if len(c.verdicts) == maxVerdicts {

@@ -36,7 +36,7 @@ func (r *replacement) isCompleteWithout(absent []string) bool {
 			others = append(others, h.Replica)
 		}
 	}
-	return len(others) > 0 && holdings.Contains(others, r.stale) && (r.stale.Above == 0 || holdings.Continues(others, r.stale))
+	return len(others) > 0 && holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
 }
 
 // findReplacements returns the replacement of each stale replica that has one.

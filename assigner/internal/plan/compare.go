@@ -42,11 +42,11 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
 			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared, ExtraAds: h.extraAds, HasExtraAds: h.hasExtraAds,
 		},
-		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
+		Frozen: ix.Frozen, FromAssigner: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
 		Plain: ix.Plain, TookOver: h.Continued != "",
-		Current: h.Current, Pending: h.Pending > 0, Stalled: h.Stalled, Loose: h.Loose,
-		GivenUp: h.GivenUp, Compares: ix.Compares, RetriedAds: uint64(max(h.Pending, 0)),
+		Current: h.Current, Stalled: h.Stalled, HasOnlyTail: h.Loose && (h.Pending <= 0 || h.Stalled),
+		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)),
 	}
 	if !ix.Plain {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height).WithBeyond(h.beyondGap)

@@ -23,8 +23,8 @@ func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, require
 		}
 	}
 	needed := (&Seen{Facts: departed}).Replica(role)
-	needed.Rough = false
-	scope := holdings.FinalContent
+	needed.FromAssigner = false // its own ranges suffice, unless Top shows content beyond them
+	scope := holdings.ReportedContent
 	if role.Role == admin.RoleOwner && slices.ContainsFunc(role.Ranges, func(r admin.Range) bool { return r.To == "" }) {
 		scope = holdings.ConfirmedContent
 	}

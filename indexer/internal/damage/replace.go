@@ -112,7 +112,7 @@ func CheckMappedContent(ctx context.Context, hc *http.Client, self peer.ID, pool
 		}
 	}
 	for _, needed := range holdings.ReplicasOf(own, nil) {
-		if len(others[needed.Publisher]) == 0 || !holdings.Contains(others[needed.Publisher], needed) {
+		if len(others[needed.Publisher]) == 0 || !holdings.Compare(others[needed.Publisher], needed, holdings.ReportedContent, 1).Enough() {
 			return errors.Join(fmt.Errorf("no sound replica has all content of %s", needed.Publisher), askErr)
 		}
 	}

@@ -117,7 +117,7 @@ func (r *Restorer) chooseSources(own admin.Coverage, members []member, allAnswer
 			whole.Ranges = []admin.Range{{}}
 			needed.CoveredPublisher = &whole
 		}
-		from.contain = holdings.Contains(complete, needed) && (needed.Above == 0 || holdings.Continues(complete, needed))
+		from.contain = holdings.Compare(complete, needed, holdings.ReportedContent, 1).Enough()
 		chosen[needed.Publisher] = from
 	}
 	return chosen

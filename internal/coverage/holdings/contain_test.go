@@ -27,7 +27,7 @@ func TestCompareNamesTheCause(t *testing.T) {
 		"damaged":               {func(_, o *Replica) { o.Damaged = true }, Damaged, Damaged},
 		"unavailable":           {func(_, o *Replica) { o.Unavailable = true }, Unavailable, Unavailable},
 		"no progress reported":  {func(_, o *Replica) { o.Plain, o.Current, o.Ranges = true, false, nil }, Unknown, Unknown},
-		"after a handoff":       {func(n, o *Replica) { n.Rough, o.Ranges = true, spans("3-") }, Incomplete, Incomplete},
+		"after a handoff":       {func(n, o *Replica) { n.FromAssigner, o.Ranges = true, spans("3-") }, Incomplete, Incomplete},
 		"leaving":               {func(_, o *Replica) { o.Leaving = true }, TooFew, TooFew},
 		"only its own range": {func(n, o *Replica) {
 			n.Role, n.Ranges, o.Ranges = admin.RoleHolder, spans("2-3"), spans("2-3 3-")
@@ -81,30 +81,29 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 	holder := replica(admin.RoleHolder, "-4", 9, 0)
 	holder.EndHeight = 4
 	for name, tc := range map[string]struct {
-		other                  Replica
-		forLookups, forRepairs bool
+		other                    Replica
+		forLookups, forDeletions bool
 	}{
-		"it has the content and the removals": {replica(admin.RoleOwner, "-", 5, 4), true, true},
-		"it has not read all removals":        {replica(admin.RoleOwner, "-", 5, 3), true, false},
-		"it has not reached the end":          {replica(admin.RoleOwner, "-", 3, 6), false, false},
+		"it has reached the holder's checkpoint": {replica(admin.RoleOwner, "-", 9, 0), true, true},
+		"it has not read all removals":           {replica(admin.RoleOwner, "-", 5, 3), true, false},
+		"it has not reached the end":             {replica(admin.RoleOwner, "-", 3, 6), false, false},
 	} {
-		if got := Compare([]Replica{tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.forLookups {
-			t.Errorf("%s: got %v for lookups, want %v", name, got, tc.forLookups)
-		}
-		if got := Contains([]Replica{tc.other}, holder); got != tc.forRepairs {
-			t.Errorf("%s: got %v for repairs, want %v", name, got, tc.forRepairs)
+		for scope, want := range map[Scope]bool{ConfirmedContent: tc.forLookups, AllContent: tc.forDeletions} {
+			if got := Compare([]Replica{tc.other}, holder, scope, 1).Enough(); got != want {
+				t.Errorf("%s, in scope %d: got %v, want %v", name, scope, got, want)
+			}
 		}
 	}
 }
 
 // The holder's range ends at the second advertisement, and it has also applied the sixth. Its EndHeight is therefore 6, but it must not
 // replace an indexer that has the first four.
-func TestContainsIgnoresTheContentBeyondAHoldersRanges(t *testing.T) {
+func TestCompareIgnoresTheContentBeyondAHoldersRanges(t *testing.T) {
 	replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{
 		{Role: admin.RoleHolder, Ranges: spans("-2"), Mark: "2", Height: 9, ExactHeight: true, EndHeight: 6, Also: []string{"6"}},
 		{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "4", Height: 4, ExactHeight: true},
 	}}, nil)
-	if Contains(replicas[:1], replicas[1]) {
+	if Compare(replicas[:1], replicas[1], ReportedContent, 1).Enough() {
 		t.Error("the holder replaces an owner that has the third and fourth advertisements")
 	}
 }
@@ -151,7 +150,7 @@ func TestCompareReplacesAHolderWhoseExtraAdsAreMatched(t *testing.T) {
 			{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "10", Height: 10, Above: 1, BeyondGap: "13", HasExtraAds: []string{matched}},
 			{Role: admin.RoleHolder, Ranges: spans("-10"), Mark: "10", Height: 13, Also: []string{"13"}, ExtraAds: "digest"},
 		}}, nil)
-		for scope, want := range map[Scope]bool{ConfirmedContent: forLookups, CheckpointedContent: false, AllContent: false} {
+		for scope, want := range map[Scope]bool{ConfirmedContent: forLookups, ReportedContent: forLookups, AllContent: false} {
 			if got := Compare(replicas[:1], replicas[1], scope, 1).Enough(); got != want {
 				t.Errorf("after matching %s, in scope %d: got %v, want %v", matched, scope, got, want)
 			}
@@ -164,7 +163,7 @@ func TestCompareDetectsDifferentAdsBeyondTheCheckpoint(t *testing.T) {
 	owner := func(p admin.CoveredPublisher) Replica {
 		p.Role, p.Ranges, p.Mark = admin.RoleOwner, spans("-"), fmt.Sprint(p.Height)
 		end := branch.EndOf("", p.Ranges, p.Mark, "", p.Height).WithBeyond(p.BeyondGap)
-		return Replica{CoveredPublisher: &p, End: end, Known: branch.Known{{Ad: "5"}: true}}
+		return Replica{CoveredPublisher: &p, End: end, PendingAds: p.Ahead - p.Above, Known: branch.Known{{Ad: "5"}: true}}
 	}
 	// withGap returns a replica that cannot read the advertisements 6 and 7. It has read three more, and has applied two of them.
 	withGap := func(pending, newestApplied string) Replica {

@@ -5,16 +5,15 @@ import "github.com/signpost-index/signpost/api/admin"
 // This file chooses the cause that Compare returns. Nothing here affects the number of replicas.
 
 // explainOffChain explains why the others lack needed's off-chain content.
-func (c comparison) explainOffChain() Result {
+func (c *comparison) explainOffChain() Result {
 	result := Result{Cause: OffChain}
 	for i := range c.others {
 		r := &c.others[i]
 		switch {
-		case r.Leaving:
-		case OffChainCovered(c.needed.OffChainParts, r.OffChainParts):
-			return Result{Cause: c.objection(r), Indexer: r.End.Indexer} // it is unavailable or damaged
-		case result.Indexer == "" && r.ingests():
-			result.Indexer = r.End.Indexer
+		case OffChainCovered(c.needed.offChain, r.offChain):
+			return Result{Cause: r.unusable, Indexer: r.end.Indexer}
+		case result.Indexer == "" && r.state == growing:
+			result.Indexer = r.end.Indexer
 		}
 	}
 	return result
@@ -22,23 +21,23 @@ func (c comparison) explainOffChain() Result {
 
 // explainChain explains why there are too few replicas of needed's ranges. It prefers an owner that lacks newer content, because
 // older content can be on any indexer.
-func (c comparison) explainChain() Result {
+func (c *comparison) explainChain() Result {
 	best, bestRank := Result{Cause: TooFew}, 0
 	for i := range c.others {
 		r := &c.others[i]
 		cause, rank := c.causeAt(r), 3
 		switch {
-		case r.Leaving || cause == None:
+		case cause == None:
 			continue
 		case cause == Incomplete:
 			rank = 1
-		case !r.ingests():
+		case r.state != growing:
 			rank = 2
 		}
 		if rank > bestRank {
-			best, bestRank = Result{Cause: cause, Indexer: r.End.Indexer}, rank
+			best, bestRank = Result{Cause: cause, Indexer: r.end.Indexer}, rank
 			if cause == Behind {
-				best.Has, best.Of = c.height(r)+r.Above, Progress(c.needed.CoveredPublisher)
+				best.Has, best.Of = c.height(r)+r.tail.applied, c.needed.processed()
 			}
 		}
 	}
@@ -46,23 +45,14 @@ func (c comparison) explainChain() Result {
 }
 
 // causeAt returns why r alone is no replica. It returns None if it is one, or if it is only expected to keep older ranges.
-func (c comparison) causeAt(r *Replica) Cause {
-	if cause := c.objection(r); cause != None || !r.ingests() {
+func (c *comparison) causeAt(r *extent) Cause {
+	if cause := c.objection(r); cause != None || r.state != growing {
 		return cause
 	}
-	n, p := c.needed, c.part(r)
-	switch {
-	case r.Plain && !r.Current:
-		return Unknown
-	case p.Height < max(n.Height, n.Top):
-		return Behind
-	case !c.onSameBranch(r):
-		return OtherBranch
-	case c.needsSuccessor() && !c.keepsUp(r):
-		return Behind
-	case p.Empty && !r.Plain && (c.scope == AllContent || n.hasCheckpoint()):
-		return Behind
-	case Copies([]Part{{Ranges: p.Ranges, LacksContent: p.LacksContent}}, admin.Range{}, 0, 1) == 0:
+	if cause := c.shortfall(r); cause != None {
+		return cause
+	}
+	if Copies([]Part{c.part(r)}, admin.Range{}, 0, 1) == 0 {
 		return Incomplete
 	}
 	return None

@@ -10,12 +10,12 @@ type Replica struct {
 	*admin.CoveredPublisher
 	Frozen bool
 	Zone   string // the indexer's zone; see [DomainOf]
-	// Rough is true if the report omits content beyond the ranges, as those of the assigner do.
-	Rough bool
-	End   branch.End   // End.Indexer identifies the indexer
-	Known branch.Known // the ends of other indexers that are on this indexer's branch
-	// RetriedAds is the number of advertisements in the digest Retried, if that is set.
-	RetriedAds uint64
+	// FromAssigner is true if the assigner has built the report, which then omits some content beyond the ranges.
+	FromAssigner bool
+	End          branch.End   // End.Indexer identifies the indexer
+	Known        branch.Known // the ends of other indexers that are on this indexer's branch
+	// PendingAds is the number of advertisements that the indexer has read, but has yet to apply.
+	PendingAds uint64
 
 	// The remaining fields are not part of a coverage report. Only the assigner sets them.
 
@@ -27,11 +27,10 @@ type Replica struct {
 	// Plain is true if the indexer has no roles API, and therefore reports neither ranges nor heights. TookOver is true if it
 	// got the publisher by a handoff.
 	Plain, TookOver bool
-	// Current is true if the indexer has applied all advertisements that it knows, and Pending if it has yet to apply some.
-	// Stalled is true if it cannot reach the publisher.
-	Current, Pending, Stalled bool
-	// Loose is true if the indexer has content but no checkpoint.
-	Loose bool
+	// Current is true if the indexer has applied all advertisements that it knows, and Stalled if it cannot reach the publisher.
+	Current, Stalled bool
+	// HasOnlyTail is true if the indexer has content but no checkpoint, and has fetched all that it can.
+	HasOnlyTail bool
 	// GivenUp is the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
 	GivenUp  string
 	Compares bool
@@ -45,38 +44,18 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 		replicas[i] = Replica{
 			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, Known: known,
 			End:        branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap),
-			RetriedAds: p.Ahead - min(p.Above, p.Ahead),
+			PendingAds: p.Ahead - min(p.Above, p.Ahead),
 		}
 	}
 	return replicas
 }
-
-// ingests reports whether the indexer stores the publisher's new advertisements.
-func (r *Replica) ingests() bool { return r.Role == admin.RoleOwner && !r.Frozen }
-
-// endHeight returns the height at which the indexer's last range has ended. It returns 0 if the range is open, or the height is unknown.
-func (r *Replica) endHeight() uint64 {
-	switch {
-	case len(r.Ranges) == 0 || r.Ranges[len(r.Ranges)-1].To == "":
-		return 0
-	case r.Role == admin.RoleHolder && (len(r.Also) > 0 || r.Top > 0):
-		return 0 // EndHeight is that of its content beyond the ranges
-	case r.Role == admin.RoleHolder:
-		return r.EndHeight
-	}
-	return r.Height
-}
-
-func (r *Replica) hasCheckpoint() bool { return r.Mark != "" || max(r.Height, r.Top) > 0 }
 
 // part returns what the indexer contributes to a replica of the given height.
 func (r *Replica) part(height uint64) Part {
 	if r.Plain && r.Current && !r.TookOver && !r.Frozen {
 		return Part{Ranges: []admin.Range{{}}, Height: height}
 	}
-	// Content without a checkpoint counts only once the indexer has got all that it can.
-	settled := r.Loose && (!r.Pending || r.Stalled)
-	empty := r.Plain || r.Loose && !settled || !r.Loose && !r.hasCheckpoint()
+	empty := r.Plain || r.Mark == "" && max(r.Height, r.Top) == 0 && !r.HasOnlyTail
 	return Part{Ranges: r.Ranges, Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0}
 }
 

@@ -1,0 +1,125 @@
+package holdings
+
+import "slices"
+
+// This file compares the tails of replicas. A report does not list the advertisements of a tail, so the evidence is one of these:
+//
+//   - The two indexers have matched their lists. That is exact, but requires a held replica, whose tail cannot grow.
+//   - The other has applied as many advertisements, has the newest one, and is not known to miss one in between. Owners apply
+//     advertisements in the same order, so that is wrong only if the publisher has withheld different blocks from each.
+
+// needsSuccessor reports whether needed can have content that its ranges do not show.
+func (c *comparison) needsSuccessor() bool {
+	return c.needed.tail.applied > 0 || c.scope == ConfirmedContent && c.needed.state != held
+}
+
+// countSuccessors counts the growing replicas that have needed's tail.
+func (c *comparison) countSuccessors() (n int) {
+	for i := range c.others {
+		if r := &c.others[i]; r.state == growing && c.objection(r) == None && c.hasTail(r) {
+			n++
+		}
+	}
+	return n
+}
+
+func (c *comparison) hasTail(r *extent) bool {
+	switch {
+	case r.foreign:
+		return r.current
+	case c.hasMatchedLists(r):
+		return true
+	case !c.hasAsMany(r):
+		return false
+	case r.tolerance > 0:
+		return true // it is expected to catch up
+	}
+	hasNewest := c.hasNewestBeforeGaps(r) && c.hasNewestBeyondGaps(r)
+	return hasNewest && !c.missesAnsweredAd(r) && !c.missesListedAd(r) && !c.isStuckAtNewerGap(r)
+}
+
+// hasMatchedLists reports whether needed is held, and one of the two indexers has found in its ledger that r has all of needed's content.
+// Either list can be too long for that. For a deletion, r must also have read as much, because any advertisement may be a removal.
+func (c *comparison) hasMatchedLists(r *extent) bool {
+	if c.needed.state != held {
+		return false
+	}
+	hasReadAsMuch := r.state == growing && !r.tail.uncounted && r.read()+r.tolerance >= c.needed.processed()
+	matched := c.hasListedTail(r) || c.lacksOnlyExaminedAds(r) && hasReadAsMuch
+	return matched && (c.scope != AllContent || hasReadAsMuch && c.hasNewestBeyondGaps(r))
+}
+
+// hasListedTail reports whether r has applied every advertisement that needed has listed as its tail.
+func (c *comparison) hasListedTail(r *extent) bool {
+	return c.needed.lists.tail != "" && slices.Contains(r.lists.matched, c.needed.lists.tail)
+}
+
+// lacksOnlyExaminedAds reports whether needed has looked up all advertisements that r has yet to apply.
+func (c *comparison) lacksOnlyExaminedAds(r *extent) bool {
+	return r.lists.retried != "" && slices.Contains(c.needed.lists.examined, r.lists.retried)
+}
+
+// hasAsMany reports whether r is known to have applied as many advertisements as needed may have.
+func (c *comparison) hasAsMany(r *extent) bool {
+	applied := c.height(r)
+	if !r.tail.uncounted {
+		applied += r.tail.applied
+	}
+	return applied+r.tolerance >= c.needed.processed()
+}
+
+// hasNewestBeforeGaps compares the newest applied advertisements whose heights are known.
+func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
+	unmeasured := r.tail.applied > 0 && r.tail.newestHeight == 0 && r.end.Beyond == ""
+	return unmeasured || max(c.height(r), r.tail.newestHeight) >= c.needed.tail.newestHeight
+}
+
+// hasNewestBeyondGaps reports whether r has the newest advertisement that needed has applied beyond an unread section, if there is one.
+func (c *comparison) hasNewestBeyondGaps(r *extent) bool {
+	return r.answers.HasBeyond(r.end, c.needed.end)
+}
+
+// missesAnsweredAd reports whether needed has answered that it has one of the advertisements that r is missing.
+func (c *comparison) missesAnsweredAd(r *extent) bool {
+	return slices.ContainsFunc(r.tail.missing, func(ad string) bool { return c.needed.answers.HasMissing(r.end.Indexer, ad) })
+}
+
+// missesListedAd reports whether needed's report shows that it has applied one of r's pending advertisements. That is the case if the
+// advertisement is not pending at needed, and cannot be newer than everything that needed has read. If needed has unread sections, r must
+// have the same ones. Otherwise, the numbers of advertisements that they have read are not comparable.
+func (c *comparison) missesListedAd(r *extent) bool {
+	n := &c.needed
+	listsPendingAds := n.state != held && !n.tail.truncated
+	if !listsPendingAds || n.tail.applied == 0 || len(r.tail.pending) == 0 || c.height(r) >= n.read() {
+		return false
+	}
+	if len(n.tail.unread) > 0 && !slices.Equal(n.tail.unread, r.tail.unread) {
+		return false
+	}
+	shared := make(map[string]bool, len(n.tail.pending))
+	for _, ad := range n.tail.pending {
+		shared[ad] = true
+	}
+	newer := r.read() - min(n.read(), r.read())
+	unshared := uint64(0)
+	for i, ad := range r.tail.pending {
+		if !shared[ad] {
+			unshared++
+		}
+		// Without unread sections, the first one directly follows r's checkpoint, which is below needed's newest advertisement.
+		if unshared > newer || unshared > 0 && (i == 0 && len(n.tail.unread) == 0 || shared[ad]) {
+			return true
+		}
+	}
+	return false
+}
+
+// isStuckAtNewerGap reports whether r cannot reach the content between two of needed's unread sections.
+func (c *comparison) isStuckAtNewerGap(r *extent) bool {
+	n := &c.needed
+	if len(n.tail.unread) < 2 || n.tail.truncated || r.body.checkpoint != n.body.checkpoint || r.end.Beyond == "" {
+		return false
+	}
+	oldest := n.tail.unread[len(n.tail.unread)-1]
+	return len(r.tail.missing) > 0 && !slices.Contains(r.tail.missing, oldest)
+}
