@@ -28,9 +28,8 @@ type faultState struct {
 // faultHistory is what the model remembers about the faults of one machine.
 type faultHistory struct {
 	state   faultState
-	started time.Time    // the start of its most recent process
-	changed time.Time    // when a fault last began or ended
-	downAt  map[*ad]bool // for each removal, whether the machine was down when it was published
+	started time.Time // the start of its most recent process
+	changed time.Time // when a fault last began or ended
 }
 
 // noteFaults records the faults that have begun or ended since its last call. A restart counts as a fault, unless property 6 applies to it.
@@ -41,7 +40,7 @@ func (w *world) noteFaults() {
 			if m.proc == nil {
 				continue
 			}
-			h.started, h.downAt = m.proc.started, make(map[*ad]bool)
+			h.started = m.proc.started
 		}
 		var state faultState
 		if !w.mustServe(time.Now()) {
@@ -55,11 +54,6 @@ func (w *world) noteFaults() {
 		}
 		if state != h.state {
 			h.state, h.changed = state, time.Now()
-		}
-		for _, r := range w.records {
-			if _, noted := h.downAt[r.removal]; r.removal != nil && !noted {
-				h.downAt[r.removal] = m.member && m.proc == nil
-			}
 		}
 	}
 }
@@ -94,7 +88,7 @@ func (w *world) isInRemovalGrace(f *machine, r *record, sent time.Time) bool {
 	isRecent := func(t time.Time) bool { return sent.Sub(t) < removalGrace }
 	return slices.ContainsFunc(w.machines, func(m *machine) bool {
 		h := &m.faults
-		mayHaveHadRecord := slices.Contains(hadRecord, m) || h.downAt[r.removal]
+		mayHaveHadRecord := slices.Contains(hadRecord, m) || slices.Contains(m.content, r)
 		hadFault := h.state != faultState{} || h.changed.Add(recoveryNoticedWithin).After(r.removal.reported)
 		return mayHaveHadRecord && hadFault && (isRecent(r.removal.reported) || isRecent(h.changed) || isRecent(f.faults.changed))
 	})
