@@ -180,7 +180,7 @@ func (c *comparison) height(r *extent) uint64 {
 	return r.body.height
 }
 
-// hasSameCheckpoint reports whether r's checkpoint is where needed has stopped. Their heights can still differ, as estimates or after a fork.
+// hasSameCheckpoint reports whether r's checkpoint is where needed has stopped. An estimate or a fork can make their heights differ.
 func (c *comparison) hasSameCheckpoint(r *extent) bool {
 	n, at := &c.needed, r.body.checkpoint
 	return at != "" && (at == n.body.skippedTo || at == n.body.checkpoint && !n.tail.overtaken)
