@@ -27,7 +27,7 @@ var (
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
-// The bounds are about twice the shares that large runs have.
+// These bounds are generous estimates. The summary of a large run shows the actual shares.
 var (
 	singleFaultBounds = bounds{
 		skipped: map[probeResult]float64{probeUnreplicated: 0.1},
