@@ -252,7 +252,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	checks = append(checks,
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
-	a.board = health.NewOn(cfg.host.Advice, a.remedies(), health.Config{
+	a.board = health.NewOn(cfg.host.Advice, a.remedies(replicas), health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
 	})
@@ -277,8 +277,9 @@ func (c Config) withDefaults() Config {
 }
 
 // remedies returns the remedies that name a command, or a setting that only some assigners have.
-func (a *Assigner) remedies() map[health.Code]func() string {
+func (a *Assigner) remedies(replicas *pages.ReplicaWatch) map[health.Code]func() string {
 	remedies := a.operators.Remedies()
+	remedies[health.ReplicaBehind] = replicas.BehindRemedy
 	remedies[health.JournalFailed] = func() string { return "check the disk of the assigner's directory " + a.cfg.Announces.Journal }
 	if !a.cfg.host.Advice.Joined() {
 		remedies[health.JournalFailed] = func() string { return "check the disk of --journal" }

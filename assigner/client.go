@@ -105,6 +105,14 @@ func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish
 	return c.do(ctx, http.MethodDelete, operators.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
 }
 
+// Discard deletes an indexer's replica of a publisher, and gives up the additions and removals that only this replica has. The pool
+// then replaces it with a copy of the others. Discard returns admin.ErrRefused if those lack the older part of the chain. With dryRun,
+// it only checks whether it would succeed.
+func (c *Client) Discard(ctx context.Context, publisher peer.ID, indexer string, dryRun bool, w Wish) (Done, error) {
+	values := neturl.Values{"publisher": {publisher.String()}, "indexer": {indexer}}
+	return c.do(ctx, http.MethodPut, operators.DiscardPath, w, withFlag(values, "dry-run", dryRun), nil)
+}
+
 // Tasks returns the running tasks, and past upgrades and re-indexes.
 func (c *Client) Tasks(ctx context.Context) (TasksPage, error) {
 	return get[TasksPage](ctx, c, operators.TasksPath, nil)

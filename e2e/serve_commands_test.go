@@ -112,6 +112,7 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 		{"pool assign PUB", 0, ""},
 		{"pool rebalance off", 0, ""},
 		{"pool clean", 0, ""},
+		{"pool discard PUB OWNER --dry-run", 0, "discards its replica"},
 		{"pool snapshot DEST/all", 0, "OWNER"},
 		{"pool rotate-token", 0, "OWNER"},
 		{"pool add find=http://OWNER ingest=http://OWNER admin=http://OWNER", 1, "--join"},

@@ -72,12 +72,10 @@ func (ix *Indexer) remedies() map[health.Code]func() string {
 		health.Frozen:           ix.disk.FrozenRemedy,
 		health.PublisherGap:     ix.lag.GapRemedy,
 		health.PublisherLagging: ix.lag.LaggingRemedy,
-		health.StoreDamaged: func() string {
-			return fmt.Sprintf("do what the condition's detail says, or replace the failing disk and run %s; when it has finished, run %s",
-				advice.StoreReindex, advice.StoreMarkWhole)
-		},
+		health.StoreDamaged:     ix.damage.Remedy,
 		health.StoreRestored: func() string {
-			return "wait; if a publisher that the detail names is permanently gone, run " + advice.StoreMarkWhole.With()
+			return "wait; if a publisher that the detail names is permanently gone, give up what the snapshot lacks with " +
+				advice.StoreMarkWhole.With()
 		},
 	}
 }

@@ -84,7 +84,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 	}
 	if obstacle != nil {
 		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v; without them, stop the daemon, "+
-			"and restore a snapshot or run %s", err, obstacle, ix.cfg.host.Advice.Quarantine(ix.cfg.DataDir))
+			"and restore a snapshot or run %s; %s", err, obstacle, ix.cfg.host.Advice.Quarantine(ix.cfg.DataDir), damage.StartEmpty)
 	}
 	return st, nil
 }

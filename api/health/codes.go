@@ -192,7 +192,7 @@ var definitions = []Definition{
 	{UnderReplicated, Warning, "assigner", "some publishers have fewer replicas than configured",
 		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
 	{ReplicaBehind, Warning, "assigner", "some replicas are behind another one, and are not catching up",
-		"check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"},
+		"check that the indexer reaches the publisher and the other indexers; if the replicas cannot be merged, discard one" + seeHealth},
 	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
 		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
 	{PolicyDiffers, Warning, "assigner", "the members of the pool apply different policies or denylists",

@@ -111,6 +111,14 @@ func poolCommand() *cli.Command {
 			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",
 				func(w *poolChange) (assigner.Done, error) { return w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why) },
 				boolFlag(flagDryRun, "only report what the assigner would delete")),
+			changeCommand("discard", "delete a replica that cannot be merged with the others", "PUBLISHER INDEXER",
+				"discard 12D3KooWpublisher... 12D3KooWindexer... --dry-run\n\n"+
+					"Use it when signpost health suggests it. The pool replaces the replica with a copy of the others.\n"+
+					"Additions and removals that only this replica has are lost, unless the publisher serves them again.",
+				withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
+					return w.client.Discard(w.ctx, id, w.args[1], w.Bool(flagDryRun), w.why)
+				}),
+				boolFlag(flagDryRun, "only report the progress of the replicas, and whether the assigner would discard this one")),
 			changeCommand("rebalance", "turn automatic load balancing on or off", "on|off", "rebalance off", wishRebalance),
 			adviceCommand(),
 			changeCommand("confirm", "approve a request that another operator made", "REQUEST",

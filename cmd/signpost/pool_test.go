@@ -46,7 +46,7 @@ func servePool(t *testing.T, answers map[string]string) (url string, asked *[]st
 func TestPoolCommandsAskTheAssigner(t *testing.T) {
 	done := `{"Text":"done","Note":"not saved: the assigner has no --intents file"}`
 	answers := make(map[string]string)
-	for _, path := range strings.Fields("members drain freeze unfreeze replication pin policy rebalance tasks advice proposals") {
+	for _, path := range strings.Fields("members discard drain freeze unfreeze replication pin policy rebalance tasks advice proposals") {
 		answers["/signpost/v1/pool/"+path] = done
 	}
 	url, asked := servePool(t, answers)
@@ -56,6 +56,7 @@ func TestPoolCommandsAskTheAssigner(t *testing.T) {
 		{"remove http://a:3", "DELETE pool/members?indexer=http%3A%2F%2Fa%3A3"},
 		{"drain " + idA + " --reason dying", "PUT pool/drain?indexer=" + idA + "&reason=dying"},
 		{"undrain " + idA, "DELETE pool/drain?indexer=" + idA},
+		{"discard " + idA + " " + idB, "PUT pool/discard?indexer=" + idB + "&publisher=" + idA},
 		{"freeze " + idA, "PUT pool/freeze?indexer=" + idA},
 		{"unfreeze " + idA, "PUT pool/unfreeze?indexer=" + idA},
 		{"replication " + idA + " 3", "PUT pool/replication?copies=3&publisher=" + idA},

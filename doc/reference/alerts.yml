@@ -354,7 +354,7 @@ groups:
           code: replica-behind
           doc: doc/reference/health.md#replica-behind
           summary: "some replicas are behind another one, and are not catching up"
-          remedy: "check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"
+          remedy: "check that the indexer reaches the publisher and the other indexers; if the replicas cannot be merged, discard one; for the exact command, run signpost health"
       - alert: SignpostZoneAtRisk
         expr: signpost_health_condition{code="zone-at-risk"} == 1
         for: 2m

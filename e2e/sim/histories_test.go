@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/api/health"
 )
 
 var (
@@ -30,15 +32,18 @@ var (
 // These bounds are generous estimates. The summary of a large run shows the actual shares.
 var (
 	singleFaultBounds = bounds{
-		skipped: map[probeResult]float64{probeUnreplicated: 0.1},
-		excused: map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02},
+		skipped:  map[probeResult]float64{probeUnreplicated: 0.1},
+		excused:  map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02},
+		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.01}, // see mayNeedOperator
 	}
 	overlappingBounds = bounds{
 		skipped: map[probeResult]float64{probeUnreplicated: 0.3, probeDuringFault: 0.3, probeAfterWarning: 0.3},
 		excused: map[knownLimit]float64{
 			cutOff: 0.06, allDown: 0.02, noCurrentReplica: 0.1, differentChains: 0.02, overridden: 0.02,
 			unheardFrontend: 0.01, forkDuringBacklog: 0.01, unnoticedDamage: 0.01,
-			undecidedFork: 0.05, lossAfterFork: 0.05, checkpointBeyondSource: 0.02, contentBeyondHolder: 0.02,
+		},
+		remedied: map[health.Code]float64{
+			health.PoolNodeSilent: 0.06, health.StoreRestored: 0.02, health.ReplicaBehind: 0.06, health.StoreDamaged: 0.04,
 		},
 	}
 )
@@ -117,6 +122,9 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 			w := s.play(t)
 			if len(w.probes) > 0 {
 				t.Log("probes:", w.probes)
+			}
+			if len(w.remedies) > 0 {
+				t.Log("remedies:", w.remedies)
 			}
 			check(t, name, w.violations)
 		})

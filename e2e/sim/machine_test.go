@@ -79,9 +79,6 @@ type machine struct {
 	// blockedInSnapshot lists the publishers that were blocked when the snapshot was taken.
 	blockedInSnapshot []*publisher
 	restored          time.Time // when the disk was last restored
-	reverted          time.Time // when it was last restored or rolled back
-	// witnessed is the set of publishers that other indexers were ingesting when the disk was last restored or rolled back.
-	witnessed map[peer.ID]bool
 
 	member   bool // an indexer that belongs to the pool
 	draining bool
@@ -493,13 +490,6 @@ func (m *machine) replaceDisk(image simdisk.Image) {
 	m.image = image
 	m.w.locked(func() { m.disksLost = append(m.disksLost, time.Now()) })
 	if m.runs(indexerKind) {
-		m.w.locked(func() {
-			m.w.excuseOnlyCopies(m)
-			for _, other := range m.w.machines {
-				if time.Since(other.reverted) < noticeWithin { // it may not have caught up with m yet
-					other.witnessed = nil
-				}
-			}
-		})
+		m.w.locked(func() { m.w.excuseOnlyCopies(m) })
 	}
 }

@@ -65,6 +65,8 @@ type record struct {
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused  bool
 	regained witness // the sound member that has an excused record again, if any
+	// discardedAt is the indexer that had the only replica when an operator told it to discard the publisher.
+	discardedAt *machine
 	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain, or if the pool
 	// has deleted its provider and allowed it again. Every answer is then acceptable.
 	unspecified bool

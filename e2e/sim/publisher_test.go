@@ -63,9 +63,6 @@ type publisher struct {
 	block                   *poolBlock
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas int
-	forked   time.Time // when it has last abandoned advertisements
-	// lostAfterFork is set if the disk of an indexer was destroyed or damaged before the pool could copy the abandoned branch.
-	lostAfterFork bool
 
 	forks []fork
 	// lastRequest and fetched record when each indexer has last sent any request, and last got each block.

@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -23,9 +22,6 @@ const (
 	noticeWithin = 30 * time.Second
 	// invisibleAfter is the time after the loss of a machine by which all lookups must be complete again.
 	invisibleAfter = 5 * time.Second
-	// limitPatience is how long to wait for a recovery when all remaining defects are known limitations (see limits_test.go). It exceeds
-	// both the assigner's --grace and the ten minutes for which the assigner distrusts an indexer after a crash loop.
-	limitPatience = 11 * time.Minute
 )
 
 // heal ends all faults of machines and of the network. Dead publishers stay dead, and lost blocks stay lost.
@@ -84,22 +80,6 @@ func (w *world) listedClones() (clones []*machine) {
 	return clones
 }
 
-// giveUpDestroyedContent acts as the operator when a record is unrecoverable: its only replica was on a destroyed disk, and its
-// publisher no longer serves it. The pool correctly responds with 503 until the lost indexers are removed, so this function removes
-// them.
-func (w *world) giveUpDestroyedContent() {
-	primary := w.primary()
-	if !w.hasDestroyedContent() || primary.proc == nil {
-		return
-	}
-	page, _ := primary.operator().Pool(w.ctx) // settle calls this function again
-	for _, member := range page.Members {
-		if member.Find == holdings.LostURL(member.ID) {
-			w.logResult(primary.operator().Remove(w.ctx, member.ID.String(), false, assigner.Wish{}))
-		}
-	}
-}
-
 // hasDestroyedContent reports whether the only replica of a record was on a destroyed disk, and its publisher no longer serves it.
 func (w *world) hasDestroyedContent() bool {
 	w.mu.Lock()
@@ -109,25 +89,8 @@ func (w *world) hasDestroyedContent() bool {
 	})
 }
 
-// endHopelessRestores runs signpost store mark-whole at each restored indexer that has no way to find out what it has lost. That is
-// the case if a publisher no longer serves its complete chain, and it has only one replica or no other indexer was ingesting it at the
-// time of the restore.
-func (w *world) endHopelessRestores(since time.Time) {
-	for _, m := range w.running(indexerKind) {
-		hopeless := false
-		w.locked(func() {
-			hopeless = m.kind() == indexerKind && !m.restored.IsZero() && slices.ContainsFunc(w.publishers, func(p *publisher) bool {
-				return (!m.witnessed[p.id] || w.wantedReplicas(p) == 1) && (p.host == nil || len(p.only) > 0)
-			})
-		})
-		if hopeless && time.Since(since) > 2*time.Minute && strings.HasPrefix(w.damageOf(m), "restored from a snapshot") {
-			w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, false))
-		}
-	}
-}
-
 // attendToDamage checks each damaged store, as the weekly scrub would, and restarts a daemon that has failed, as its supervisor
-// would. An operator replaces the disk only if the pool cannot repair it.
+// would.
 func (w *world) attendToDamage(since time.Time) {
 	for _, m := range w.machines {
 		if !m.member || !m.damaged {
@@ -137,21 +100,7 @@ func (w *world) attendToDamage(since time.Time) {
 		if m.proc != nil && time.Since(since) < time.Minute {
 			m.runJob(admin.JobCheck)
 		}
-		needsOperator := false
-		w.locked(func() { needsOperator = w.isIrreparable(m) })
-		if damage := w.damageOf(m); damage != "" && time.Since(since) > 2*time.Minute && needsOperator {
-			w.log.printf("", "the operator replaces the disk of %s: %s", m, damage)
-			m.wipe()
-		}
 	}
-}
-
-// isIrreparable reports whether a damaged indexer may have content that no undamaged indexer has. The caller must hold world.mu.
-func (w *world) isIrreparable(damaged *machine) bool {
-	sound := func(m *machine) bool { return m != damaged && !m.damaged && m.cloneOf == nil }
-	return w.shape.replicas < 2 || slices.ContainsFunc(w.records, func(r *record) bool {
-		return r.removal == nil && (r.findable || !r.added.reported.IsZero()) && !slices.ContainsFunc(w.holders(r), sound)
-	})
 }
 
 // damageOf returns the error with which an indexer has exited, or the detail of its store-damaged or store-restored condition. It
@@ -182,21 +131,14 @@ func (w *world) settle() {
 		}
 	}
 	start := time.Now()
+	nextRemedy, lastAction := start.Add(operatorPatience), start
 	for {
 		for _, m := range w.members() {
 			m.rejoin()
 		}
 		w.attendToDamage(start)
 		w.undoRestrictions()
-		w.giveUpDestroyedContent()
-		w.endHopelessRestores(start)
 		defects := w.defects()
-		limit := limitPatience
-		w.locked(func() {
-			if slices.ContainsFunc(defects, func(v violation) bool { return w.explain(v) == "" }) {
-				limit = *recoverWithin
-			}
-		})
 		if len(defects) == 0 {
 			w.locked(func() {
 				w.replicated = min(w.shape.replicas, len(w.members())) > 1
@@ -206,7 +148,7 @@ func (w *world) settle() {
 			})
 			return
 		}
-		if time.Since(start) > limit {
+		if time.Since(start) > *recoverWithin {
 			w.locked(func() {
 				for _, v := range defects {
 					w.report(v)
@@ -214,7 +156,10 @@ func (w *world) settle() {
 			})
 			return
 		}
-		time.Sleep(2*time.Second + time.Since(start)/5)
+		if time.Now().After(nextRemedy) && w.followRemedy() {
+			nextRemedy, lastAction = time.Now().Add(remedyPatience), time.Now()
+		}
+		time.Sleep(2*time.Second + time.Since(lastAction)/5)
 	}
 }
 

@@ -14,8 +14,6 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
@@ -226,10 +224,6 @@ type fork struct {
 func (p *publisher) fork(forgotten int) {
 	f := fork{length: len(p.chain)}
 	p.w.locked(func() {
-		p.forked = time.Now()
-		if slices.ContainsFunc(p.w.machines, func(m *machine) bool { return m.damaged }) {
-			p.lostAfterFork = true
-		}
 		kept := max(len(p.chain)-forgotten, 0)
 		f.abandoned = p.chain[kept:]
 		for _, a := range f.abandoned {
@@ -343,9 +337,6 @@ func (m *machine) wipe() {
 		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
 		m.emptied = m.kind() == serveKind
-		if m.runs(indexerKind) {
-			w.noteLossAfterFork(m)
-		}
 	})
 	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
 	m.start()
@@ -396,36 +387,13 @@ func (m *machine) revert(declared bool) {
 		m.restored = time.Now()
 	}
 	m.replaceDisk(image)
-	witnessed := m.w.ingestedPublishers()
 	m.w.locked(func() {
-		m.reverted, m.witnessed = time.Now(), witnessed
 		for _, p := range m.blockedInSnapshot {
 			p.blocked = true // the disk has the indexer's policy, so the operator must allow the publisher again
 		}
 	})
 	m.start()
 	m.w.announceAll()
-}
-
-// ingestedPublishers returns the publishers that a running member owns. It ignores members that are frozen or have been restored.
-func (w *world) ingestedPublishers() map[peer.ID]bool {
-	ingested := make(map[peer.ID]bool)
-	for _, m := range w.running(indexerKind) {
-		if !m.member || m.hung {
-			continue
-		}
-		client, err := admin.NewClient(m.url(findPort), w.client, "")
-		w.must(err)
-		report, err := client.Coverage(w.ctx)
-		status, statusErr := m.admin().Status(w.ctx) // the coverage report omits a freeze that is about to end
-		if err != nil || statusErr != nil || status.Frozen || report.Incomplete {
-			continue
-		}
-		for _, p := range report.Publishers {
-			ingested[p.Publisher] = ingested[p.Publisher] || p.Role == admin.RoleOwner
-		}
-	}
-	return ingested
 }
 
 // runJob runs a job on the indexer's store, and gives it time to finish.
@@ -449,7 +417,6 @@ func (m *machine) damageTable(subdir string, damage func(*simdisk.Disk, string, 
 		m.w.locked(func() {
 			m.damaged = true
 			m.damagedFiles = append(m.damagedFiles, file)
-			m.w.noteLossAfterFork(m)
 		})
 	}
 }

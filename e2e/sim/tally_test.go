@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/signpost-index/signpost/api/health"
 )
 
 // excuse identifies a violation that a known limit explains. Repeated lookups of one record at one frontend count once.
@@ -25,21 +27,26 @@ type tally struct {
 	skippedIn         map[probeResult]int // the number of histories with such a probe
 	excused           map[knownLimit]int
 	excusedIn         map[knownLimit]int // the number of histories with such a violation
+	remedies          map[health.Code]int
+	remediedIn        map[health.Code]int // the number of histories that have needed such a remedy
 }
 
-// bounds has the largest expected share of the histories that skip a probe, or have an excused violation, for each reason. A reason that
-// is not listed must not occur.
+// bounds has the largest expected share of the histories that skip a probe, have an excused violation or need an operator, for each
+// reason. A reason that is not listed must not occur.
 type bounds struct {
-	skipped map[probeResult]float64
-	excused map[knownLimit]float64
+	skipped  map[probeResult]float64
+	excused  map[knownLimit]float64
+	remedied map[health.Code]float64
 }
 
 func newTally() *tally {
 	return &tally{
-		probes:    make(map[probeResult]int),
-		skippedIn: make(map[probeResult]int),
-		excused:   make(map[knownLimit]int),
-		excusedIn: make(map[knownLimit]int),
+		probes:     make(map[probeResult]int),
+		skippedIn:  make(map[probeResult]int),
+		excused:    make(map[knownLimit]int),
+		excusedIn:  make(map[knownLimit]int),
+		remedies:   make(map[health.Code]int),
+		remediedIn: make(map[health.Code]int),
 	}
 }
 
@@ -57,6 +64,10 @@ func (t *tally) add(w *world, failed bool) {
 			t.skippedIn[result]++
 		}
 	}
+	for code, n := range w.remedies {
+		t.remedies[code] += n
+		t.remediedIn[code]++
+	}
 	limits := make(map[knownLimit]int)
 	for e := range w.excuses {
 		limits[e.limit]++
@@ -68,8 +79,9 @@ func (t *tally) add(w *world, failed bool) {
 }
 
 func (t *tally) String() string {
-	return fmt.Sprintf("%d histories, %d failed; %d probes ran; other probes: %s; excused violations: %s",
-		t.histories, t.failed, t.probes[probeRan], formatCounts(t.probes, t.skippedIn), formatCounts(t.excused, t.excusedIn))
+	return fmt.Sprintf("%d histories, %d failed; %d probes ran; other probes: %s; excused violations: %s; remedies by an operator: %s",
+		t.histories, t.failed, t.probes[probeRan], formatCounts(t.probes, t.skippedIn), formatCounts(t.excused, t.excusedIn),
+		formatCounts(t.remedies, t.remediedIn))
 }
 
 func formatCounts[K ~string](counts, histories map[K]int) string {
@@ -85,7 +97,8 @@ func formatCounts[K ~string](counts, histories map[K]int) string {
 
 // exceeded describes the counts that are beyond their bounds.
 func (t *tally) exceeded(b bounds) []string {
-	return slices.Concat(beyondShares(t.skippedIn, b.skipped, t.histories), beyondShares(t.excusedIn, b.excused, t.histories))
+	return slices.Concat(beyondShares(t.skippedIn, b.skipped, t.histories), beyondShares(t.excusedIn, b.excused, t.histories),
+		beyondShares(t.remediedIn, b.remedied, t.histories))
 }
 
 // beyondShares describes the counts that exceed their share of the total by over three standard deviations, so that a small run does not

@@ -76,7 +76,7 @@ func (o verdictObserver) Releasing(publisher peer.ID) {
 	}
 	for _, r := range w.records {
 		keepsIt := func(other *machine) bool { return other != m && other.mayStore(r) }
-		if r.publisher.id == publisher && r.visible() && m.has(r) && !slices.ContainsFunc(w.members(), keepsIt) {
+		if r.publisher.id == publisher && r.visible() && r.discardedAt != m && m.has(r) && !slices.ContainsFunc(w.members(), keepsIt) {
 			w.report(violation{property: verdictIsTrue, record: r, machine: m, text: "is being deleted, but no other indexer has it"})
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -41,6 +42,7 @@ type world struct {
 
 	previousStep string
 	probes       map[probeResult]int
+	remedies     map[health.Code]int // how often the operator has followed each remedy
 
 	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
 	// held while virtual time passes.
@@ -74,6 +76,7 @@ func simulate(t *testing.T, s shape, body func(w *world)) *world {
 
 	w := &world{shape: s, dir: dir, rng: rand.New(rand.NewPCG(s.seed, 1))}
 	w.contacts, w.excuses, w.probes = make(map[route][]contact), make(map[excuse]bool), make(map[probeResult]int)
+	w.remedies = make(map[health.Code]int)
 	var ticks atomic.Int64
 	defer w.watchClock(t.Name(), &ticks)()
 	synctest.Test(t, func(t *testing.T) {

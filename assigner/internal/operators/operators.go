@@ -14,7 +14,7 @@
 // # Design
 //
 // Most commands only change the operator settings (intents), which describe the desired state of the pool; the planner
-// then works toward that state. Freeze and unfreeze are direct calls to an indexer. Every command runs inside
+// then works toward that state. Freeze, unfreeze and discard are direct calls to an indexer. Every command runs inside
 // Operators.action, which first merges the commands that the other assigner has received, and afterwards replicates the
 // change and records an event.
 //
@@ -22,7 +22,7 @@
 // active assigner, [Operators.Run] advances the current step based on its stored state and the indexer's latest
 // reported state, so a task resumes after a restart or a failover.
 //
-// With [Config.SecondApproval], a drain, a removal, a policy change or an upgrade is stored as a proposal, and runs
+// With [Config.SecondApproval], a drain, a removal, a discard, a policy change or an upgrade is stored as a proposal, and runs
 // when another operator confirms it.
 //
 // # Invariants
@@ -52,6 +52,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -114,6 +115,10 @@ type Operators struct {
 
 	rulesDifferSince atomic.Pointer[time.Time] // nil while all members apply the same rules
 
+	// Conflicts finds the replicas that an operator should discard. discarding is true while such a command runs.
+	Conflicts  conflict.Watch
+	discarding atomic.Bool
+
 	taskFailures wait.Streak // consecutive failures to save a task's progress
 }
 
@@ -144,6 +149,7 @@ const (
 	PlanPath        = PoolPath + "/plan"
 	ExplainPath     = PoolPath + "/explain"
 	CleanPath       = PoolPath + "/clean"
+	DiscardPath     = PoolPath + "/discard"
 )
 
 // Kinds of events.
@@ -194,6 +200,7 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(FreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is frozen", pool.Client.Freeze))}))
 	mux.HandleFunc(UnfreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is unfrozen", pool.Client.Unfreeze))}))
 	mux.HandleFunc(CleanPath, o.dispatch(methods{http.MethodPut: o.action(o.clean)}))
+	mux.HandleFunc(DiscardPath, o.dispatch(methods{http.MethodPut: o.action(o.discard)}))
 	mux.HandleFunc(ReplicationPath, o.dispatch(methods{http.MethodPut: o.settingHandler(replication)}))
 	mux.HandleFunc(PinPath, o.dispatch(methods{http.MethodPut: o.settingHandler(pin)}))
 	mux.HandleFunc(NamePath, o.dispatch(methods{http.MethodPut: o.settingHandler(name)}))

@@ -134,6 +134,8 @@ func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish)
 		return o.changeProvider(r)
 	case http.MethodDelete + " " + MembersPath:
 		return o.removeMember(r)
+	case http.MethodPut + " " + DiscardPath:
+		return o.discard(r)
 	case http.MethodPost + " " + TasksPath:
 		return o.beginTask(r)
 	}

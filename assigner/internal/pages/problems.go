@@ -102,6 +102,8 @@ func (ps *Pages) remedyFor(k pool.Seen, texts problemText) string {
 		return advice.MakeRoom(string(k.Facts.Node.FrozenBy)) + ", and then run " + unfreeze + "; or " + ps.AddIndexer()
 	case texts == frozenByOperator, texts == frozenWithRoom:
 		return "to resume ingestion, run " + unfreeze
+	case k.LostDisk:
+		return "wait while other indexers fetch its content; if they cannot, give up the content that only it had with " + remove
 	case k.State == pool.StateDown:
 		return texts.Remedy + "; if it is permanently gone, wait until its publishers have moved, and run " + remove
 	case k.State == pool.StateLost && k.Up: // it keeps crashing, or cannot write, so a restart would not help

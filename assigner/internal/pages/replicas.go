@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/conflict"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -200,14 +201,17 @@ type ReplicaWatch struct {
 
 	lastSurvival memo.Last[string, survival]
 	judged       survivalWatch // guarded by the lock of lastSurvival
+
+	lastConflicts memo.Last[struct{}, []conflict.Conflict]
 }
 
 // NewReplicaWatch returns a ReplicaWatch for o's pool.
 func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
 	return &ReplicaWatch{
-		operators:    o,
-		last:         memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
-		lastSurvival: memo.Last[string, survival]{Age: time.Second, Rest: 30},
+		operators:     o,
+		last:          memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
+		lastSurvival:  memo.Last[string, survival]{Age: time.Second, Rest: 30},
+		lastConflicts: memo.Last[struct{}, []conflict.Conflict]{Age: time.Second, Rest: 30},
 	}
 }
 

@@ -58,9 +58,6 @@ func reliability(members []pool.Seen) string {
 	return b.String()
 }
 
-// BehindDetail returns the detail text for the condition health.ReplicaBehind, or "".
-func (w *ReplicaWatch) BehindDetail(time.Time) string { return w.survival().stuck }
-
 // works reports whether a member could stand in for another one now.
 func works(m pool.Seen) bool {
 	return m.Facts != nil && !m.Missing && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0

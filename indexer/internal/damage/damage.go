@@ -188,6 +188,20 @@ func (r *Record) Detail() string {
 	return detail
 }
 
+// StartEmpty is the remedy for a store that cannot be repaired in any other way.
+const StartEmpty = "as a last resort, give up the content that only this indexer has by restarting it with an empty data directory"
+
+// Remedy returns the remedy of the health condition. It ends with a step that works without other replicas and without the publishers.
+func (r *Record) Remedy() string {
+	const seeDetail = "do what the condition's detail says"
+	if r.damagedRows() != "" || r.Incomplete() && r.store.Condition().LostShare == 0 {
+		return seeDetail + "; " + StartEmpty
+	}
+	return fmt.Sprintf("%s, or replace the failing disk and run %s; when it has finished, run %s; "+
+		"if it cannot finish, give up the lost index entries with %s",
+		seeDetail, advice.StoreReindex, advice.StoreMarkWhole, advice.StoreForceWhole)
+}
+
 // failsRepeatedly reports whether the disk has needed too many repairs.
 func (s *state) failsRepeatedly(now time.Time) bool {
 	return len(s.Repairs) >= maxRepairs && now.Sub(s.Repairs[len(s.Repairs)-maxRepairs]).Abs() < repairWindow

@@ -126,6 +126,9 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	if k.cfg.Liveness.IsGone(st.Publisher) {
 		return nil // its content was removed and is not reindexed yet
 	}
+	if _, withdrawn := k.notice.withdrawn.Load(st.Publisher); withdrawn {
+		return nil
+	}
 	p := &admin.CoveredPublisher{
 		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),

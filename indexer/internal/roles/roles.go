@@ -152,7 +152,7 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	case len(publishers) == 0:
 		k.notice.give()
 	case k.cfg.PoolMap.Replicas() > 1:
-		err = k.notice.during(ctx, release)
+		err = k.releaseWithNotice(ctx, publishers, release)
 	default:
 		err = release()
 	}
