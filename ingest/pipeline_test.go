@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -403,12 +404,17 @@ func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	}
 	n := openNode(t, vfs.NewMem(), c)
 	n.i.maxWalk = 20
+	// The error lasts only a few milliseconds, so polling could miss it. Read it whenever the walk requests a block.
+	var named atomic.Bool
+	c.setFault(func(cid.Cid, ipnihttp.Hint) error {
+		if text, _ := n.store.PublisherError(c.id()); strings.Contains(text, "quota") {
+			named.Store(true)
+		}
+		return nil
+	})
 	n.know(c)
 	n.notify(c, c.head)
-	n.until("the budget is named", func() bool {
-		text, _ := n.store.PublisherError(c.id())
-		return strings.Contains(text, "quota")
-	})
+	n.until("the budget is named", named.Load)
 	n.untilApplied(c, c.head)
 	n.wantFound(testMultihashes(t, "first", 10), "first")
 	if got := c.timesAsked(c.head); got != 1 {
