@@ -3,10 +3,10 @@ package assigner
 import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
@@ -74,14 +74,14 @@ func Needing(v View, indexer peer.ID) []peer.ID { return plan.Needing(v, indexer
 func Surplus(v View) []Step { return plan.Surplus(v) }
 
 // Explain computes a plan for the view v, and returns the steps and reasons that concern publisher p.
-func Explain(v View, p peer.ID) Explanation { return operators.Explain(v, p) }
+func Explain(v View, p peer.ID) Explanation { return control.Explain(v, p) }
 
 // API types that describe the pool.
 type (
 	// PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.
-	PoolPage = pages.PoolPage
+	PoolPage = monitor.PoolPage
 	// Member is one indexer of the pool.
-	Member = pages.Member
+	Member = monitor.Member
 	// Peer is one assigner of the pool.
 	Peer = assigners.Assigner
 	// Frontend is one frontend that reports to the assigner.
@@ -89,17 +89,17 @@ type (
 	// MeasuredIndexer holds one frontend's measurements of one indexer.
 	MeasuredIndexer = frontends.Indexer
 	// Placement is one row of GET /signpost/v1/assignments.
-	Placement = pages.Placement
+	Placement = monitor.Placement
 	// Explanation describes which indexers have a publisher, why, and what the assigner will do next.
-	Explanation = operators.Explanation
+	Explanation = control.Explanation
 	// Place describes one indexer's role and progress for a publisher.
-	Place = operators.Place
+	Place = control.Place
 	// Refusal records that an indexer rejected a step for a publisher.
 	Refusal = pool.Refusal
 	// PlanPage is the response to GET /signpost/v1/pool/plan. It lists the steps that the assigner would take now.
-	PlanPage = operators.PlanPage
+	PlanPage = control.PlanPage
 	// PlannedStep is the API representation of a Step.
-	PlannedStep = operators.PlannedStep
+	PlannedStep = control.PlannedStep
 	// State is the state of an indexer or of an assignment.
 	State = events.State
 )
@@ -128,9 +128,9 @@ const (
 // Operator commands, and the settings (intents) that they change.
 type (
 	// Done is the response to a command.
-	Done = operators.Done
+	Done = control.Done
 	// IntentsPage is the response to GET /signpost/v1/intents.
-	IntentsPage = operators.IntentsPage
+	IntentsPage = control.IntentsPage
 	// Intents is the state that operators have requested for the pool.
 	Intents = intents.Intents
 	// Removal excludes a member from the pool. It identifies the member by admin URL, peer ID or both.
@@ -161,7 +161,7 @@ type (
 	// EventQuery selects events.
 	EventQuery = events.Query
 	// EventPage is the response to GET /signpost/v1/events.
-	EventPage = operators.EventPage
+	EventPage = control.EventPage
 )
 
 // Values of Event.Kind. Events about steps can have other values:
@@ -169,9 +169,9 @@ type (
 //   - An event about a planned step has the name of the step's kind, such as "assign".
 //   - An event about a step of a task has the task's kind.
 const (
-	EventOperator = operators.EventOperator
-	EventOverride = operators.EventOverride
-	EventPoolFile = operators.EventPoolFile
+	EventOperator = control.EventOperator
+	EventOverride = control.EventOverride
+	EventPoolFile = control.EventPoolFile
 	EventMember   = pool.EventMember
 	EventStuck    = pool.EventStuck
 	EventUpgrade  = string(TaskUpgrade)
@@ -181,57 +181,57 @@ const (
 // Long-running tasks.
 type (
 	// Task is a long-running operation with one step per indexer.
-	Task = operators.Task
+	Task = control.Task
 	// TaskStep is one indexer's part of a task.
-	TaskStep = operators.TaskStep
+	TaskStep = control.TaskStep
 	// TasksPage is the response to GET /signpost/v1/pool/tasks.
-	TasksPage = operators.TasksPage
+	TasksPage = control.TasksPage
 	// UpgradeSettings holds the safety limits of a rolling upgrade.
-	UpgradeSettings = operators.UpgradeSettings
+	UpgradeSettings = control.UpgradeSettings
 	// ReindexSettings configures a re-index.
-	ReindexSettings = operators.ReindexSettings
+	ReindexSettings = control.ReindexSettings
 	// TaskKind is the type of a task.
-	TaskKind = operators.TaskKind
+	TaskKind = control.TaskKind
 	// TaskState is the state of a task.
-	TaskState = operators.TaskState
+	TaskState = control.TaskState
 	// StepState is the state of a task step. A successful upgrade step goes through the states "pending", "ready",
 	// "away" (restarting), "thawing" (catching up) and "done".
-	StepState = operators.StepState
+	StepState = control.StepState
 )
 
 const (
-	TaskUpgrade = operators.TaskUpgrade
-	TaskReindex = operators.TaskReindex
-	TaskDrain   = operators.TaskDrain
-	TaskFill    = operators.TaskFill
+	TaskUpgrade = control.TaskUpgrade
+	TaskReindex = control.TaskReindex
+	TaskDrain   = control.TaskDrain
+	TaskFill    = control.TaskFill
 
-	TaskRunning = operators.TaskRunning
-	TaskPaused  = operators.TaskPaused
-	TaskFailed  = operators.TaskFailed
-	TaskDone    = operators.TaskDone
-	TaskEnded   = operators.TaskEnded
+	TaskRunning = control.TaskRunning
+	TaskPaused  = control.TaskPaused
+	TaskFailed  = control.TaskFailed
+	TaskDone    = control.TaskDone
+	TaskEnded   = control.TaskEnded
 
-	StepPending = operators.StepPending
-	StepReady   = operators.StepReady
-	StepAway    = operators.StepAway
-	StepThawing = operators.StepThawing
-	StepDone    = operators.StepDone
-	StepFailed  = operators.StepFailed
-	StepSkipped = operators.StepSkipped
-	StepRunning = operators.StepRunning
+	StepPending = control.StepPending
+	StepReady   = control.StepReady
+	StepAway    = control.StepAway
+	StepThawing = control.StepThawing
+	StepDone    = control.StepDone
+	StepFailed  = control.StepFailed
+	StepSkipped = control.StepSkipped
+	StepRunning = control.StepRunning
 	// Deprecated: use StepPending.
 	StepHolding StepState = "holding"
 	// Deprecated: use StepPending.
 	StepSettling StepState = "settling"
 
 	// Defaults of UpgradeSettings.
-	DefaultMaxDown    = operators.DefaultMaxDown
-	DefaultMinCopies  = operators.DefaultMinCopies
-	DefaultDownFor    = operators.DefaultDownFor
-	DefaultBackWithin = operators.DefaultBackWithin
+	DefaultMaxDown    = control.DefaultMaxDown
+	DefaultMinCopies  = control.DefaultMinCopies
+	DefaultDownFor    = control.DefaultDownFor
+	DefaultBackWithin = control.DefaultBackWithin
 
 	// Results that a client reports for the command that restarts an indexer.
-	CommandBegun  = operators.CommandBegun
-	CommandFailed = operators.CommandFailed
-	CommandLost   = operators.CommandLost
+	CommandBegun  = control.CommandBegun
+	CommandFailed = control.CommandFailed
+	CommandLost   = control.CommandLost
 )

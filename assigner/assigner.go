@@ -23,10 +23,10 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/certexpiry"
@@ -142,8 +142,8 @@ type Assigner struct {
 	events          *events.Log
 	coverageFeed    coverageFeed
 	board           *health.Board
-	pages           *pages.Pages
-	operators       *operators.Operators
+	monitor         *monitor.Monitor
+	controller      *control.Controller
 	charts          *charts.Day
 	frontends       frontends.Reports
 	peers           peers
@@ -218,10 +218,10 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication,
 		Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
-		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.operators.MergeMap(m, tokenFile) },
+		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.controller.MergeMap(m, tokenFile) },
 		Pending:  a.hasPendingMembers,
 		Shared:   a.hasOtherAssigner,
-		Absent:   func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
+		Absent:   func(now time.Time) int { return a.controller.Roster.Absent(now, cfg.Grace) },
 		Active:   func() (bool, <-chan struct{}) { return a.standby.State() },
 		Announce: func(ctx context.Context, ingest string, an message.Announce) error {
 			return l.send(ctx, announces.URL(ingest), an)
@@ -241,8 +241,8 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		a.announces.Close()
 		return nil, err
 	}
-	replicas := pages.NewReplicaWatch(a.operators)
-	checks := slices.Concat(a.announces.Checks(), a.operators.Checks(), a.peerChecks())
+	replicas := monitor.NewReplicaWatch(a.controller)
+	checks := slices.Concat(a.announces.Checks(), a.controller.Checks(), a.peerChecks())
 	checks = append(checks, health.Check{Code: health.UnderReplicated, Look: replicas.Detail},
 		health.Check{Code: health.ReplicaBehind, Look: replicas.BehindDetail},
 		health.Check{Code: health.ZoneAtRisk, Look: replicas.ZoneDetail})
@@ -254,15 +254,15 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
 	a.board = health.NewOn(cfg.host.Advice, a.remedies(replicas), health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
-		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
+		Served: func(now time.Time) health.Report { return a.monitor.Health(now) },
 	})
-	a.pages = pages.New(pages.Config{
-		ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
+	a.monitor = monitor.New(monitor.Config{
+		ID: a.id, Controller: a.controller, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
 		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
 		Follows: follow.PublicURLs(cfg.Follow),
 	})
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(a.pages, certexpiry.Collector{})
+		cfg.Registerer.MustRegister(a.monitor, certexpiry.Collector{})
 	}
 	return a, nil
 }
@@ -277,8 +277,8 @@ func (c Config) withDefaults() Config {
 }
 
 // remedies returns the remedies that name a command, or a setting that only some assigners have.
-func (a *Assigner) remedies(replicas *pages.ReplicaWatch) map[health.Code]func() string {
-	remedies := a.operators.Remedies()
+func (a *Assigner) remedies(replicas *monitor.ReplicaWatch) map[health.Code]func() string {
+	remedies := a.controller.Remedies()
 	remedies[health.ReplicaBehind] = replicas.BehindRemedy
 	remedies[health.JournalFailed] = func() string { return "check the disk of the assigner's directory " + a.cfg.Announces.Journal }
 	if !a.cfg.host.Advice.Joined() {
@@ -312,7 +312,7 @@ func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	if a.cfg.Operating.Directory != nil {
 		a.forgetFrontendsOutside(members)
 	}
-	return a.operators.Roster.SetLines(linesOf(members))
+	return a.controller.Roster.SetLines(linesOf(members))
 }
 
 // apply replaces the members of the pool. It also closes idle connections, because some of them may be to former

@@ -10,8 +10,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
@@ -68,41 +68,41 @@ func (c *Client) Events(ctx context.Context, q EventQuery) (EventPage, error) {
 
 // Plan returns what the assigner would do now.
 func (c *Client) Plan(ctx context.Context) (PlanPage, error) {
-	return get[PlanPage](ctx, c, operators.PlanPath, nil)
+	return get[PlanPage](ctx, c, control.PlanPath, nil)
 }
 
 // Advice returns an indexer that could be removed from the pool, and the cost of draining it.
 func (c *Client) Advice(ctx context.Context) (Advice, error) {
-	return get[Advice](ctx, c, operators.AdvicePath, nil)
+	return get[Advice](ctx, c, control.AdvicePath, nil)
 }
 
 // SetExempt sets whether an indexer is exempt from the suggestions for removal that Advice returns.
 func (c *Client) SetExempt(ctx context.Context, indexer string, exempt bool, w Wish) (Done, error) {
 	method := map[bool]string{true: http.MethodPut, false: http.MethodDelete}[exempt]
-	return c.do(ctx, method, operators.AdvicePath, w, neturl.Values{"indexer": {indexer}}, nil)
+	return c.do(ctx, method, control.AdvicePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
 // Explain describes which indexers have a publisher, and why. It returns admin.ErrNotFound for an unknown publisher.
 func (c *Client) Explain(ctx context.Context, publisher peer.ID) (Explanation, error) {
-	return get[Explanation](ctx, c, operators.ExplainPath, neturl.Values{"publisher": {publisher.String()}})
+	return get[Explanation](ctx, c, control.ExplainPath, neturl.Values{"publisher": {publisher.String()}})
 }
 
 // Clean deletes the content that former owners store beyond the configured number of replicas. With dryRun, it only
 // reports what would be deleted.
 func (c *Client) Clean(ctx context.Context, dryRun bool, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.CleanPath, w, withFlag(neturl.Values{}, "dry-run", dryRun), nil)
+	return c.do(ctx, http.MethodPut, control.CleanPath, w, withFlag(neturl.Values{}, "dry-run", dryRun), nil)
 }
 
 // Add adds a member or a DNS name to the pool, given as a line in the pool file's format.
 func (c *Client) Add(ctx context.Context, l admin.PoolLine, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPost, operators.MembersPath, w, neturl.Values{}, fetch.Text(l.String()))
+	return c.do(ctx, http.MethodPost, control.MembersPath, w, neturl.Values{}, fetch.Text(l.String()))
 }
 
 // Remove removes an indexer from the pool. Given a DNS name that an operator has added, it removes all members at that
 // name. It returns admin.ErrRefused if the removal is unsafe. With dryRun, it only checks whether the removal would
 // succeed.
 func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodDelete, operators.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
+	return c.do(ctx, http.MethodDelete, control.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
 }
 
 // Discard deletes an indexer's replica of a publisher, and gives up the additions and removals that only this replica has. The pool
@@ -110,18 +110,18 @@ func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish
 // it only checks whether it would succeed.
 func (c *Client) Discard(ctx context.Context, publisher peer.ID, indexer string, dryRun bool, w Wish) (Done, error) {
 	values := neturl.Values{"publisher": {publisher.String()}, "indexer": {indexer}}
-	return c.do(ctx, http.MethodPut, operators.DiscardPath, w, withFlag(values, "dry-run", dryRun), nil)
+	return c.do(ctx, http.MethodPut, control.DiscardPath, w, withFlag(values, "dry-run", dryRun), nil)
 }
 
 // Tasks returns the running tasks, and past upgrades and re-indexes.
 func (c *Client) Tasks(ctx context.Context) (TasksPage, error) {
-	return get[TasksPage](ctx, c, operators.TasksPath, nil)
+	return get[TasksPage](ctx, c, control.TasksPath, nil)
 }
 
 // Upgrade starts a rolling upgrade of the given indexers, or of all if the list is empty. It returns admin.ErrRefused
 // if another upgrade or re-index is unfinished.
 func (c *Client) Upgrade(ctx context.Context, s UpgradeSettings, indexers []string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPost, operators.TasksPath, w, neturl.Values{
+	return c.do(ctx, http.MethodPost, control.TasksPath, w, neturl.Values{
 		"max-down": {s.MaxDown}, "min-copies": {strconv.Itoa(s.MinCopies)}, "down-for": {s.DownFor.String()},
 		"back-within": {s.BackWithin.String()}, "exec": {strconv.FormatBool(s.Exec)}, "indexer": {strings.Join(indexers, ",")},
 	}, nil)
@@ -130,7 +130,7 @@ func (c *Client) Upgrade(ctx context.Context, s UpgradeSettings, indexers []stri
 // Reindex starts a re-index of the given indexers. If the list is empty, it covers the indexers that report lost index
 // entries. It returns admin.ErrRefused if another upgrade or re-index is unfinished.
 func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPost, operators.TasksPath, w, neturl.Values{
+	return c.do(ctx, http.MethodPost, control.TasksPath, w, neturl.Values{
 		"kind": {string(TaskReindex)}, "back-within": {s.BackWithin.String()}, "mark-whole": {strconv.FormatBool(s.MarkWhole)},
 		"indexer": {strings.Join(indexers, ",")},
 	}, nil)
@@ -139,14 +139,14 @@ func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []stri
 // ChangeTask changes a task. The changes "pause", "resume" and "end" apply to the whole task. The changes "retry" and
 // "skip" apply to the step of the given indexer, or to the current step if indexer is empty.
 func (c *Client) ChangeTask(ctx context.Context, id, change, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {change}, "indexer": {indexer}}, nil)
+	return c.do(ctx, http.MethodPut, control.TasksPath, w, neturl.Values{"id": {id}, "do": {change}, "indexer": {indexer}}, nil)
 }
 
 // Command reports the status of the command that restarts an indexer during an upgrade. Pass CommandBegun as the result
 // before the command runs. If the command fails, pass CommandFailed, with the reason as the text. Command returns
 // admin.ErrRefused if the indexer must not be restarted now.
 func (c *Client) Command(ctx context.Context, id, indexer, result, text string) error {
-	_, err := c.do(ctx, http.MethodPut, operators.TasksPath, Wish{}, neturl.Values{
+	_, err := c.do(ctx, http.MethodPut, control.TasksPath, Wish{}, neturl.Values{
 		"id":      {id},
 		"do":      {"command"},
 		"indexer": {indexer},
@@ -158,28 +158,28 @@ func (c *Client) Command(ctx context.Context, id, indexer, result, text string) 
 
 // Drain starts moving an indexer's publishers to other indexers. Undrain cancels it.
 func (c *Client) Drain(ctx context.Context, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
+	return c.do(ctx, http.MethodPut, control.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
 // Undrain ends a drain. Publishers that have moved stay where they are.
 func (c *Client) Undrain(ctx context.Context, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodDelete, operators.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
+	return c.do(ctx, http.MethodDelete, control.DrainPath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
 // Freeze stops an indexer from ingesting new content.
 func (c *Client) Freeze(ctx context.Context, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.FreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
+	return c.do(ctx, http.MethodPut, control.FreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
 // Unfreeze makes an indexer resume ingesting. It returns admin.ErrDiskFull if the indexer would immediately freeze
 // again.
 func (c *Client) Unfreeze(ctx context.Context, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.UnfreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
+	return c.do(ctx, http.MethodPut, control.UnfreezePath, w, neturl.Values{"indexer": {indexer}}, nil)
 }
 
 // SetReplication overrides the number of replicas for a publisher. A value of 0 restores the default.
 func (c *Client) SetReplication(ctx context.Context, publisher peer.ID, copies int, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.ReplicationPath, w, neturl.Values{
+	return c.do(ctx, http.MethodPut, control.ReplicationPath, w, neturl.Values{
 		"publisher": {publisher.String()},
 		"copies":    {strconv.Itoa(copies)},
 	}, nil)
@@ -187,7 +187,7 @@ func (c *Client) SetReplication(ctx context.Context, publisher peer.ID, copies i
 
 // Pin pins a publisher to indexers. An empty list unpins it.
 func (c *Client) Pin(ctx context.Context, publisher peer.ID, indexers []string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{
+	return c.do(ctx, http.MethodPut, control.PinPath, w, neturl.Values{
 		"publisher": {publisher.String()},
 		"indexer":   {strings.Join(indexers, ",")},
 	}, nil)
@@ -195,7 +195,7 @@ func (c *Client) Pin(ctx context.Context, publisher peer.ID, indexers []string, 
 
 // Move moves one replica of a publisher between two indexers, and pins the publisher to the resulting set of indexers.
 func (c *Client) Move(ctx context.Context, publisher peer.ID, from, to string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.PinPath, w, neturl.Values{
+	return c.do(ctx, http.MethodPut, control.PinPath, w, neturl.Values{
 		"publisher": {publisher.String()},
 		"from":      {from},
 		"indexer":   {to},
@@ -205,11 +205,11 @@ func (c *Client) Move(ctx context.Context, publisher peer.ID, from, to string, w
 // SetAllowed allows or denies a publisher. An empty publisher sets the policy for all publishers and clears the
 // exceptions.
 func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool, w Wish) (Done, error) {
-	who := operators.AllPublishers
+	who := control.AllPublishers
 	if publisher != "" {
 		who = publisher.String()
 	}
-	return c.do(ctx, http.MethodPut, operators.PolicyPath, w,
+	return c.do(ctx, http.MethodPut, control.PolicyPath, w,
 		neturl.Values{map[bool]string{true: "allow", false: "deny"}[allowed]: {who}}, nil)
 }
 
@@ -224,28 +224,28 @@ func (c *Client) SetAllowed(ctx context.Context, publisher peer.ID, allowed bool
 func (c *Client) ChangeProvider(ctx context.Context, provider peer.ID, action string, publishers []peer.ID, w Wish) (Done, error) {
 	values := neturl.Values{"provider": {provider.String()}, "action": {action}}
 	setValue(values, "publishers", intents.PeerList(publishers))
-	return c.do(ctx, http.MethodPut, operators.ProviderPath, w, values, nil)
+	return c.do(ctx, http.MethodPut, control.ProviderPath, w, values, nil)
 }
 
 // SetName sets a publisher's display name. An empty name deletes it.
 func (c *Client) SetName(ctx context.Context, publisher peer.ID, name string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.NamePath, w, neturl.Values{"publisher": {publisher.String()}, "name": {name}}, nil)
+	return c.do(ctx, http.MethodPut, control.NamePath, w, neturl.Values{"publisher": {publisher.String()}, "name": {name}}, nil)
 }
 
 // SetRebalance sets whether the assigner moves publishers to balance load.
 func (c *Client) SetRebalance(ctx context.Context, on bool, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.RebalancePath, w, neturl.Values{"on": {strconv.FormatBool(on)}}, nil)
+	return c.do(ctx, http.MethodPut, control.RebalancePath, w, neturl.Values{"on": {strconv.FormatBool(on)}}, nil)
 }
 
 // Confirm approves and executes a proposal. If override is true, callers may confirm their own proposal, but must set
 // w.Reason.
 func (c *Client) Confirm(ctx context.Context, proposal string, override bool, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.ProposalsPath, w, withFlag(neturl.Values{"id": {proposal}}, "override", override), nil)
+	return c.do(ctx, http.MethodPut, control.ProposalsPath, w, withFlag(neturl.Values{"id": {proposal}}, "override", override), nil)
 }
 
 // Withdraw deletes a proposal without executing it.
 func (c *Client) Withdraw(ctx context.Context, proposal string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodDelete, operators.ProposalsPath, w, neturl.Values{"id": {proposal}}, nil)
+	return c.do(ctx, http.MethodDelete, control.ProposalsPath, w, neturl.Values{"id": {proposal}}, nil)
 }
 
 func get[T any](ctx context.Context, c *Client, path string, values neturl.Values) (answer T, err error) {

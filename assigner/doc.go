@@ -38,7 +38,7 @@
 //   - Stored announces are limited in number and size. Unassigned publishers have a separate quota, so forged announces
 //     cannot displace real ones.
 //   - By default, an upgrade restarts an indexer only if others have all of its content. It restarts no indexer twice,
-//     and resumes after a crash of the assigner (internal/operators/upgrade.go).
+//     and resumes after a crash of the assigner (internal/control/upgrade.go).
 //   - A standby assigner executes no steps and sends no announces to indexers while the primary responds and can reach
 //     the indexers.
 //   - A command at either assigner applies to the whole pool. It is stored at the indexers before it is acknowledged
@@ -51,8 +51,8 @@
 // Dependencies between these packages point only down the list:
 //
 //   - assigner: configuration, HTTP routes, the client, and the public API types
-//   - internal/pages: the data for the API and the pool page
-//   - internal/operators: operator commands and tasks
+//   - internal/monitor: the health and the metrics of the pool, and the data for the API and the pool page
+//   - internal/control: operator commands and tasks
 //   - internal/announces: storage and delivery of announces
 //   - internal/pool: the members, their state, and the execution of steps
 //   - internal/plan: the assignment of publishers to indexers

@@ -30,7 +30,7 @@ func (a *Assigner) hasOtherAssigner() bool {
 // frontends respond with 503 to lookups that find nothing. After the grace period, hasPendingMembers ignores a DNS name
 // that does not resolve and a member that cannot be added. Otherwise a typo would cause 503 responses forever.
 func (a *Assigner) hasPendingMembers() bool {
-	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
+	return a.controller.Roster.Pending() && a.controller.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }
 
 // bothActiveCheck returns a health check that fails if this assigner and another assigner have both been active for

@@ -14,7 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -155,7 +155,7 @@ func (u *upgradeTest) tick(command bool) {
 	if steps := Plan(u.pool.Peek(time.Now())); len(steps) > 0 && !u.unheld {
 		u.t.Errorf("publishers would move: %v", steps)
 	}
-	u.operators.AdvanceTask(u.t.Context(), time.Now())
+	u.controller.AdvanceTask(u.t.Context(), time.Now())
 	if command {
 		u.commands()
 	}
@@ -164,13 +164,13 @@ func (u *upgradeTest) tick(command bool) {
 
 // commands simulates `signpost pool upgrade --exec`.
 func (u *upgradeTest) commands() {
-	t, ok := u.operators.ActiveTask()
+	t, ok := u.controller.ActiveTask()
 	if !ok {
 		return
 	}
 	for _, s := range t.Steps {
 		tell := func(result, text string) error {
-			_, err := u.operators.ChangeTask(t.ID, operators.TaskChange{Do: "command", Indexer: s.Indexer, Result: result, Text: text})
+			_, err := u.controller.ChangeTask(t.ID, control.TaskChange{Do: "command", Indexer: s.Indexer, Result: result, Text: text})
 			return err
 		}
 		if s.State != StepReady || t.State != TaskRunning || u.ran[string(s.Indexer)] {
@@ -192,9 +192,9 @@ func (u *upgradeTest) nodeOf(id peer.ID) *restartable {
 func (u *upgradeTest) begin() {
 	u.t.Helper()
 	u.tick(false)
-	t, err := u.operators.NewTask(Task{Kind: TaskUpgrade, Settings: &UpgradeSettings{MaxDown: "1", MinCopies: 1, DownFor: 10 * time.Second, BackWithin: time.Minute, Exec: u.exec}}, nil)
+	t, err := u.controller.NewTask(Task{Kind: TaskUpgrade, Settings: &UpgradeSettings{MaxDown: "1", MinCopies: 1, DownFor: 10 * time.Second, BackWithin: time.Minute, Exec: u.exec}}, nil)
 	if err == nil {
-		_, err = u.operators.Begin(t)
+		_, err = u.controller.Begin(t)
 	}
 	if err != nil {
 		u.t.Fatal(err)
@@ -203,7 +203,7 @@ func (u *upgradeTest) begin() {
 
 // states returns the state of the assigner's newest task, such as an upgrade, followed by the state of each of the task's steps.
 func (u *upgradeTest) states() string {
-	all := u.operators.Requested()
+	all := u.controller.Requested()
 	if len(all) == 0 {
 		return ""
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
@@ -24,7 +24,7 @@ import (
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
 		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a}, Enforcer: followingSite{a},
-		Frozen: func() bool { return pages.IngestStopped(a.pool.Members(time.Now())) },
+		Frozen: func() bool { return monitor.IngestStopped(a.pool.Members(time.Now())) },
 		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {

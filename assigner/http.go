@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
@@ -27,10 +27,10 @@ import (
 // Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the
 // others are served only on the admin listener.
 const (
-	PoolPath        = operators.PoolPath
+	PoolPath        = control.PoolPath
 	AssignmentsPath = "/signpost/v1/assignments"
-	IntentsPath     = operators.IntentsPath
-	EventsPath      = operators.EventsPath
+	IntentsPath     = control.IntentsPath
+	EventsPath      = control.EventsPath
 )
 
 // FrontendHeader is the request header that carries a frontend's status. The frontend sends it when it fetches the
@@ -70,20 +70,20 @@ func (a *Assigner) handler() http.Handler {
 		}
 		return all
 	}, a.http).Awaiting(a.pool.Awaits)
-	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.operators.Admission(id) }
+	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.controller.Admission(id) }
 	mux.Handle(adstatus.Path, adstatus.NewHandler(states.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
 	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.Handle(poolpolicy.Path, poolpolicy.Handler(a.intents.Policy))
 	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
-	poolPage := a.pages.AnonymousHandler()
+	poolPage := a.monitor.AnonymousHandler()
 	mux.Handle("/{$}", poolPage)
 	mux.Handle("/", poolPage)
 	mux.HandleFunc(AssignmentsPath, func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-store")
-			api.JSON(w, http.StatusOK, pages.Placements(a.pool, time.Now()))
+			api.JSON(w, http.StatusOK, monitor.Placements(a.pool, time.Now()))
 		}
 	})
 	return mux
@@ -95,10 +95,10 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 		a.frontends.Add(r, time.Now())
 		a.pool.AwaitCurrent(r.Context())
 		if r.URL.Query().Get("brief") == "true" {
-			api.JSON(w, http.StatusOK, a.pages.Brief(time.Now()))
+			api.JSON(w, http.StatusOK, a.monitor.Brief(time.Now()))
 			return
 		}
-		api.JSON(w, http.StatusOK, a.pages.Summary(time.Now(), operate))
+		api.JSON(w, http.StatusOK, a.monitor.Summary(time.Now(), operate))
 	}
 }
 
@@ -128,8 +128,8 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.Handle(health.Path, a.board)
 	mux.Handle(states.AdmissionPath+"{publisher}", reading)
 	mux.Handle(states.Path, states.Source(a.publisherStates))
-	a.operators.Routes(mux)
-	full, readOnly := a.pages.Handler(page.Operate), a.pages.Handler(page.ReadOnly)
+	a.controller.Routes(mux)
+	full, readOnly := a.monitor.Handler(page.Operate), a.monitor.Handler(page.ReadOnly)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if admin.RightOf(r) == admin.MayLook {
 			readOnly.ServeHTTP(w, r)
@@ -143,7 +143,7 @@ func (a *Assigner) operatorHandler() http.Handler {
 		return protected
 	}
 	// A client without credentials gets the page, which asks for a token.
-	tokenPrompt := a.pages.Handler(page.AskToken)
+	tokenPrompt := a.monitor.Handler(page.AskToken)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasCredentials := r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
 		if _, pattern := mux.Handler(r); pattern == "/" && !hasCredentials {

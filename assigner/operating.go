@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
@@ -108,7 +108,7 @@ func (a *Assigner) openOperating() error {
 	if cfg.Directory != nil {
 		unlist = cfg.Directory.Remove
 	}
-	a.operators, err = operators.Open(operators.Config{
+	a.controller, err = control.Open(control.Config{
 		Followed: func(id peer.ID) judge.Admission { return a.follower.Admission(id) },
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
@@ -120,7 +120,7 @@ func (a *Assigner) openOperating() error {
 	if err != nil {
 		return err
 	}
-	a.operators.Roster, err = roster.Open(context.Background(), roster.Config{
+	a.controller.Roster, err = roster.Open(context.Background(), roster.Config{
 		File: cfg.PoolFile, Ask: ask, Requests: a.intents, Apply: a.apply,
 		Known: func(adminURL string) (id peer.ID, waited bool) {
 			m, _ := a.pool.Find(adminURL, "")
@@ -131,7 +131,7 @@ func (a *Assigner) openOperating() error {
 			// A drained indexer may leave the pool even before the assigner has told it to delete its content. A lost
 			// indexer may leave too, because the pool keeps a placeholder for it until other indexers have its content.
 			released := m.Publishers() == 0 || m.State == StateLost ||
-				a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
+				a.intents.Current().Drained(m.ID()) && a.controller.Removable(m) == nil
 			if m.ID() == "" || !released {
 				return false
 			}
@@ -190,9 +190,9 @@ func linesOf(members []admin.PoolMember) (lines []admin.PoolLine) {
 
 // operate starts the goroutines for the roster, tasks, charts, events and the admin listener.
 func (a *Assigner) operate(start func(what string, run func(context.Context) error)) {
-	start("pool", a.operators.Roster.Run)
-	start("operators", a.operators.Run)
-	start("charts", func(ctx context.Context) error { return a.charts.Run(ctx, a.pages.Samples) })
+	start("pool", a.controller.Roster.Run)
+	start("operators", a.controller.Run)
+	start("charts", func(ctx context.Context) error { return a.charts.Run(ctx, a.monitor.Samples) })
 	start("intents", a.intents.Run)
 	start("events", a.events.Run)
 	if ln := a.cfg.Operating.Admin; ln != nil {
@@ -202,7 +202,7 @@ func (a *Assigner) operate(start func(what string, run func(context.Context) err
 
 // Reload rereads the pool file and the tokens, even if the file is unchanged. After an error, the pool is unchanged.
 func (a *Assigner) Reload() error {
-	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
+	if err := a.controller.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
 		return err
 	}
 	// Call Change without modifying any setting. This makes the store recompute the MAC of each added member whose

@@ -19,8 +19,8 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
@@ -159,7 +159,7 @@ func TestOperatorIntentsAreStored(t *testing.T) {
 func TestOperatorIsWarnedWithoutIntentsFile(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	done, err := ot.client.SetRebalance(t.Context(), false, Wish{})
-	if err != nil || done.Note != operators.NotKept || !ot.intents.Current().NoRebalance {
+	if err != nil || done.Note != control.NotKept || !ot.intents.Current().NoRebalance {
 		t.Errorf("%+v, %v", done, err)
 	}
 	if page, err := ot.client.Intents(t.Context()); err != nil || page.Kept {
@@ -238,7 +238,7 @@ func TestOperatorAddsAndRemovesDNSName(t *testing.T) {
 	if _, err := ot.client.Add(t.Context(), l, Wish{}); err != nil {
 		t.Fatal(err)
 	}
-	if ot.operators.Roster.Absent(time.Now(), time.Minute) != 1 {
+	if ot.controller.Roster.Absent(time.Now(), time.Minute) != 1 {
 		t.Error("the name is not waited for")
 	}
 	if _, err := ot.client.Remove(t.Context(), "p.example", false, Wish{}); err != nil || len(ot.intents.Current().Added) > 0 {
@@ -258,40 +258,40 @@ func TestOperatorBadRequestsAreRejected(t *testing.T) {
 		method, path, body string
 		status             int
 	}{
-		{http.MethodPost, operators.MembersPath, "", 400},
-		{http.MethodPost, operators.MembersPath, "find=a:1", 400},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=a:3\nfind=b:1 ingest=b:2 admin=b:3", 400},
-		{http.MethodPost, operators.MembersPath, strings.Repeat("x", intents.MaxLine+1), 400},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=admin.x", 409},
-		{http.MethodPost, operators.MembersPath, "find=u:p@a:1 ingest=a:2 admin=a:3", 400},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + secret, 403},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=pool", 403},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + dir + "/../" + filepath.Base(filepath.Dir(secret)) + "/secret", 403},
-		{http.MethodPost, operators.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + filepath.Join(dir, "none"), 400},
-		{http.MethodDelete, operators.MembersPath + "?indexer=nobody", "", 404},
-		{http.MethodDelete, operators.MembersPath, "", 400},
-		{http.MethodDelete, operators.MembersPath + "?dry-run=perhaps&indexer=" + x, "", 400},
-		{http.MethodPut, operators.DrainPath, "", 400},
-		{http.MethodPut, operators.DrainPath + "?indexer=http://admin.z", "", 502},
-		{http.MethodDelete, operators.DrainPath + "?indexer=" + x, "", 404},
-		{http.MethodPut, operators.FreezePath + "?indexer=" + p, "", 404},
-		{http.MethodPut, operators.ReplicationPath + "?publisher=" + p, "", 400},
-		{http.MethodPut, operators.ReplicationPath + "?publisher=nobody&copies=1", "", 400},
-		{http.MethodPut, operators.ReplicationPath + "?copies=1000&publisher=" + p, "", 400},
-		{http.MethodPut, operators.ReplicationPath + "?dry-run=true&copies=1000&publisher=" + p, "", 400},
-		{http.MethodPut, operators.ReplicationPath + "?dry-run=true&copies=3&publisher=" + p, "", 200},
-		{http.MethodPut, operators.PinPath + "?publisher=" + p + "&indexer=nobody", "", 404},
-		{http.MethodPut, operators.PinPath + "?publisher=" + p + "&from=" + x, "", 400},
-		{http.MethodPut, operators.PinPath + "?publisher=" + p + "&from=" + x + "&indexer=" + x, "", 400},
-		{http.MethodPut, operators.PinPath + "?publisher=" + p + "&from=" + ot.y.id.String() + "&indexer=" + x, "", 404},
-		{http.MethodPut, operators.PolicyPath, "", 400},
-		{http.MethodPut, operators.PolicyPath + "?allow=all&deny=all", "", 400},
-		{http.MethodPut, operators.PolicyPath + "?deny=nobody", "", 400},
-		{http.MethodPut, operators.RebalancePath, "", 400},
-		{http.MethodPost, operators.RebalancePath + "?on=true", "", 405},
+		{http.MethodPost, control.MembersPath, "", 400},
+		{http.MethodPost, control.MembersPath, "find=a:1", 400},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=a:3\nfind=b:1 ingest=b:2 admin=b:3", 400},
+		{http.MethodPost, control.MembersPath, strings.Repeat("x", intents.MaxLine+1), 400},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=admin.x", 409},
+		{http.MethodPost, control.MembersPath, "find=u:p@a:1 ingest=a:2 admin=a:3", 400},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + secret, 403},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=pool", 403},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + dir + "/../" + filepath.Base(filepath.Dir(secret)) + "/secret", 403},
+		{http.MethodPost, control.MembersPath, "find=a:1 ingest=a:2 admin=a:3 token-file=" + filepath.Join(dir, "none"), 400},
+		{http.MethodDelete, control.MembersPath + "?indexer=nobody", "", 404},
+		{http.MethodDelete, control.MembersPath, "", 400},
+		{http.MethodDelete, control.MembersPath + "?dry-run=perhaps&indexer=" + x, "", 400},
+		{http.MethodPut, control.DrainPath, "", 400},
+		{http.MethodPut, control.DrainPath + "?indexer=http://admin.z", "", 502},
+		{http.MethodDelete, control.DrainPath + "?indexer=" + x, "", 404},
+		{http.MethodPut, control.FreezePath + "?indexer=" + p, "", 404},
+		{http.MethodPut, control.ReplicationPath + "?publisher=" + p, "", 400},
+		{http.MethodPut, control.ReplicationPath + "?publisher=nobody&copies=1", "", 400},
+		{http.MethodPut, control.ReplicationPath + "?copies=1000&publisher=" + p, "", 400},
+		{http.MethodPut, control.ReplicationPath + "?dry-run=true&copies=1000&publisher=" + p, "", 400},
+		{http.MethodPut, control.ReplicationPath + "?dry-run=true&copies=3&publisher=" + p, "", 200},
+		{http.MethodPut, control.PinPath + "?publisher=" + p + "&indexer=nobody", "", 404},
+		{http.MethodPut, control.PinPath + "?publisher=" + p + "&from=" + x, "", 400},
+		{http.MethodPut, control.PinPath + "?publisher=" + p + "&from=" + x + "&indexer=" + x, "", 400},
+		{http.MethodPut, control.PinPath + "?publisher=" + p + "&from=" + ot.y.id.String() + "&indexer=" + x, "", 404},
+		{http.MethodPut, control.PolicyPath, "", 400},
+		{http.MethodPut, control.PolicyPath + "?allow=all&deny=all", "", 400},
+		{http.MethodPut, control.PolicyPath + "?deny=nobody", "", 400},
+		{http.MethodPut, control.RebalancePath, "", 400},
+		{http.MethodPost, control.RebalancePath + "?on=true", "", 405},
 		{http.MethodGet, EventsPath + "?since=-1", "", 400},
 		{http.MethodGet, EventsPath + "?publisher=nobody", "", 400},
-		{http.MethodGet, operators.MembersPath, "", 405},
+		{http.MethodGet, control.MembersPath, "", 405},
 		{http.MethodPut, "/announce", "", 404},
 	} {
 		w := httptest.NewRecorder()
@@ -324,12 +324,12 @@ func TestOperatorAPIIsGuarded(t *testing.T) {
 		t.Errorf("without the token: %v", err)
 	}
 	open := newOperatorTest(t, Operating{})
-	r := httptest.NewRequest(http.MethodPut, "http://evil.example"+operators.RebalancePath+"?on=false", nil)
+	r := httptest.NewRequest(http.MethodPut, "http://evil.example"+control.RebalancePath+"?on=false", nil)
 	w := httptest.NewRecorder()
 	if open.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("from elsewhere: %d", w.Code)
 	}
-	r = httptest.NewRequest(http.MethodPut, "http://127.0.0.1"+operators.RebalancePath+"?on=false", nil)
+	r = httptest.NewRequest(http.MethodPut, "http://127.0.0.1"+control.RebalancePath+"?on=false", nil)
 	w = httptest.NewRecorder()
 	if open.handler().ServeHTTP(w, r); w.Code != http.StatusNotFound {
 		t.Errorf("at the public listener: %d", w.Code)

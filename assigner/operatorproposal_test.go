@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -57,7 +57,7 @@ func TestProposalNeedsSecondOperator(t *testing.T) {
 		{"drain", func(c *Client) (Done, error) { return c.Drain(ctx, x, why) }, func() bool { return o.intents.Current().Drained(o.x.id) }},
 		{"remove", func(c *Client) (Done, error) { return c.Remove(ctx, y, false, why) }, func() bool { return o.hosts() == "x z" }},
 		{"deny", func(c *Client) (Done, error) { return c.SetAllowed(ctx, o.p, false, why) }, func() bool { return !o.intents.Current().Policy.Allows(o.p) }},
-		{"upgrade", func(c *Client) (Done, error) { return c.Upgrade(ctx, upgrade, []string{x}, why) }, func() bool { return len(o.operators.Requested()) == 1 }},
+		{"upgrade", func(c *Client) (Done, error) { return c.Upgrade(ctx, upgrade, []string{x}, why) }, func() bool { return len(o.controller.Requested()) == 1 }},
 	} {
 		asked, err := step.ask(o.alice)
 		if err != nil || asked.Proposal == "" || asked.Text != "waiting for a second operator; confirm with signpost pool confirm "+asked.Proposal || step.done() {
@@ -116,11 +116,11 @@ func TestProposalSurvivesRestart(t *testing.T) {
 	if len(waiting) != 1 || waiting[0].ID != first.Proposal || waiting[0].By != "alice" || !strings.HasSuffix(waiting[0].Ask, "indexer="+o.x.id.String()) {
 		t.Fatalf("after a restart %+v", waiting)
 	}
-	o.operators.ExpireProposals(time.Now().Add(operators.ProposalAge - time.Minute))
+	o.controller.ExpireProposals(time.Now().Add(control.ProposalAge - time.Minute))
 	if len(o.intents.Current().Proposals) != 1 {
 		t.Error("it is gone before the day is over")
 	}
-	o.operators.ExpireProposals(time.Now().Add(operators.ProposalAge + time.Minute))
+	o.controller.ExpireProposals(time.Now().Add(control.ProposalAge + time.Minute))
 	if _, err := o.bob.Confirm(ctx, first.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("after a day: %v", err)
 	}
@@ -182,12 +182,12 @@ func TestProposalsAppearOnPoolPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, body := ask(t, o.operatorHandler(), http.MethodGet, "/", "pool.example", "bob-0123456789ab")
-	for _, want := range []string{"Waiting for a second operator", "alice requested this now: disk is dying", "PUT " + operators.ProposalsPath + "?id=" + asked.Proposal, "&override=true"} {
+	for _, want := range []string{"Waiting for a second operator", "alice requested this now: disk is dying", "PUT " + control.ProposalsPath + "?id=" + asked.Proposal, "&override=true"} {
 		if !strings.Contains(html.UnescapeString(body), want) {
 			t.Errorf("no %q in the page", want)
 		}
 	}
-	method, path, _ := strings.Cut(pages.Proposals(o.intents.Current().Proposals)[0].Actions[0].Do, " ")
+	method, path, _ := strings.Cut(monitor.Proposals(o.intents.Current().Proposals)[0].Actions[0].Do, " ")
 	if code, said := ask(t, o.operatorHandler(), method, path, "pool.example", "bob-0123456789ab"); code != http.StatusOK || !o.intents.Current().Drained(o.x.id) {
 		t.Errorf("confirmed on the page: %d %s", code, said)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -238,7 +238,7 @@ func TestUnfetchedPublisherIsReportedWithCause(t *testing.T) {
 		if members, _, _ := s.assigner.members(time.Now()); members[0].Unfetched != 1 {
 			t.Errorf("the pool says %d", members[0].Unfetched)
 		}
-		rows := pages.Placements(s.assigner.pool, time.Now())
+		rows := monitor.Placements(s.assigner.pool, time.Now())
 		if len(rows) != 2 || rows[0].Unfetched != "no route to it" || rows[1].Unfetched != "" {
 			t.Errorf("assignments %+v", rows)
 		}
@@ -255,7 +255,7 @@ func TestRemovalOfADeadIndexerDoesNotAskToDrainIt(t *testing.T) {
 		s.pass(time.Minute)
 		removable := func() error {
 			m, _ := s.assigner.pool.Find(url("admin", "B"), "")
-			return s.assigner.operators.Removable(m)
+			return s.assigner.controller.Removable(m)
 		}
 		if err := removable(); err == nil || strings.Contains(err.Error(), "drain") || !strings.Contains(err.Error(), "its publishers move to other indexers at 00:05:") {
 			t.Errorf("within the grace: %v", err)

@@ -20,7 +20,7 @@ import (
 
 // problemLines returns the problems on the operator's or the public page, one per line.
 func problemLines(a *Assigner, operator bool) string {
-	full, open := a.pages.Make(time.Now())
+	full, open := a.monitor.Make(time.Now())
 	p := open
 	if operator {
 		p = full
@@ -46,7 +46,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	if _, page := ask(t, ot.handler(), http.MethodGet, "/", "127.0.0.1", ""); strings.Contains(page, "All is well") || !strings.Contains(page, "Waiting for 1 indexer") {
 		t.Error("the page calls a pool fine that was not read whole")
 	}
-	if r := ot.pages.Health(time.Now()); r.Doubt != "Waiting for 1 indexer" {
+	if r := ot.monitor.Health(time.Now()); r.Doubt != "Waiting for 1 indexer" {
 		t.Errorf("signpost health calls a pool fine that was not read whole: %+v", r)
 	}
 	r := httptest.NewRequest(http.MethodGet, PoolPath, nil)
@@ -91,7 +91,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 		t.Errorf("got\n%s", all)
 	}
 	var told []string
-	for _, p := range health.Problems(ot.pages.Health(now).Conditions) {
+	for _, p := range health.Problems(ot.monitor.Health(now).Conditions) {
 		told = append(told, string(p.Severity)+": .* -> "+regexp.QuoteMeta(p.Remedy))
 	}
 	if !regexp.MustCompile("^" + strings.Join(told, "\n") + "$").MatchString(all) {

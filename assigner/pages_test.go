@@ -18,10 +18,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/assigner/internal/pages"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
@@ -118,7 +118,7 @@ func TestPageOnLoopbackRejectsForeignHosts(t *testing.T) {
 	if code, _ := ask(t, h, http.MethodGet, "/", "rebound.example", ""); code != http.StatusForbidden {
 		t.Errorf("by another name: status %d, want 403", code)
 	}
-	r := httptest.NewRequest(http.MethodPut, operators.FreezePath+"?indexer="+ot.x.id.String(), nil)
+	r := httptest.NewRequest(http.MethodPut, control.FreezePath+"?indexer="+ot.x.id.String(), nil)
 	r.Host = "127.0.0.1:3004"
 	r.Header.Set("Origin", "https://elsewhere.example")
 	w := httptest.NewRecorder()
@@ -205,8 +205,8 @@ func TestPageOfLargePoolIsBounded(t *testing.T) {
 		}
 		return 100
 	})
-	p := a.pages.Page(true)
-	if len(p.Worst) != pages.WorstShown || len(p.Steps) != pages.StepsShown || p.MoreSteps != 1000*200-pages.StepsShown || len(p.Leaving) != 1000 || len(p.Events) != pages.EventsShown {
+	p := a.monitor.Page(true)
+	if len(p.Worst) != monitor.WorstShown || len(p.Steps) != monitor.StepsShown || p.MoreSteps != 1000*200-monitor.StepsShown || len(p.Leaving) != 1000 || len(p.Events) != monitor.EventsShown {
 		t.Errorf("%d publishers, %d steps and %d more, %d leaving, %d events", len(p.Worst), len(p.Steps), p.MoreSteps, len(p.Leaving), len(p.Events))
 	}
 	if p.Standings[judge.Indexing] != 1000+999 || p.Standings[judge.Failing] != 100+999 || p.Lagging != 1000+999+100+999 {
@@ -224,7 +224,7 @@ func TestPageOfLargePoolIsBounded(t *testing.T) {
 		}
 		t.Logf("%s page of %d bytes", name, len(body))
 	}
-	if again := a.pages.Page(true); again != p && time.Since(p.At) < time.Second {
+	if again := a.monitor.Page(true); again != p && time.Since(p.At) < time.Second {
 		t.Error("a second reader has the page data made of his own")
 	}
 }
@@ -250,7 +250,7 @@ func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 		ot.pool.Learn(url("admin", "x"), f, nil, time.Now())
 		ot.pool.Dispatch(plan.Decision{}, time.Now())
 		var out []string
-		for _, l := range leavingOf(ot.pages.Make(time.Now())) {
+		for _, l := range leavingOf(ot.monitor.Make(time.Now())) {
 			out = append(out, fmt.Sprintf("%d of %d, %d of %d, drained %v", l.OwnedDone(), l.OwnedTotal, l.HeldDone(), l.HeldTotal, l.Drained))
 		}
 		return out
@@ -292,7 +292,7 @@ func TestPageIsReadOnlyForViewer(t *testing.T) {
 	if code != http.StatusOK || !strings.Contains(body, ot.x.id.String()) || buttons(body, ">") != buttons(body, " disabled>") {
 		t.Errorf("status %d, %d buttons, %d disabled", code, buttons(body, ">"), buttons(body, " disabled>"))
 	}
-	if code, _ := ask(t, h, http.MethodPut, operators.FreezePath+"?indexer="+ot.x.id.String(), "pool.example", viewer); code != http.StatusForbidden {
+	if code, _ := ask(t, h, http.MethodPut, control.FreezePath+"?indexer="+ot.x.id.String(), "pool.example", viewer); code != http.StatusForbidden {
 		t.Errorf("freeze by a viewer: status %d, want 403", code)
 	}
 }

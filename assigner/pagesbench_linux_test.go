@@ -23,13 +23,13 @@ func BenchmarkPoolPage(b *testing.B) {
 			plan.Advise(v)
 			planning := cpuTime(b) - before
 			ask(b, h, http.MethodGet, "/?part=live", "127.0.0.1", "") // triggers a plan
-			size, made := 0, a.pages.Page(true).At
+			size, made := 0, a.monitor.Page(true).At
 			before = cpuTime(b)
 			for b.Loop() {
-				if a.pages.Page(true).At.Equal(made) { // rebuild the page, unless the call to Page has just rebuilt it
-					a.pages.Make(time.Now())
+				if a.monitor.Page(true).At.Equal(made) { // rebuild the page, unless the call to Page has just rebuilt it
+					a.monitor.Make(time.Now())
 				}
-				made = a.pages.Page(true).At
+				made = a.monitor.Page(true).At
 				_, body := ask(b, h, http.MethodGet, "/?part=live"+query, "127.0.0.1", "")
 				size = len(body)
 			}

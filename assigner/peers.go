@@ -172,7 +172,7 @@ func (a *Assigner) peerTrouble(time.Time) string {
 
 // forgetFrontendsOutside forgets the frontends on the machines that are about to leave the pool, so that they are not reported as down.
 func (a *Assigner) forgetFrontendsOutside(members []admin.PoolMember) {
-	for _, line := range a.operators.Roster.Lines() {
+	for _, line := range a.controller.Roster.Lines() {
 		stays := slices.ContainsFunc(members, func(m admin.PoolMember) bool { return m.Admin == line.Admin })
 		if u, err := api.ParseBaseURL(line.Admin); err == nil && !stays {
 			a.frontends.Forget(u.Hostname())

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
@@ -249,7 +249,7 @@ func TestRemovedIndexerIsForgottenIfReplicated(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("y", rt.y.id, 2)
 	done, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{})
-	if err != nil || done.Note != "other indexers take over its 1 publisher; "+operators.NotKept || rt.hosts() != "y z" {
+	if err != nil || done.Note != "other indexers take over its 1 publisher; "+control.NotKept || rt.hosts() != "y z" {
 		t.Errorf("%+v, %v, pool %s", done, err, rt.hosts())
 	}
 }
@@ -267,7 +267,7 @@ func TestRemovedIndexerThatReturnsIsListedOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		rt.sees(name, rt.x.id, 2)
-		if err := rt.operators.Roster.Update(); err != nil {
+		if err := rt.controller.Roster.Update(); err != nil {
 			t.Fatal(err)
 		}
 		m, ok := rt.pool.Find("", rt.x.id)

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
 // TestPoolMapCannotLeakTokens checks the members that the assigner learns from an indexer's pool map. Such a member may use only the
@@ -48,7 +48,7 @@ func TestPoolMapCannotLeakTokens(t *testing.T) {
 // poolPage returns the description of the pool that the assigner serves to frontends.
 func (s *story) poolPage() PoolPage {
 	s.assigner.pool.AwaitFirstPlan()
-	return s.assigner.pages.Summary(time.Now(), false)
+	return s.assigner.monitor.Summary(time.Now(), false)
 }
 
 // TestPoolMapStoresIntentBeforeResponse uses indexers of an earlier release, which can store intents only in the pool map. The
@@ -61,7 +61,7 @@ func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 		s.mustStart()
 		time.Sleep(time.Second)
 		added := admin.PoolLine{PoolMember: s.member([]string{"c", "ours"})}.String()
-		r := httptest.NewRequest(http.MethodPost, "http://127.0.0.1"+operators.MembersPath, strings.NewReader(added))
+		r := httptest.NewRequest(http.MethodPost, "http://127.0.0.1"+control.MembersPath, strings.NewReader(added))
 		r.RemoteAddr = "127.0.0.1:1"
 		w := httptest.NewRecorder()
 		if s.assigner.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusOK {

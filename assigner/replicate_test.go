@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 )
 
 // withPool calls play in a synctest bubble, with an assigner that has polled a pool of fake Signpost indexers.
@@ -52,7 +52,7 @@ func (s *story) mustCommand(method, target, body string) {
 
 func (s *story) add(name string) {
 	s.t.Helper()
-	s.mustCommand(http.MethodPost, operators.MembersPath, admin.PoolLine{PoolMember: s.member([]string{name, "ours"})}.String())
+	s.mustCommand(http.MethodPost, control.MembersPath, admin.PoolLine{PoolMember: s.member([]string{name, "ours"})}.String())
 }
 
 func (s *story) condition(code health.Code) string {
@@ -69,7 +69,7 @@ func TestCommandThatNoIndexerStoresIsNotAcknowledged(t *testing.T) {
 		standby := s.startStandby()
 		defer standby.stop()
 		s.setMode("a", isDown)
-		if w := standby.command(http.MethodPut, operators.RebalancePath+"?on=false", ""); w.Code != http.StatusBadGateway {
+		if w := standby.command(http.MethodPut, control.RebalancePath+"?on=false", ""); w.Code != http.StatusBadGateway {
 			t.Errorf("got status %d (%s), want 502", w.Code, w.Body)
 		}
 		time.Sleep(time.Minute)
@@ -87,7 +87,7 @@ func TestCommandThatNoIndexerStoresIsNotAcknowledged(t *testing.T) {
 func TestIndexerFromAnotherPoolBringsNoIntents(t *testing.T) {
 	withPool(t, "a ours\nmoved ours", func(t *testing.T, old *story) {
 		old.add("b")
-		old.mustCommand(http.MethodPut, operators.PolicyPath+"?deny=all", "")
+		old.mustCommand(http.MethodPut, control.PolicyPath+"?deny=all", "")
 		s := &story{t: t, fakes: old.fakes, ours: old.ours}
 		s.pool("x ours")
 		s.mustStart()
@@ -98,7 +98,7 @@ func TestIndexerFromAnotherPoolBringsNoIntents(t *testing.T) {
 		if got := s.condition(health.PoolMapFailed); !strings.Contains(got, "another pool") {
 			t.Errorf("while both pools have the indexer, health says %q", got)
 		}
-		old.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+url("admin", "moved"), "")
+		old.mustCommand(http.MethodDelete, control.MembersPath+"?indexer="+url("admin", "moved"), "")
 		time.Sleep(time.Minute)
 		if in := s.assigner.intents.Current(); len(in.Added) != 1 || in.Policy.Deny || len(in.Removed) > 0 {
 			t.Errorf("got intents %+v, want only the moved indexer", in)
@@ -125,7 +125,7 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 				t.Fatalf("an assigner (passive: %v) has no lost indexer among %+v", assigner == standby, assigner.poolPage().Members)
 			}
 		}
-		standby.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+b.id.String(), "")
+		standby.mustCommand(http.MethodDelete, control.MembersPath+"?indexer="+b.id.String(), "")
 		time.Sleep(10 * time.Second)
 		for _, assigner := range []*story{s, standby} {
 			if _, found := assigner.assigner.pool.Find("", b.id); found {
@@ -189,7 +189,7 @@ func TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease(t *testing.
 func TestAssignerWithoutItsFileFindsThePoolThroughARemovedIndexer(t *testing.T) {
 	withPool(t, "a ours valid-id", func(t *testing.T, s *story) {
 		s.add("b")
-		s.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+url("admin", "a"), "")
+		s.mustCommand(http.MethodDelete, control.MembersPath+"?indexer="+url("admin", "a"), "")
 		time.Sleep(time.Minute)
 		s.add("c") // indexer a has been removed, so it never learns that c was added
 		s.stop()

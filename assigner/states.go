@@ -29,7 +29,7 @@ func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement,
 	}
 	known = append(known, a.intents.Policy().Blocked()...)
 	return known, func(id peer.ID) (judge.Judgement, error) {
-		return pool.Standing(members, id, a.operators.Admission(id)), nil
+		return pool.Standing(members, id, a.controller.Admission(id)), nil
 	}, nil
 }
 
@@ -45,5 +45,5 @@ func (a *Assigner) serveAdmission(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	api.JSON(w, http.StatusOK, a.operators.Admission(id))
+	api.JSON(w, http.StatusOK, a.controller.Admission(id))
 }

@@ -20,7 +20,7 @@ func TestTasksEstimateRemainingTime(t *testing.T) {
 		a.pool.Learn(url("admin", name), f, nil, now.Add(after))
 	}
 	tasks := func(after time.Duration) (text string) {
-		for _, task := range a.operators.Tasks(now.Add(after)) {
+		for _, task := range a.controller.Tasks(now.Add(after)) {
 			text += string(task.Kind) + ": " + task.Steps[0].Text
 		}
 		return text

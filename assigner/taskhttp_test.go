@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
 // TestTasksOverHTTP starts, pauses, resumes and ends an upgrade, and skips some of its steps. Invalid requests must be rejected, and
@@ -100,7 +100,7 @@ func TestTasksOverHTTP(t *testing.T) {
 	if got.State != TaskDone || got.Steps[0].Text != "out of order" || got.Steps[1].Text != "a new disk" {
 		t.Errorf("task %+v", got)
 	}
-	kept, err := operators.Open(operators.Config{Requests: reopenIntents(t, file)})
+	kept, err := control.Open(control.Config{Requests: reopenIntents(t, file)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -128,7 +128,7 @@ func TestReindexOverHTTP(t *testing.T) {
 		}
 	}
 	fail := func() error {
-		return ot.operators.UpdateTask("reindex-1", func(t Task) (Task, error) {
+		return ot.controller.UpdateTask("reindex-1", func(t Task) (Task, error) {
 			t.Steps = slices.Clone(t.Steps)
 			t.Steps[0].State, t.Steps[0].Text = StepFailed, "it refused"
 			if t.Steps[0].State == StepFailed {
@@ -164,7 +164,7 @@ func TestReindexOverHTTP(t *testing.T) {
 			t.Errorf("%s: %v, want %v", step.what, err, step.want)
 		}
 	}
-	kept, err := operators.Open(operators.Config{Requests: reopenIntents(t, file)})
+	kept, err := control.Open(control.Config{Requests: reopenIntents(t, file)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestTaskInProgressAppearsOnPage(t *testing.T) {
 	if _, err := ot.client.Reindex(t.Context(), set, []string{ot.x.id.String(), ot.y.id.String()}, Wish{Reason: "a private reason"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := ot.operators.UpdateTask("reindex-1", func(t Task) (Task, error) {
+	if err := ot.controller.UpdateTask("reindex-1", func(t Task) (Task, error) {
 		t.Steps = slices.Clone(t.Steps)
 		t.Steps[0].State, t.Steps[0].Text = StepPending, "asked at a private address"
 		if t.Steps[0].State == StepFailed {

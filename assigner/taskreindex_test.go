@@ -12,7 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 )
 
 // reindexing holds the state with which a fake indexer (see the type restartable) simulates a reindex.
@@ -81,9 +81,9 @@ func (u *upgradeTest) beginReindex(set ReindexSettings, only ...peer.ID) {
 	if set.BackWithin == 0 {
 		set.BackWithin = time.Minute
 	}
-	t, err := u.operators.NewTask(Task{Kind: TaskReindex, Reindex: &set}, only)
+	t, err := u.controller.NewTask(Task{Kind: TaskReindex, Reindex: &set}, only)
 	if err == nil {
-		_, err = u.operators.Begin(t)
+		_, err = u.controller.Begin(t)
 	}
 	if err != nil {
 		u.t.Fatal(err)
@@ -108,16 +108,16 @@ func (u *upgradeTest) asked() (n []int, busy int) {
 	return n, busy
 }
 
-func (u *upgradeTest) change(do operators.TaskChange) {
+func (u *upgradeTest) change(do control.TaskChange) {
 	u.t.Helper()
-	all := u.operators.Requested()
-	if _, err := u.operators.ChangeTask(all[len(all)-1].ID, do); err != nil {
+	all := u.controller.Requested()
+	if _, err := u.controller.ChangeTask(all[len(all)-1].ID, do); err != nil {
 		u.t.Fatal(err)
 	}
 }
 
 func (u *upgradeTest) text(n int) string {
-	all := u.operators.Requested()
+	all := u.controller.Requested()
 	return all[len(all)-1].Steps[n].Text
 }
 
@@ -210,14 +210,14 @@ func TestReindexStopsAtFirstFailure(t *testing.T) {
 				bad.set(func() { c.mends(bad) })
 				u.tick(false)
 				if do == "retry" {
-					u.change(operators.TaskChange{Do: "retry"})
+					u.change(control.TaskChange{Do: "retry"})
 					u.wait(allDone)
 					return
 				}
-				if _, err := u.operators.ChangeTask("reindex-1", operators.TaskChange{Do: "skip", Reason: " "}); !errors.Is(err, admin.ErrBadRequest) {
+				if _, err := u.controller.ChangeTask("reindex-1", control.TaskChange{Do: "skip", Reason: " "}); !errors.Is(err, admin.ErrBadRequest) {
 					t.Errorf("%s: skipped for no reason: %v", c.what, err)
 				}
-				u.change(operators.TaskChange{Do: "skip", Reason: "it is broken"})
+				u.change(control.TaskChange{Do: "skip", Reason: "it is broken"})
 				u.wait("done: done skipped done")
 			})
 		}
@@ -235,7 +235,7 @@ func TestReindexDoesNotTimeOutBeforeFirstPoll(t *testing.T) {
 		u.wait("running: running")
 		time.Sleep(time.Hour)
 		u.launch()
-		u.operators.AdvanceTask(t.Context(), time.Now())
+		u.controller.AdvanceTask(t.Context(), time.Now())
 		u.wait("done: done")
 	})
 }
@@ -248,7 +248,7 @@ func TestReindexPauseStartsNoOtherIndexer(t *testing.T) {
 		defer func() { u.Close() }()
 		u.beginReindex(ReindexSettings{}, u.all()...)
 		u.wait("running: running pending pending")
-		u.change(operators.TaskChange{Do: "pause"})
+		u.change(control.TaskChange{Do: "pause"})
 		u.launch()
 		u.wait("paused: done pending pending")
 		for range 30 {
@@ -257,7 +257,7 @@ func TestReindexPauseStartsNoOtherIndexer(t *testing.T) {
 		if asked, _ := u.asked(); fmt.Sprint(asked) != "[1 0 0]" {
 			t.Errorf("asked %v while it is paused", asked)
 		}
-		u.change(operators.TaskChange{Do: "resume"})
+		u.change(control.TaskChange{Do: "resume"})
 		u.wait(allDone)
 	})
 }
@@ -303,7 +303,7 @@ func marksWhole(t *testing.T, passOver func(*restartable)) {
 		u := newReindexTest(t, dir)
 		defer func() { u.Close() }()
 		u.tick(false)
-		if _, err := u.operators.NewTask(Task{Kind: TaskReindex, Reindex: &ReindexSettings{}}, nil); !errors.Is(err, admin.ErrBadRequest) {
+		if _, err := u.controller.NewTask(Task{Kind: TaskReindex, Reindex: &ReindexSettings{}}, nil); !errors.Is(err, admin.ErrBadRequest) {
 			t.Errorf("none is damaged: %v", err)
 		}
 		for _, r := range u.nodes[1:] {
@@ -311,7 +311,7 @@ func marksWhole(t *testing.T, passOver func(*restartable)) {
 		}
 		u.nodes[2].set(func() { passOver(u.nodes[2]) })
 		u.beginReindex(ReindexSettings{MarkWhole: true})
-		if task, _ := u.operators.ActiveTask(); len(task.Steps) != 2 || task.Steps[0].Indexer != u.nodes[1].id {
+		if task, _ := u.controller.ActiveTask(); len(task.Steps) != 2 || task.Steps[0].Indexer != u.nodes[1].id {
 			t.Fatalf("steps %+v, want the two that are damaged", task.Steps)
 		}
 		u.wait("failed: done failed")

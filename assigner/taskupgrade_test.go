@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/operators"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 )
 
 const allDone = "done: done done done"
@@ -71,11 +71,11 @@ func TestUpgradeStopsAtAnyKindOfFailure(t *testing.T) {
 				for range 200 {
 					u.tick(true)
 				}
-				task, _ := u.operators.ActiveTask()
+				task, _ := u.controller.ActiveTask()
 				if u.states() != failed || !strings.Contains(task.Steps[1].Text, c.says) {
 					t.Fatalf("%s: %s, %q", c.what, u.states(), task.Steps[1].Text)
 				}
-				_, err := u.operators.Begin(task)
+				_, err := u.controller.Begin(task)
 				if !errors.Is(err, admin.ErrRefused) {
 					t.Errorf("%s: another upgrade: %v", c.what, err)
 				}
@@ -83,14 +83,14 @@ func TestUpgradeStopsAtAnyKindOfFailure(t *testing.T) {
 				u.tick(false)
 				clear(u.ran)
 				if do == "skip" {
-					if _, err := u.operators.ChangeTask(task.ID, operators.TaskChange{Do: "skip", Reason: " "}); !errors.Is(err, admin.ErrBadRequest) {
+					if _, err := u.controller.ChangeTask(task.ID, control.TaskChange{Do: "skip", Reason: " "}); !errors.Is(err, admin.ErrBadRequest) {
 						t.Errorf("skipped for no reason: %v", err)
 					}
-					u.change(operators.TaskChange{Do: "skip", Reason: "it is broken"})
+					u.change(control.TaskChange{Do: "skip", Reason: "it is broken"})
 					u.until("done: done skipped done")
 					return
 				}
-				u.change(operators.TaskChange{Do: "retry"})
+				u.change(control.TaskChange{Do: "retry"})
 				u.until(allDone)
 				if got := fmt.Sprint(u.restarts()); got != c.restarts {
 					t.Errorf("%s: restarts %s, want %s", c.what, got, c.restarts)
@@ -114,7 +114,7 @@ func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 		for range 100 {
 			u.tick(true)
 		}
-		if task, _ := u.operators.ActiveTask(); u.states() != "running: pending pending pending" || !strings.Contains(task.Steps[0].Text, "unavailable indexer") {
+		if task, _ := u.controller.ActiveTask(); u.states() != "running: pending pending pending" || !strings.Contains(task.Steps[0].Text, "unavailable indexer") {
 			t.Errorf("while another is down: %s, %q", u.states(), task.Steps[0].Text)
 		}
 		other.set(func() { other.mode, other.frozen = up, false })
@@ -129,14 +129,14 @@ func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 		}
 		other.set(func() { other.roles[p].Height, other.version = 90, other.version+1 })
 		u.wait("running: ready pending pending")
-		u.change(operators.TaskChange{Do: "pause"})
+		u.change(control.TaskChange{Do: "pause"})
 		for range 60 {
 			u.tick(true)
 		}
 		if u.states() != "paused: pending pending pending" || u.restarts()[0] != 0 {
 			t.Errorf("paused: %s, %v", u.states(), u.restarts())
 		}
-		u.change(operators.TaskChange{Do: "resume"})
+		u.change(control.TaskChange{Do: "resume"})
 		u.until(allDone)
 	})
 }

@@ -1,0 +1,56 @@
+package monitor
+
+import (
+	"reflect"
+	"strings"
+
+	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
+)
+
+// public lists the fields of the pool page that anyone may see. All other fields are visible only to operators.
+var public = map[reflect.Type]string{
+	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
+		"Broken MoreSteps Vitals Worst Events Actions Names Assigners",
+	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
+		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces",
+	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
+		"FullIn NearFull QuotaUsage StoredBytes " +
+		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +
+		"Full ReserveBytes ReserveAt Zone",
+	reflect.TypeFor[page.Daemon]():     "Name Role State Self Silent",
+	reflect.TypeFor[page.Task]():       "ID State Done Total Node Step Actions",
+	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",
+	reflect.TypeFor[page.Steps]():      "Kind Why On From Total Done Unsure",
+	reflect.TypeFor[page.Publisher]():  "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
+	reflect.TypeFor[judge.Judgement](): "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",
+	reflect.TypeFor[judge.Subjects]():  "At",
+	reflect.TypeFor[page.Event]():      "Time Kind Publisher Indexer From Text Error",
+	reflect.TypeFor[page.Action]():     "Label Do Ask Field FieldLabel Apart",
+	reflect.TypeFor[page.Detail]():     "ID Places Standing Waiting Events",
+	reflect.TypeFor[page.Place]():      "Node State Role Continued Since Height Lag Filling Rate LastError",
+	reflect.TypeFor[page.Turn]():       "Since Until State Why",
+}
+
+// publicCopy returns a copy of v with only the public fields, recursively.
+func publicCopy[T any](v T) T {
+	var seen T
+	copyPublic(reflect.ValueOf(&seen).Elem(), reflect.ValueOf(v))
+	return seen
+}
+
+func copyPublic(to, from reflect.Value) {
+	switch {
+	case from.Kind() == reflect.Struct && strings.Contains(from.Type().PkgPath(), "signpost"):
+		for name := range strings.FieldsSeq(public[from.Type()]) {
+			copyPublic(to.FieldByName(name), from.FieldByName(name))
+		}
+	case from.Kind() == reflect.Slice && !from.IsNil():
+		to.Set(reflect.MakeSlice(from.Type(), from.Len(), from.Len()))
+		for n := range from.Len() {
+			copyPublic(to.Index(n), from.Index(n))
+		}
+	default:
+		to.Set(from)
+	}
+}

@@ -1,0 +1,264 @@
+package monitor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/conflict"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// underReplicatedAfter is how long a publisher must have too few replicas before that is reported. Every assignment and
+// handoff appears to cause a brief shortfall, because the assigner polls the indexers at different times.
+const underReplicatedAfter = 5 * time.Second
+
+// shortfall compares a publisher's replicas with the number that it should have.
+type shortfall struct {
+	wanted int
+	owners int  // number of indexers that ingest the publisher's new content
+	stored int  // number of complete replicas of its older content, capped at the desired number
+	denied bool // the pool's policy denies the publisher, so a replica can only be copied
+}
+
+// shortfalls returns the publishers that have fewer replicas than they should. The replication parameter is the pool's
+// default number of replicas.
+//
+// An owner is counted even if it is lagging or in a planned restart. An indexer that has not been polled yet is assumed
+// to have one replica of every publisher. The planner makes the same assumption.
+func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
+	unread := 0
+	for _, m := range members {
+		if m.Facts == nil && m.Awaited {
+			unread++
+		}
+	}
+	counts := countReplicas(members, replication, requests)
+	maps.DeleteFunc(counts, func(_ peer.ID, s shortfall) bool {
+		return min(s.owners, s.stored)+unread >= s.wanted
+	})
+	return counts
+}
+
+// countReplicas counts the replicas of all publishers on the members that respond or are restarting.
+func countReplicas(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
+	type replicas struct {
+		owners     int
+		parts      []holdings.Part
+		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
+		hasContent bool
+		hidden     bool // some indexer hides the content
+		deleted    bool // the pool has deleted the content
+		plain      bool // some indexer does not report which ranges of the chain it stores
+	}
+	all := make(map[peer.ID]*replicas)
+	for _, m := range members {
+		if m.Facts == nil {
+			continue
+		}
+		for _, role := range m.Facts.Roles {
+			r := all[role.Publisher]
+			if r == nil {
+				r = new(replicas)
+				all[role.Publisher] = r
+			}
+			r.hasContent = r.hasContent || role.Mark != ""
+			if m.Missing && !m.Resting {
+				continue
+			}
+			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
+				r.owners++
+			}
+			r.plain = r.plain || m.Facts.Plain
+			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, LacksContent: len(role.LeansOn) > 0})
+			r.deleted = r.deleted || role.Obstacles.Deleted
+			r.hidden = r.hidden || pool.HidesContent(role)
+			if role.OffChain {
+				r.offChain = append(r.offChain, role.OffChainParts)
+			}
+		}
+	}
+	wantedFor := wantedReplicas(members, replication, requests)
+	counts := make(map[peer.ID]shortfall, len(all))
+	for id, r := range all {
+		wanted := wantedFor(id)
+		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
+		if r.deleted || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
+			s.owners = wanted
+			counts[id] = s
+			continue
+		}
+		if r.hasContent && !r.plain {
+			s.stored = storedReplicas(r.parts, wanted)
+		}
+		if !r.plain && !r.hidden {
+			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
+		}
+		counts[id] = s
+	}
+	return counts
+}
+
+// wantedReplicas returns a function that returns the number of replicas that a publisher should have.
+func wantedReplicas(members []pool.Seen, replication int, requests intents.Requests) func(peer.ID) int {
+	pinned := make(map[peer.ID]int)
+	for _, m := range members {
+		for _, id := range m.Preset {
+			pinned[id]++
+		}
+	}
+	for _, pin := range requests.Pins {
+		pinned[pin.Publisher] += len(pin.Indexers)
+	}
+	configured := make(map[peer.ID]int, len(requests.Copies))
+	for _, c := range requests.Copies {
+		configured[c.Publisher] = c.Copies
+	}
+	return func(id peer.ID) int {
+		wanted := replication
+		if n := configured[id]; n > 0 {
+			wanted = n
+		}
+		if n := pinned[id]; n > 0 {
+			wanted = min(wanted, n)
+		}
+		return wanted
+	}
+}
+
+// storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
+// replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
+func storedReplicas(parts []holdings.Part, desired int) int {
+	continued := make(map[string]int)
+	for _, p := range parts {
+		for _, r := range p.Ranges {
+			continued[r.From]++
+		}
+	}
+	for i, p := range parts {
+		last := len(p.Ranges) - 1
+		if last >= 0 && p.Ranges[last].To != "" && continued[p.Ranges[last].To] == 0 {
+			parts[i].Ranges = slices.Clone(p.Ranges)
+			parts[i].Ranges[last].To = ""
+		}
+	}
+	return holdings.IndependentCopies(parts, desired)
+}
+
+// offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names
+// of each indexer's parts.
+func offChainReplicas(all [][]string, desired int) int {
+	fewest := desired
+	for _, names := range all {
+		if len(names) == 0 || slices.Contains(names, "") {
+			return 1 // no other indexer is known to have a part without a name
+		}
+		for _, name := range names {
+			replicas := 0
+			for _, other := range all {
+				if slices.Contains(other, name) {
+					replicas++
+				}
+			}
+			fewest = min(fewest, replicas)
+		}
+	}
+	return fewest
+}
+
+// underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.
+type underReplicated struct {
+	publishers int
+	example    peer.ID // the affected publisher with the lowest ID, so that the text is stable
+	shortfall          // the replica counts of the example publisher
+}
+
+// headline returns a sentence such as "16 publishers are under-replicated", without a full stop.
+func (u underReplicated) headline() string {
+	if u.publishers == 1 {
+		return "1 publisher is under-replicated"
+	}
+	return text.Count(u.publishers, "publisher") + " are under-replicated"
+}
+
+// ReplicaWatch finds under-replicated publishers for the health condition, the metric and the page. It is safe for
+// concurrent use.
+type ReplicaWatch struct {
+	controller *control.Controller
+	last       memo.Last[struct{}, underReplicated]
+	// firstSeen records when each current shortfall was first seen. The lock of the cache above guards it.
+	firstSeen map[peer.ID]time.Time
+	counted   poolState // likewise
+
+	lastSurvival memo.Last[string, survival]
+	judged       survivalWatch // guarded by the lock of lastSurvival
+
+	lastConflicts memo.Last[struct{}, []conflict.Conflict]
+}
+
+// NewReplicaWatch returns a ReplicaWatch for ctl's pool.
+func NewReplicaWatch(ctl *control.Controller) *ReplicaWatch {
+	return &ReplicaWatch{
+		controller:    ctl,
+		last:          memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
+		lastSurvival:  memo.Last[string, survival]{Age: time.Second, Rest: 30},
+		lastConflicts: memo.Last[struct{}, []conflict.Conflict]{Age: time.Second, Rest: 30},
+	}
+}
+
+// current returns a cached summary of the under-replicated publishers. The cache limits the computation to about 3 % of
+// a CPU.
+func (w *ReplicaWatch) current() underReplicated {
+	return w.last.Get(struct{}{}, func(now time.Time) underReplicated {
+		return w.update(w.currentShortfalls(now), now)
+	})
+}
+
+// update records the current shortfalls, and summarizes those that have lasted for underReplicatedAfter.
+func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underReplicated {
+	var u underReplicated
+	since := make(map[peer.ID]time.Time, len(short))
+	for id, s := range short {
+		start, known := w.firstSeen[id]
+		if !known {
+			start = now
+		}
+		since[id] = start
+		if now.Sub(start) < underReplicatedAfter {
+			continue
+		}
+		u.publishers++
+		if u.example == "" || id < u.example {
+			u.example, u.shortfall = id, s
+		}
+	}
+	w.firstSeen = since
+	return u
+}
+
+// Detail returns the detail text for the condition health.UnderReplicated, or "" if no publisher is under-replicated.
+func (w *ReplicaWatch) Detail(time.Time) string {
+	u := w.current()
+	if u.publishers == 0 {
+		return ""
+	}
+	content, replicas := "new", u.owners
+	if u.stored < u.owners {
+		content, replicas = "older", u.stored
+	}
+	detail := fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
+		u.headline(), content, u.example, replicas, text.Count(u.wanted, "replica"))
+	if u.denied {
+		detail += ", and can only be copied from another indexer while the pool denies that publisher"
+	}
+	return detail
+}

@@ -1,0 +1,117 @@
+package monitor
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+)
+
+// TestSurvivalNeedsReportsThatFrontendsRelyOn checks when the assigner reports that the pool would survive the loss of an indexer. Each
+// indexer must report all of the content that it stores, because frontends need that report to answer lookups without the indexer.
+func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
+	owner := func() pool.Seen {
+		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}
+		facts.SetRoles([]admin.PublisherRole{{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "5", Height: 5}})
+		return pool.Seen{Facts: facts, Up: true}
+	}
+	for want, change := range map[string]func(*pool.Facts){
+		"the pool would survive": func(*pool.Facts) {},
+		"does not run Signpost":  func(f *pool.Facts) { f.Plain = true },
+		"not assigned to it":     func(f *pool.Facts) { f.Unassigned = new(admin.Unassigned) },
+		"restored":               func(f *pool.Facts) { f.Node.Replicas = 0 },
+	} {
+		members := []pool.Seen{owner(), owner()}
+		change(members[1].Facts)
+		got := judgeSurvival(members, 2, intents.Requests{}, true, nil)
+		if !strings.Contains(got.text, want) || got.survives != (want == "the pool would survive") {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+func TestSurvivalOfAnEmptyPoolNeedsTwoIndexers(t *testing.T) {
+	for _, missing := range []bool{false, true} {
+		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}
+		members := []pool.Seen{{Facts: facts, Up: true}, {Facts: facts, Up: !missing, Missing: missing}}
+		if got := judgeSurvival(members, 2, intents.Requests{}, true, nil); got.survives == missing {
+			t.Errorf("one of two indexers is missing: %v; got %q", missing, got.text)
+		}
+	}
+}
+
+// TestLagWatchDoesNotCountUpperBounds covers an owner that reports only an upper bound of its progress (Unsure). Frontends do not rely
+// on such a report, so the owner must not count as a replica.
+func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
+	owner := func(id peer.ID, unsure bool) pool.Seen {
+		facts := &pool.Facts{ID: id}
+		facts.SetRoles([]admin.PublisherRole{{Publisher: "p", Role: admin.RoleOwner, Mark: "second", Height: 2, Above: 3, Unsure: unsure}})
+		return pool.Seen{Facts: facts, Up: true}
+	}
+	for _, tc := range []struct {
+		members []pool.Seen
+		want    int
+	}{
+		{[]pool.Seen{owner("a", false), owner("b", false)}, 0},
+		{[]pool.Seen{owner("a", false), owner("b", true)}, 1},
+		{[]pool.Seen{owner("b", true)}, 0},
+	} {
+		var w lagWatch
+		now := time.Now()
+		w.update(tc.members, now)
+		if got := w.update(tc.members, now.Add(behindAfter)); len(got) != tc.want {
+			t.Errorf("got the laggards %v among %d owners, want %d", got, len(tc.members), tc.want)
+		}
+	}
+}
+
+func TestLagWatchToleratesLagOnlyIfThePublisherIsReachable(t *testing.T) {
+	for unreachable, want := range map[bool]int{false: 0, true: 1} {
+		owner := func(id peer.ID, mark string, height uint64) pool.Seen {
+			role := admin.PublisherRole{Publisher: "p", Role: admin.RoleOwner, Mark: mark, Height: height}
+			role.Obstacles.Unreachable = unreachable
+			facts := &pool.Facts{ID: id}
+			facts.SetRoles([]admin.PublisherRole{role})
+			return pool.Seen{Facts: facts, Up: true}
+		}
+		var w lagWatch
+		if got := w.update([]pool.Seen{owner("a", "third", 3), owner("b", "second", 2)}, time.Now()); len(got) != want {
+			t.Errorf("unreachable is %v: got the laggards %v, want %d", unreachable, got, want)
+		}
+	}
+}
+
+// TestSurvivalIsJudgedAgainWhenAMemberChanges checks that a change in a member's report invalidates the cached result. The test sets
+// the cache lifetime to an hour, because very large pools cache the result for a long time.
+func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	requests, _ := intents.Open("") // in memory only
+	happened, _ := events.Open("", "", nil, log)
+	p := pool.New(pool.Config{
+		Replication: 2, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
+		Requests: requests, Events: happened, Metrics: pool.NewMetrics(nil), Logger: log,
+		Absent: func(time.Time) int { return 0 }, Pending: func() bool { return false }, Shared: func() bool { return false },
+	})
+	const first, second = "http://first", "http://second"
+	p.SetMembers([]pool.Connected{{PoolMember: admin.PoolMember{Admin: first}}, {PoolMember: admin.PoolMember{Admin: second}}}, time.Now())
+	report := func(member string, replicas int) {
+		p.Learn(member, &pool.Facts{ID: peer.ID(member), Node: admin.NodeStatus{Replicas: replicas}}, nil, time.Now())
+	}
+	w := NewReplicaWatch(&control.Controller{Config: control.Config{Pool: p, Requests: requests, Replication: 2}})
+	w.lastSurvival.Age = time.Hour
+
+	report(first, 2)
+	for _, replicas := range []int{0, 2, 0} {
+		report(second, replicas)
+		if got, want := w.survival(), replicas == 2; got.survives != want {
+			t.Errorf("after a member has reported %d replicas: got %q, want survival to be %v", replicas, got.text, want)
+		}
+	}
+}
