@@ -1,14 +1,10 @@
 package doc
 
 import (
-	"bufio"
-	"cmp"
+	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
-	"os"
+	"fmt"
 	"os/exec"
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -16,152 +12,155 @@ import (
 
 const module = "github.com/signpost-index/signpost"
 
-// packageRow is a row of the package table in engineers/packages.md.
-type packageRow struct {
-	may      []string // patterns for the packages of this module that the package may import
-	reserved []string // restricted libraries that the package may import; packages whose rows do not list them may not
+// importRules holds the two tables of engineers/packages.md. Packages of this module are named by their directories.
+type importRules struct {
+	layers     map[string]layer    // by directory
+	restricted map[string][]string // for each restricted import, the directories that may use it
 }
 
-// readPackageTable returns the rows of the package table by package.
-func readPackageTable(t *testing.T) map[string]packageRow {
+type layer struct {
+	name  string
+	depth int // 0 for the top layer
+}
+
+func readImportRules(t *testing.T) importRules {
 	t.Helper()
-	f, err := os.Open("engineers/packages.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	table := make(map[string]packageRow)
-	inTable := false
-	for s := bufio.NewScanner(f); s.Scan(); {
-		cells := strings.Split(s.Text(), "|")
-		if len(cells) != 6 {
-			inTable = false
-			continue
+	page := read(t, "engineers/packages.md")
+	rules := importRules{layers: make(map[string]layer), restricted: make(map[string][]string)}
+	for depth, row := range tableRows(t, page, "Layers") {
+		for _, dir := range strings.Fields(row[1]) {
+			rules.layers[dir] = layer{name: strings.TrimSpace(row[0]), depth: depth}
 		}
-		name := strings.Trim(strings.TrimSpace(cells[1]), "`")
-		if name == "package" {
-			inTable = true
-			continue
-		}
-		if !inTable || strings.HasPrefix(name, "--") {
-			continue
-		}
-		table[name] = packageRow{may: words(cells[3]), reserved: words(cells[4])}
 	}
-	if len(table) < 10 {
-		t.Fatalf("engineers/packages.md: found %d packages, the table has moved", len(table))
+	for _, row := range tableRows(t, page, "Restricted imports") {
+		for _, path := range strings.Fields(row[0]) {
+			rules.restricted[path] = strings.Fields(row[1])
+		}
 	}
-	return table
+	return rules
 }
 
-func words(cell string) []string {
-	return slices.DeleteFunc(strings.Fields(cell), func(w string) bool { return w == "–" })
+// tableRows returns the cells of the table in the section with the given title, without the table's header and without backquotes.
+func tableRows(t *testing.T, page, title string) [][]string {
+	t.Helper()
+	_, section, _ := strings.Cut(page, "\n## "+title+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	var rows [][]string
+	for line := range strings.Lines(strings.ReplaceAll(section, "`", "")) {
+		if cells, ok := strings.CutPrefix(line, "|"); ok {
+			rows = append(rows, strings.Split(cells, "|"))
+		}
+	}
+	if len(rows) < 3 {
+		t.Fatalf("found no table below the heading %q", title)
+	}
+	return rows[2:]
+}
+
+// within reports whether path is dir, or is below it.
+func within(path, dir string) bool {
+	return strings.HasPrefix(path+"/", dir+"/")
+}
+
+// listedDir returns the innermost directory of the table of layers that contains the package. It returns "" for a library.
+func (r importRules) listedDir(pkg string) string {
+	innermost := ""
+	for dir := range r.layers {
+		if within(pkg, dir) && len(dir) > len(innermost) {
+			innermost = dir
+		}
+	}
+	return innermost
+}
+
+// check returns an error if pkg must not import the package imported.
+func (r importRules) check(pkg, imported string) error {
+	fromDir, toDir := r.listedDir(pkg), r.listedDir(imported)
+	from, to := r.layers[fromDir], r.layers[toDir]
+	switch {
+	case fromDir == "":
+		return fmt.Errorf("%s is in no layer", pkg)
+	case from.name == "tests":
+		return nil
+	case toDir != "" && to.depth < from.depth:
+		return fmt.Errorf("%s, in the layer %q, imports %s from the higher layer %q", pkg, from.name, imported, to.name)
+	case from.name == "daemons" && to == from && toDir != fromDir:
+		return fmt.Errorf("%s imports %s, which belongs to another daemon", pkg, imported)
+	}
+	for path, allowed := range r.restricted {
+		applies := toDir == path || (toDir == "" && within(imported, path))
+		if applies && !slices.ContainsFunc(allowed, func(dir string) bool { return within(pkg, dir) }) {
+			return fmt.Errorf("%s imports %s, which is allowed only in %v", pkg, imported, allowed)
+		}
+	}
+	return nil
 }
 
 type goPackage struct {
-	ImportPath                         string
-	Imports, TestImports, XTestImports []string
+	ImportPath, Name, Doc string
+	Imports               []string
 }
 
 // listPackages returns the packages of the module in dir.
 func listPackages(t *testing.T, dir string) []goPackage {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Imports,TestImports,XTestImports", "./...")
-	cmd.Dir = dir
-	out, err := cmd.Output()
+	out, err := exec.Command("go", "list", "-C", dir, "-json=ImportPath,Name,Doc,Imports", "./...").Output()
 	if err != nil {
-		t.Fatalf("go list: %v", err)
+		t.Fatalf("go list in %s: %v", dir, err)
 	}
 	var pkgs []goPackage
-	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
+	for dec := json.NewDecoder(bytes.NewReader(out)); dec.More(); {
 		var p goPackage
-		err := dec.Decode(&p)
-		if errors.Is(err, io.EOF) {
-			return pkgs
-		}
-		if err != nil {
+		if err := dec.Decode(&p); err != nil {
 			t.Fatal(err)
 		}
 		pkgs = append(pkgs, p)
 	}
+	return pkgs
 }
 
-func TestPackageTableMatchesImports(t *testing.T) {
-	table := readPackageTable(t)
-	seen := make(map[string]bool)
+func TestImportsFollowTheRules(t *testing.T) {
+	rules := readImportRules(t)
+	for _, p := range listPackages(t, "..") {
+		for _, imported := range p.Imports {
+			if err := rules.check(strings.TrimPrefix(p.ImportPath, module+"/"), strings.TrimPrefix(imported, module+"/")); err != nil {
+				t.Errorf("%v; see doc/engineers/packages.md", err)
+			}
+		}
+	}
+}
+
+func TestImportRulesCoverNewPackages(t *testing.T) {
+	rules := readImportRules(t)
+	for _, c := range []struct {
+		pkg, imported string
+		allowed       bool
+	}{
+		{"indexer/internal/new", "internal/cluster/new", true},
+		{"indexer", "indexer/internal/new", true},
+		{"api/new", "store/keyset", true},
+		{"api/new", "store", false},
+		{"api/new", "api/frontend", false},
+		{"api/new", "github.com/cockroachdb/pebble/v2/vfs", false},
+		{"assigner/internal/new", "indexer", false},
+		{"store/internal/new", "api/admin", false},
+		{"internal/new", "internal/cluster/fetch", false},
+		{"cmd/signpost", "internal/testutil/new", false},
+		{"new", "fmt", false},
+	} {
+		if err := rules.check(c.pkg, c.imported); (err == nil) != c.allowed {
+			t.Errorf("%s imports %s: got the error %v, want allowed = %t", c.pkg, c.imported, err, c.allowed)
+		}
+	}
+}
+
+func TestPackagesHaveDocComments(t *testing.T) {
 	for _, p := range slices.Concat(listPackages(t, ".."), listPackages(t, "../e2e")) {
-		name := cmp.Or(strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/"), ".")
-		r, ok := table[name]
-		if !ok {
-			t.Errorf("package %s is not in the table", name)
-			continue
-		}
-		seen[name] = true
-		checkImports(t, name, r, p)
-		checkReserved(t, table, name, p)
-	}
-	for name := range table {
-		if !seen[name] {
-			t.Errorf("the table has %s, the module does not", name)
-		}
-	}
-}
-
-// checkImports compares a package's imports with the table. For e2e, which has only tests, the test imports count too.
-func checkImports(t *testing.T, name string, r packageRow, p goPackage) {
-	imports := p.Imports
-	if name == "e2e" {
-		imports = append(append(imports, p.TestImports...), p.XTestImports...)
-	}
-	for _, imp := range imports {
-		ours, ok := strings.CutPrefix(imp, module+"/")
-		if !ok || ours == name || ours == "internal/advice" {
-			continue
-		}
-		if !slices.ContainsFunc(r.may, func(pattern string) bool { return pathMatch(pattern, ours) }) {
-			t.Errorf("%s imports %s, which the table does not permit", name, ours)
-		}
-	}
-}
-
-// checkReserved checks that a package imports a restricted library only if the last column of the package's row lists that library.
-func checkReserved(t *testing.T, table map[string]packageRow, name string, p goPackage) {
-	for owner, r := range table {
-		for _, what := range r.reserved {
-			for _, imp := range p.Imports {
-				if touches(imp, what) && !slices.Contains(table[name].reserved, what) {
-					t.Errorf("%s imports %s, which the table reserves for packages such as %s", name, imp, owner)
-				}
-			}
-		}
-	}
-}
-
-// touches reports whether the import path imp contains the given sequence of complete path elements. For example, "a/b/c" contains "b/c",
-// but "a/bb/c" does not.
-func touches(imp, what string) bool {
-	return strings.Contains("/"+imp+"/", "/"+what+"/")
-}
-
-func pathMatch(pattern, name string) bool {
-	ok, err := path.Match(pattern, name)
-	return err == nil && ok
-}
-
-// TestInternalLayers checks that only three directories of the top-level internal directory depend on api: cluster, coverage and
-// service. The other internal packages may import neither api nor those three.
-func TestInternalLayers(t *testing.T) {
-	isUpper := func(importPath string) bool {
-		upper := []string{"api", "internal/cluster", "internal/coverage", "internal/serve", "internal/service"}
-		return slices.ContainsFunc(upper, func(dir string) bool {
-			return strings.HasPrefix(importPath+"/", module+"/"+dir+"/")
-		})
-	}
-	for _, p := range listPackages(t, "../internal") {
-		for _, imp := range p.Imports {
-			if !isUpper(p.ImportPath) && isUpper(imp) {
-				t.Errorf("%s imports %s, so it belongs in internal/cluster, internal/coverage or internal/service", p.ImportPath, imp)
-			}
+		switch {
+		case p.Doc == "":
+			t.Errorf("%s has no doc comment", p.ImportPath)
+		case p.Name != "main" && !strings.HasPrefix(p.Doc, "Package "+p.Name+" "):
+			t.Errorf("the doc comment of %s starts with %q, want \"Package %s\"", p.ImportPath, p.Doc, p.Name)
 		}
 	}
 }
