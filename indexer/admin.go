@@ -4,17 +4,17 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/operator"
+	"github.com/signpost-index/signpost/indexer/internal/control"
+	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
-	"github.com/signpost-index/signpost/indexer/internal/roles"
 	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
 // local implements the interfaces of package admin for an Indexer, by combining the packages that serve them.
 type local struct {
-	*roles.Keeper
-	*operator.Operator
+	*control.Keeper
+	*maintenance.Operator
 	*registry.Registry
 }
 

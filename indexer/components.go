@@ -11,21 +11,21 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
+	"github.com/signpost-index/signpost/indexer/internal/control"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
-	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
-	"github.com/signpost-index/signpost/indexer/internal/operator"
-	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
+	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/indexer/internal/roles"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
@@ -50,8 +50,8 @@ func (ix *Indexer) newCatalog() catalog.View {
 	})
 }
 
-func (ix *Indexer) openInventory() *inventory.Inventory {
-	return inventory.Open(inventory.Config{
+func (ix *Indexer) openReconciler() *reconcile.Reconciler {
+	return reconcile.Open(reconcile.Config{
 		Store:        ix.store,
 		Allowed:      ix.policy.Allowed,
 		AssignedOnly: ix.cfg.AssignedOnly,
@@ -76,13 +76,13 @@ func (ix *Indexer) newLagWatch() *lag.Watch {
 
 func (ix *Indexer) newHandover() *handover.Handover {
 	return handover.New(handover.Config{
-		Store:     ix.store,
-		Policy:    ix.policy,
-		Liveness:  ix.liveness,
-		Ingester:  ix.ingester,
-		Catalog:   ix.catalog,
-		Inventory: ix.inventory,
-		Log:       ix.log,
+		Store:      ix.store,
+		Policy:     ix.policy,
+		Liveness:   ix.liveness,
+		Ingester:   ix.ingester,
+		Catalog:    ix.catalog,
+		Reconciler: ix.reconciler,
+		Log:        ix.log,
 	})
 }
 
@@ -150,8 +150,8 @@ func (ix *Indexer) newRelayStore() *relayStore {
 	return &relayStore{denylist: ix.cfg.Denylist, store: ix.store, finder: ix.finder.ForRelay()}
 }
 
-func (ix *Indexer) openCheckpoints() *operator.CheckpointManager {
-	return operator.OpenCheckpoints(operator.CheckpointConfig{
+func (ix *Indexer) openCheckpoints() *maintenance.CheckpointManager {
+	return maintenance.OpenCheckpoints(maintenance.CheckpointConfig{
 		Self:        ix.id,
 		DataDir:     ix.cfg.DataDir,
 		StoreSecret: ix.storeSecret,
@@ -220,8 +220,8 @@ func (ix *Indexer) newRegistry() *registry.Registry {
 	})
 }
 
-func (ix *Indexer) newOperator() *operator.Operator {
-	return operator.New(operator.Config{
+func (ix *Indexer) newOperator() *maintenance.Operator {
+	return maintenance.New(maintenance.Config{
 		Self:           ix.id,
 		Zone:           ix.cfg.Zone,
 		Version:        ix.cfg.Version,
@@ -232,7 +232,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Liveness:       ix.liveness,
 		Ingester:       ix.ingester,
 		Disk:           ix.disk,
-		Inventory:      ix.inventory,
+		Reconciler:     ix.reconciler,
 		PoolMap:        ix.poolMap,
 		Copier:         ix.copier,
 		Recent:         ix.recent,
@@ -250,8 +250,8 @@ func (ix *Indexer) newOperator() *operator.Operator {
 	})
 }
 
-func (ix *Indexer) newRoleKeeper() *roles.Keeper {
-	return roles.New(roles.Config{
+func (ix *Indexer) newRoleKeeper() *control.Keeper {
+	return control.New(control.Config{
 		Self:         ix.id,
 		Started:      ix.since,
 		AssignedOnly: ix.cfg.AssignedOnly,
@@ -263,7 +263,7 @@ func (ix *Indexer) newRoleKeeper() *roles.Keeper {
 		Ingester:     ix.ingester,
 		Lag:          ix.lag,
 		Disk:         ix.disk,
-		Inventory:    ix.inventory,
+		Reconciler:   ix.reconciler,
 		Handover:     ix.handover,
 		PoolMap:      ix.poolMap,
 		Copier:       ix.copier,

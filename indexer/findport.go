@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/indexer/internal/repair"
+	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
@@ -109,7 +109,7 @@ func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Ha
 	h := api.Below(poolpolicy.Path, poolpolicy.Handler(ix.policy.Pool), ix.poolPolicy.Gate(next))
 	if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
-		h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)
+		h = api.Below(peersync.Prefix, ix.repairer.Handler(ctx.Done()), h)
 	}
 	h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.poolMap.MemberURLs), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)

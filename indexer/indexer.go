@@ -46,16 +46,15 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
-	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
+	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/indexer/internal/meter"
-	"github.com/signpost-index/signpost/indexer/internal/operator"
+	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
-	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
-	"github.com/signpost-index/signpost/indexer/internal/repair"
+	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
@@ -65,6 +64,7 @@ import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
@@ -104,14 +104,14 @@ type Indexer struct {
 	rates       growth.Rates
 	since       time.Time // when Open was called
 	copier      *backfill.Copier
-	recent      *recent.Cache    // nil unless the indexer is a pool member with an index secret
-	repairer    *repair.Repairer // nil if recent is nil
+	recent      *recent.Cache      // nil unless the indexer is a pool member with an index secret
+	repairer    *peersync.Repairer // nil if recent is nil
 	repaired    prometheus.Counter
 	damage      *damage.Record
-	inventory   *inventory.Inventory
-	jobs        *operator.JobRunner
+	reconciler  *reconcile.Reconciler
+	jobs        *maintenance.JobRunner
 	meter       *meter.Meter
-	checkpoints *operator.CheckpointManager
+	checkpoints *maintenance.CheckpointManager
 	liveness    *liveness.Tracker
 	restored    *restore.Tracker
 	catalog     catalog.View
@@ -195,14 +195,14 @@ func (ix *Indexer) open() error {
 	}
 	ix.store = st
 	ix.damage.SetStore(st)
-	ix.jobs = operator.NewJobRunner(st, ix.damage, ix.log)
+	ix.jobs = maintenance.NewJobRunner(st, ix.damage, ix.log)
 	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
 	if err := ix.openPolicy(); err != nil {
 		return err
 	}
-	ix.inventory = ix.openInventory()
+	ix.reconciler = ix.openReconciler()
 	ix.liveness, err = liveness.Open(liveness.Config{
 		Store:      st,
 		Admit:      ix.policy.Admit,
@@ -355,7 +355,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.followPoolPolicy(ctx) })
-		g.Go(func() error { return ix.inventory.Run(ctx) })
+		g.Go(func() error { return ix.reconciler.Run(ctx) })
 		g.Go(func() error {
 			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
 		})

@@ -75,7 +75,7 @@ func (ix *Indexer) rules() *admin.Rules {
 // unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
 	changelog.Of(ix.store).NoteAll()
-	ix.inventory.AdoptSoon()
+	ix.reconciler.AdoptSoon()
 	ix.copier.Wake() // the replicas of a denied publisher may have stopped at different advertisements
 	known := maps.Keys(ix.liveness.Snapshot())
 	for _, id := range change.Blocked(known) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
-	"github.com/signpost-index/signpost/indexer/internal/repair"
+	"github.com/signpost-index/signpost/indexer/internal/peersync"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/recent"
 )
@@ -42,13 +42,13 @@ func (ix *Indexer) newRepairedCounter() prometheus.Counter {
 	return counter
 }
 
-func (ix *Indexer) newRepairer() *repair.Repairer {
+func (ix *Indexer) newRepairer() *peersync.Repairer {
 	if ix.recent == nil {
 		return nil
 	}
 	client := httpclients.Member(ix.cfg.host)
 	client.Timeout = 0
-	return repair.New(repair.Config{
+	return peersync.New(peersync.Config{
 		Self:     ix.id,
 		Store:    ix.store,
 		Cache:    ix.recent,

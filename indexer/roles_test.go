@@ -19,9 +19,8 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -376,7 +375,7 @@ func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	encoded, err := json.Marshal(mapOf(5, at(a, 1), at(b, 1)))
 	succeed(t, err)
 	n := start()
-	packed := admin.PoolMap{Version: 5, Summary: []admin.MemberSummary{{ID: member}}, Packed: poolmaps.Pack(string(encoded))}
+	packed := admin.PoolMap{Version: 5, Summary: []admin.MemberSummary{{ID: member}}, Packed: poolmap.Pack(string(encoded))}
 	succeed(t, n.roleClient().SetPoolMap(ctx, packed))
 	succeed(t, n.roleClient().PatchPoolMap(ctx, 5, mapOf(6, at(a, 2))))
 	n.stop()
@@ -389,7 +388,7 @@ func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 		t.Helper()
 		stored, err := c.PoolMap(ctx)
 		succeed(t, err)
-		got, err := poolmaps.Unpack(stored)
+		got, err := poolmap.Unpack(stored)
 		succeed(t, err)
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("map %s (-want +got):\n%s", when, diff)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/operator"
+	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -98,7 +98,7 @@ func TestCheckpointIsDeletedWhenLeaseExpires(t *testing.T) {
 // TestCheckpointLeftoversAreDeleted checks that leftover checkpoints are deleted at startup and at a clean shutdown.
 func TestCheckpointLeftoversAreDeleted(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
-	left := filepath.Join(dir, operator.CheckpointDir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
+	left := filepath.Join(dir, maintenance.CheckpointDir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
 	if err := os.MkdirAll(left, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestCheckpointLeftoversAreDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.stop()
-	if _, err := os.Stat(filepath.Join(dir, operator.CheckpointDir)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, maintenance.CheckpointDir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("after the end: %v", err)
 	}
 }

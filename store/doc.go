@@ -81,7 +81,7 @@
 //
 //	load       bulk import and export
 //	inventory  reconciliation of records with roles
-//	repair     integrity checks and quarantine
+//	integrity  checks, quarantine and repair
 //	apply      applying one ad: Begin, Put, Commit
 //	roles      ownership, freezing, handoff
 //	chains     progress marks, pending ads, chain walks, outcomes of ads

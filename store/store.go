@@ -8,12 +8,12 @@ import (
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/inventory"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/merge"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/repair"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -47,7 +47,7 @@ func init() {
 	rejected.Of = func(s any) *rejected.Tally { return &s.(*Store).state.Rejections }
 	changelog.Of = func(s any) *changelog.Log { return &s.(*Store).state.ChangeLog }
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
-	bulk.DamageOf = func(s any) bulk.Damage { return repair.On(s.(*Store).state) }
+	bulk.DamageOf = func(s any) bulk.Damage { return integrity.On(s.(*Store).state) }
 	bulk.MergerOf = func(s any) bulk.Merger { return merge.On(s.(*Store).state) }
 	bulk.NewLookups = func(s any) any { return bulk.Lookups[Value](records.NewLookups(s.(*Store).state)) }
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }

@@ -4,8 +4,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/repair"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -167,9 +167,9 @@ type (
 	// Keys describes where a follower (a frontend that copies the index keys) starts in the stream of keys.
 	Keys = engine.Keys
 	// Damage describes a corrupt part of the data directory.
-	Damage = repair.Damage
+	Damage = integrity.Damage
 	// Quarantined describes what Quarantine found and what it did.
-	Quarantined = repair.Quarantined
+	Quarantined = integrity.Quarantined
 )
 
 // Limits and defaults.

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -67,7 +67,7 @@ func (ix *deltaIndexer) PatchPoolMap(_ context.Context, base uint64, patch admin
 	if base != ix.base.Version {
 		return admin.ErrNotFound
 	}
-	ix.stored = poolmaps.Patch(ix.base, patch)
+	ix.stored = poolmap.Patch(ix.base, patch)
 	return nil
 }
 

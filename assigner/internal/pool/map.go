@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -61,7 +61,7 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 	m, err := ix.PoolMap(ctx)
 	read := err == nil || isUnsupported(err)
 	if read {
-		if m, err = poolmaps.Unpack(m); err != nil {
+		if m, err = poolmap.Unpack(m); err != nil {
 			p.cfg.Logger.Warn("ignoring a damaged pool map (the saved publisher assignments)", "url", n.url, "err", err)
 			m = admin.PoolMap{}
 		}

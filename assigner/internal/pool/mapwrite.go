@@ -14,7 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -89,11 +89,11 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	}
 	m.Members = nil
 	summary := encodeMap(m)
-	m.Packed = poolmaps.Pack(plain.json)
+	m.Packed = poolmap.Pack(plain.json)
 	packed := encodeMap(m)
-	if len(plain.json) > poolmaps.MaxUnpackedBytes {
+	if len(plain.json) > poolmap.MaxUnpackedBytes {
 		packed.err = fmt.Errorf("the map's uncompressed size is %d MiB, "+
-			"above the limit of %d MiB", len(plain.json)>>20, poolmaps.MaxUnpackedBytes>>20)
+			"above the limit of %d MiB", len(plain.json)>>20, poolmap.MaxUnpackedBytes>>20)
 	}
 	keepers := 0
 	for i, t := range recipients {

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
+	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 )
 
 // TestMapOfALargePool writes the map of 100,000 publishers with two replicas each to 100 servers. With -v it prints the costs.
@@ -88,7 +88,7 @@ func TestMapOfALargePool(t *testing.T) {
 			continue
 		}
 		began := time.Now()
-		whole, err := poolmaps.Unpack(stored)
+		whole, err := poolmap.Unpack(stored)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -46,7 +46,7 @@ type Restorer struct {
 	Coverage func(context.Context) (admin.Coverage, error)
 	// LastCoverage returns the newest successful result of Coverage, or nil.
 	LastCoverage func() *admin.Coverage
-	// HasCompared reports whether the advertisements that a member has given up are known; see repair.Repairer.
+	// HasCompared reports whether the advertisements that a member has given up are known; see peersync.Repairer.
 	HasCompared func(member, publisher peer.ID) bool
 	// WithoutSync calls a function while no sync of the publisher is running.
 	WithoutSync func(publisher peer.ID, fn func() error) error

@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
-	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/text"
@@ -35,13 +35,13 @@ const MaxImportedAddrs = 4
 
 // Config holds the settings and components that a Handover uses.
 type Config struct {
-	Store     *store.Store
-	Policy    *policy.Keeper
-	Liveness  *liveness.Tracker
-	Ingester  *ingest.Ingester
-	Catalog   catalog.View
-	Inventory *inventory.Inventory
-	Log       *slog.Logger
+	Store      *store.Store
+	Policy     *policy.Keeper
+	Liveness   *liveness.Tracker
+	Ingester   *ingest.Ingester
+	Catalog    catalog.View
+	Reconciler *reconcile.Reconciler
+	Log        *slog.Logger
 }
 
 // Handover performs the steps by which an indexer gives up or takes over a publisher.

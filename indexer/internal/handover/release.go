@@ -19,7 +19,7 @@ func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[pe
 	for _, id := range publishers {
 		errs[id] = h.release(ctx, id, byPublisher[id])
 	}
-	h.cfg.Inventory.SweepSoon()
+	h.cfg.Reconciler.SweepSoon()
 	if err := h.cfg.Liveness.SyncRevisits(); err != nil {
 		h.cfg.Log.Warn("cannot start reprocessing the chains that share advertisements with released publishers; will retry", "err", err)
 	}

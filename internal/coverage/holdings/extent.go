@@ -70,7 +70,7 @@ type tail struct {
 	truncated                bool
 }
 
-// lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/repair.
+// lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/peersync.
 type lists struct {
 	// givenUp and retried are the advertisements that the indexer cannot fetch, and tail those that a held replica has beyond its ranges.
 	givenUp, retried, tail string

@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/repair"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -43,7 +43,7 @@ func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	for k := range 3 {
 		storetest.Write(t, s, c.Next("d", string(rune('5'+k))), storetest.Content, storetest.MH(uint64(5+k)))
 	}
-	storetest.Must(t, repair.Check(t.Context(), s, func(d repair.Damage) error { t.Errorf("damage: %v", d); return nil }))
+	storetest.Must(t, integrity.Check(t.Context(), s, func(d integrity.Damage) error { t.Errorf("damage: %v", d); return nil }))
 }
 
 // TestReapplyIsCountedUntilDone checks the count of publishers whose ads are being reapplied. A publisher must be counted from the time of

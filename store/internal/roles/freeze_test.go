@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/records"
-	"github.com/signpost-index/signpost/store/internal/repair"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -276,7 +276,7 @@ func TestFreezeCanBeTriedAgain(t *testing.T) {
 		if at, why := roles.On(s).FrozenSince(); !s.Frozen.Load() || !at.Equal(storetest.Time) || why != "second" {
 			t.Errorf("%s: frozen %v since %v, %q", name, s.Frozen.Load(), at, why)
 		}
-		storetest.Must(t, repair.Check(t.Context(), s, func(d repair.Damage) error { t.Errorf("%s: %v", name, d); return nil }))
+		storetest.Must(t, integrity.Check(t.Context(), s, func(d integrity.Damage) error { t.Errorf("%s: %v", name, d); return nil }))
 		storetest.Must(t, roles.On(s).Unfreeze(), roles.On(s).FreezeFor(storetest.Time, ""))
 		if _, why := roles.On(s).FrozenSince(); why != "" {
 			t.Errorf("%s: the reason of an earlier freeze is still there: %q", name, why)

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/repair"
+	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -23,7 +23,7 @@ func Sound(s *state.State) error {
 	}
 	snap := s.Rows.NewSnapshot()
 	defer snap.Close()
-	return repair.VerifyRows(context.Background(), s, snap, func(key []byte, err error) error {
+	return integrity.VerifyRows(context.Background(), s, snap, func(key []byte, err error) error {
 		return fmt.Errorf("row %q: %w", key, err)
 	})
 }

@@ -1,0 +1,106 @@
+package control
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store"
+)
+
+// roleList is the report of the roles.
+type roleList struct {
+	mu wait.Mutex // guards the other fields; held while the store is read
+	*report[admin.PublisherRole]
+	damaged bool // the store had lost postings at the last update
+}
+
+// Roles implements admin.RoleKeeper.
+func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error) {
+	return k.pollRoles(ctx, version, "", unpaged)
+}
+
+// RolesSince implements admin.DeltaReporter.
+func (k *Keeper) RolesSince(ctx context.Context, cursor string) (admin.Roles, error) {
+	roles, err := k.pollRoles(ctx, "", cursor, pageSize)
+	if err != nil {
+		return admin.Roles{}, err
+	}
+	return *roles, nil
+}
+
+// pollRoles returns a limited number of changes since the cursor, or nil if knownVersion is current.
+func (k *Keeper) pollRoles(ctx context.Context, knownVersion, cursor string, limit int) (*admin.Roles, error) {
+	if err := k.assignerMode(); err != nil {
+		return nil, err
+	}
+	k.roles.mu.Lock()
+	defer k.roles.mu.Unlock()
+	if err := ctx.Err(); err != nil { // the client has given up during the wait for the lock
+		return nil, err
+	}
+	if err := k.updateRoles(); err != nil {
+		return nil, err
+	}
+	version := k.versionOf(k.roles.sum)
+	if version == knownVersion {
+		k.cfg.Replica.Polled()
+		return nil, nil
+	}
+	delta := k.roles.Page(cursor, limit)
+	if !delta.More { // an assigner uses a report only when it has all pages
+		k.cfg.Replica.Polled()
+	}
+	return &admin.Roles{
+		Version: version, Unassigned: k.cfg.Reconciler.Unassigned(ctx, version),
+		Publishers: delta.Entries, Cursor: delta.Cursor, Since: delta.Since, Removed: delta.Removed, More: delta.More,
+	}, nil
+}
+
+// updateRoles brings k.roles up to date. The caller must hold its lock.
+func (k *Keeper) updateRoles() error {
+	if damaged := k.cfg.Store.Condition().LostShare > 0; damaged != k.roles.damaged {
+		k.roles.damaged = damaged
+		k.roles.invalidate()
+	}
+	_, _ = k.cfg.Reader.ProvidersByPublisher() // notes the publishers whose providers have changed; roles report an error
+	changes := k.roles.changes()
+	changes.Publishers = k.cfg.Reader.WithDependents(changes.Publishers)
+	compared := k.cfg.Repairer.Compared()
+	_, _, err := k.roles.update(changes, func(st store.RoleState) *admin.PublisherRole {
+		role := k.roleOf(st)
+		role.Compared = compared[st.Publisher]
+		return &role
+	})
+	return err
+}
+
+// roleOf sets all fields of a role except Compared.
+func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
+	role := k.cfg.Reader.Role(st)
+	role.Stranded = k.cfg.Copier.Stranded(st.Publisher)
+	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
+	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
+	if k.cfg.Repairer != nil {
+		role.GivenUp = rejected.Of(k.cfg.Store).Digest(st.Publisher)
+		// Retried also depends on the time. The publisher is then lagging, and so is noted at each measurement of the lag.
+		role.Retried = k.cfg.Repairer.Retried(st)
+		role.ExtraAds, role.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
+	}
+	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
+		k.addUnfetched(&role)
+	}
+	return role
+}
+
+// addUnfetched sets role.LastError if the indexer has never had an address at which to try the publisher.
+func (k *Keeper) addUnfetched(role *admin.PublisherRole) {
+	if len(k.cfg.Store.PublisherAddrs(role.Publisher)) > 0 {
+		return
+	}
+	if _, known := k.cfg.Ingester.Status(role.Publisher); !known {
+		role.LastError = cmp.Or(role.LastError, "no address is known for the publisher: it must send an announce")
+	}
+}

@@ -1,0 +1,170 @@
+package maintenance
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// CheckpointDir is the directory for checkpoints of the store.
+	CheckpointDir = backupfile.Checkpoints
+	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
+	// obsolete tables on disk.
+	checkpointLease = 5 * time.Minute
+)
+
+// CheckpointConfig holds the settings and components that a CheckpointManager uses.
+type CheckpointConfig struct {
+	Self        peer.ID
+	DataDir     string
+	StoreSecret []byte // the store's hash key
+	Store       *store.Store
+	Log         *slog.Logger
+}
+
+// CheckpointManager creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
+type CheckpointManager struct {
+	cfg   CheckpointConfig
+	dir   string
+	Lease time.Duration // must not be changed after the first call of a method
+
+	mu    sync.Mutex  // held while a checkpoint is made or removed
+	lent  string      // ID of the current checkpoint, or ""
+	timer *time.Timer // fires when the lease expires
+}
+
+// OpenCheckpoints returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
+func OpenCheckpoints(cfg CheckpointConfig) *CheckpointManager {
+	c := &CheckpointManager{cfg: cfg, dir: filepath.Join(cfg.DataDir, CheckpointDir), Lease: checkpointLease}
+	if err := c.removeAll(); err != nil {
+		c.cfg.Log.Warn("an old checkpoint could not be removed", "dir", c.dir, "err", err)
+	}
+	return c
+}
+
+// BeginSnapshot implements admin.Snapshotter.
+func (c *CheckpointManager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
+	free := c.mu.TryLock()
+	if free {
+		defer c.mu.Unlock()
+	}
+	if !free || c.lent != "" {
+		return admin.Checkpoint{}, fmt.Errorf(
+			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, c.Lease)
+	}
+	start, id := time.Now(), rand.Text()
+	point, err := c.make(id)
+	if err != nil {
+		return point, errors.Join(err, c.removeAll())
+	}
+	c.lent = id
+	c.timer = time.AfterFunc(c.Lease, func() {
+		if err := c.EndSnapshot(context.Background(), id); !errors.Is(err, admin.ErrNotFound) {
+			c.cfg.Log.Warn("snapshot checkpoint removed, "+
+				"because its lease was not renewed", "checkpoint", id, "lease", c.Lease, "err", err)
+		}
+	})
+	c.cfg.Log.Info(
+		"checkpoint created for a snapshot",
+		"checkpoint", id, "records", point.Records, "mhs", point.Postings, "elapsed", time.Since(start))
+	return point, nil
+}
+
+func (c *CheckpointManager) make(id string) (admin.Checkpoint, error) {
+	st := c.cfg.Store
+	stats, err := st.Stats()
+	if err != nil {
+		return admin.Checkpoint{}, err
+	}
+	point := admin.Checkpoint{
+		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.cfg.DataDir, LeaseSeconds: c.Lease.Seconds(), Time: time.Now().UTC(),
+		Node: c.cfg.Self, Format: store.FormatNumber, Secret: store.SecretID(c.cfg.StoreSecret),
+		Postings: stats.Postings, Records: stats.Records,
+	}
+	for _, dir := range []*string{&point.Dir, &point.DataDir} {
+		if *dir, err = filepath.Abs(*dir); err != nil {
+			return point, err
+		}
+	}
+	for _, p := range st.Publishers() {
+		if mark := st.ProgressSummary(p).Mark; mark.Ad.Defined() {
+			point.Marks = append(point.Marks, admin.CheckpointMark{Publisher: p, Ad: mark.Ad.String()})
+		}
+	}
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return point, err
+	}
+	return point, st.Checkpoint(filepath.Join(c.dir, id))
+}
+
+var errNoCheckpoint = fmt.Errorf("checkpoint %w", admin.ErrNotFound)
+
+// RenewSnapshot implements admin.Snapshotter.
+func (c *CheckpointManager) RenewSnapshot(_ context.Context, id string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lent != id || id == "" || !c.timer.Stop() {
+		return errNoCheckpoint
+	}
+	c.timer.Reset(c.Lease)
+	return nil
+}
+
+// EndSnapshot implements admin.Snapshotter.
+func (c *CheckpointManager) EndSnapshot(_ context.Context, id string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lent != id || id == "" {
+		return errNoCheckpoint
+	}
+	return c.end()
+}
+
+// end deletes the current checkpoint, if any. The caller holds mu.
+func (c *CheckpointManager) end() error {
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	c.lent = ""
+	return c.removeAll()
+}
+
+// Close deletes the current checkpoint, if any.
+func (c *CheckpointManager) Close() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.end()
+}
+
+// isID matches the results of rand.Text.
+var isID = regexp.MustCompile(`^[A-Z2-7]{26,}$`).MatchString
+
+// removeAll deletes all checkpoints, and their directory unless it has other files or is a link.
+func (c *CheckpointManager) removeAll() error {
+	entries, err := os.ReadDir(c.dir)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil
+	}
+	for _, e := range entries {
+		if e.IsDir() && isID(e.Name()) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, e.Name())))
+		}
+	}
+	_ = syscall.Rmdir(c.dir)
+	return err
+}

@@ -1,0 +1,173 @@
+// Package reconcile reconciles the content in an indexer's store with the publishers that are assigned to the indexer.
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// retryDelay is the delay before the Reconciler retries after it has failed to adopt publishers or to delete
+	// released content.
+	retryDelay = 10 * time.Second
+	// unassignedCacheFactor is how long a report of unassigned content is cached, as a multiple of the time needed to
+	// compute the report. This limits the reports to 5 % of one CPU.
+	unassignedCacheFactor = 20
+)
+
+// Config configures a Reconciler.
+type Config struct {
+	Store        *store.Store
+	Allowed      func(peer.ID) bool // reports whether the policy allows a publisher
+	AssignedOnly bool               // the indexer is a member of a pool
+	AdoptRelayed bool               // see bulk.Adoption.Relayed
+	Log          *slog.Logger
+}
+
+// Reconciler ensures that the pool knows about all content that this indexer stores. It has three tasks:
+//   - Adoption makes the indexer the owner of publishers whose content is already in the store.
+//   - A sweep deletes the records that released publishers leave behind.
+//   - A report lists any remaining content whose publisher is not assigned to the indexer.
+type Reconciler struct {
+	store    bulk.Inventory
+	adoption bulk.Adoption
+	log      *slog.Logger
+
+	wake       chan struct{} // capacity 1
+	shouldScan atomic.Bool   // there may be publishers to adopt
+	report     memo.Last[string, *admin.Unassigned]
+
+	changes  *changelog.Log
+	assigned func(peer.ID) bool
+	mu       wait.Mutex // guards clean; held while the store is read
+	clean    cleanState
+}
+
+// cleanState is a state of the store that had no unassigned content. The zero value matches no state.
+type cleanState struct {
+	rolesVersion string
+	next         changelog.Position
+}
+
+// Open creates the Reconciler. In a pool, the indexer also becomes the owner of every publisher whose content
+// is already in the store. This happens before the indexer serves any request, so the assigner never sees content that
+// has no owner. If the store cannot be written, the indexer still starts, and the Run method retries.
+func Open(cfg Config) *Reconciler {
+	r := &Reconciler{
+		store:    bulk.InventoryOf(cfg.Store),
+		adoption: bulk.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		log:      cfg.Log,
+		wake:     make(chan struct{}, 1),
+		changes:  changelog.Of(cfg.Store),
+		assigned: func(id peer.ID) bool {
+			_, ok := cfg.Store.Assignment(id)
+			return ok
+		},
+	}
+	r.report.Rest = unassignedCacheFactor
+	if cfg.AssignedOnly && r.adopt(context.Background()) != nil {
+		r.AdoptSoon()
+	}
+	return r
+}
+
+// AdoptSoon schedules a scan for stored publishers that the indexer should own. It is called after a policy change,
+// which may have unblocked publishers.
+func (r *Reconciler) AdoptSoon() {
+	r.shouldScan.Store(true)
+	wait.Wake(r.wake)
+}
+
+// SweepSoon schedules the deletion of the records that remain after the indexer has removed a publisher or a provider.
+func (r *Reconciler) SweepSoon() { wait.Wake(r.wake) }
+
+// Run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
+// may have interrupted a sweep.
+func (r *Reconciler) Run(ctx context.Context) error {
+	var failures wait.Streak
+	for {
+		var err error
+		if r.shouldScan.Swap(false) {
+			if err = r.adopt(ctx); err != nil {
+				r.shouldScan.Store(true)
+			}
+		}
+		err = errors.Join(err, r.store.SweepReleased(ctx))
+		var retry <-chan time.Time
+		level := failures.Level(err, slog.LevelError)
+		if err != nil && ctx.Err() == nil {
+			r.log.Log(ctx, level, "cannot reconcile the stored content with this indexer's publisher "+
+				"assignments; retrying", "in", retryDelay, "err", err)
+			retry = time.After(retryDelay)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-retry:
+		case <-r.wake:
+		}
+	}
+}
+
+func (r *Reconciler) adopt(ctx context.Context) error {
+	adoption := r.adoption
+	adoption.Time = time.Now()
+	adopted, err := r.store.Adopt(ctx, adoption)
+	if err == nil && len(adopted) > 0 {
+		r.log.Info("took on unassigned publishers whose content is already "+
+			"in the store", "publishers", len(adopted), "elapsed", time.Since(adoption.Time))
+	}
+	return err
+}
+
+// Unassigned reports stored content whose publishers are not assigned to this indexer, or returns nil if there is none.
+// The report is cached under the key rolesVersion. A result of nil stays valid while only assigned publishers change.
+func (r *Reconciler) Unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	changes := r.changes.Since(r.clean.next)
+	unassigned := func(id peer.ID) bool { return !r.assigned(id) }
+	if rolesVersion == r.clean.rolesVersion && !changes.All && !slices.ContainsFunc(changes.Publishers, unassigned) {
+		r.clean.next = changes.Next
+		return nil
+	}
+	return r.report.Get(rolesVersion, func(time.Time) *admin.Unassigned {
+		// The report is cached for other callers, so it must not depend on this caller's deadline.
+		found := r.findUnassigned(context.WithoutCancel(ctx))
+		r.clean = cleanState{}
+		if found == nil && r.adoption.Relayed { // the change log omits relayed records, so there must be no relay
+			r.clean = cleanState{rolesVersion, changes.Next}
+		}
+		return found
+	})
+}
+
+func (r *Reconciler) findUnassigned(ctx context.Context) *admin.Unassigned {
+	found, err := r.store.Unassigned(ctx, r.adoption.Allowed)
+	if err != nil {
+		// Flag the report as unreadable instead of returning an error. The same response lists the indexer's roles,
+		// which are still valid. The assigner needs those roles to replace a damaged indexer.
+		return &admin.Unassigned{Unreadable: true}
+	}
+	if len(found.Publishers)+len(found.Relayed) == 0 {
+		return nil
+	}
+	return &admin.Unassigned{
+		Publishers: found.Publishers[:min(len(found.Publishers), admin.MaxUnassigned)],
+		Relayed:    found.Relayed[:min(len(found.Relayed), admin.MaxUnassigned)],
+	}
+}

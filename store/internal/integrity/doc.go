@@ -1,0 +1,6 @@
+// Package integrity detects corruption in a data directory, and restores the store to a state in which it can be
+// opened. Check reads all data and verifies that related rows are consistent (verify.go). Quarantine moves
+// damaged parts aside, and the store remembers which postings may have been lost.
+//
+// A running store finds damage with Scrub (scrub.go), and gets lost postings from another store (restore.go).
+package integrity

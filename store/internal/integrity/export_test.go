@@ -1,0 +1,7 @@
+package integrity
+
+// These constants are exported for tests.
+const (
+	NewSuffix = newSuffix
+	PartLost  = partLost
+)

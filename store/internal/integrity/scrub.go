@@ -1,0 +1,68 @@
+package integrity
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Store implements bulk.Damage.
+type Store struct{ s *state.State }
+
+// On returns the Store for s.
+func On(s *state.State) Store { return Store{s} }
+
+const (
+	regions = 256
+	// scrubRows is the number of rows that one call of Scrub reads.
+	scrubRows = 1 << 16
+)
+
+// Scrub implements bulk.Damage. A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
+// no snapshot between calls, so it cannot compare related rows.
+func (c Store) Scrub(ctx context.Context, at bulk.ScrubCursor) (next bulk.ScrubCursor, damagedRows string, err error) {
+	err = c.s.UntilFailure(ctx, "scrub store", func(ctx context.Context) (err error) {
+		if at.Region < regions {
+			next.Region = max(at.Region, 0) + 1
+			return c.s.Index.Scrub(ctx, uint8(next.Region-1))
+		}
+		next.Row, damagedRows, err = c.scrubRows(at.Row)
+		if err != nil || next.Row != nil {
+			next.Region = regions
+			return err
+		}
+		_, err = repairLog(ctx, c.s)
+		return err
+	})
+	return next, damagedRows, err
+}
+
+// scrubRows reads the rows that start at a key, and returns the key at which to continue, or nil at the end. After damage, it
+// skips the remaining rows, because the database has to be replaced anyway.
+func (c Store) scrubRows(from []byte) (next []byte, damage string, err error) {
+	if from == nil {
+		c.s.ForgetBlocks() // otherwise a pass would never read the blocks that lookups keep in the cache
+	}
+	last := bytes.Clone(from)
+	read := 0
+	err = engine.Scan(c.s.Rows, from, []byte{0xff}, func(key, _ []byte) error {
+		last = append(last[:0], key...)
+		read++
+		if read > scrubRows {
+			next = last
+			return engine.ErrStop
+		}
+		return nil
+	})
+	if database.IsDamage(err) || errors.Is(err, rows.ErrCorrupt) {
+		return nil, fmt.Sprintf("the rows after %q are unreadable: %v", last, err), nil
+	}
+	return next, "", err
+}
