@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/selection"
 )
@@ -27,30 +28,30 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 // SelectBatch is like FindBatch, but passes a query to the backends. Signpost's own components use it.
 func (f *Finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (find.Batch, error) {
 	known := f.links.Load()
-	held := known.coverage.Load()
+	rt := known.router.Load()
 	if len(known.all) == 0 {
 		return find.Batch{Unknown: keys, Missing: []string{noBackends}}, nil
 	}
-	routes := held.currentRoutes(known.all, f.zone)
+	routes := rt.currentRoutes()
 	if len(keys) > 0 && len(routes.reserves) > 0 {
-		b, err := f.selectBatch(ctx, known, held, keys, q, routes.reserveFor(keys[len(keys)-1]), true)
+		b, err := f.selectBatch(ctx, known, rt, keys, q, routes.reserveFor(keys[len(keys)-1]), true)
 		if err != nil || len(b.Unknown) == 0 {
 			return b, err
 		}
 		f.metrics.hedged.Inc()
 	}
 	if len(routes.stale) > 0 {
-		b, err := f.selectBatch(ctx, known, held, keys, q, routes.stale, false)
+		b, err := f.selectBatch(ctx, known, rt, keys, q, routes.stale, false)
 		if err != nil || len(b.Missing) == 0 {
 			return b, err
 		}
 	}
-	return f.selectBatch(ctx, known, held, keys, q, nil, false)
+	return f.selectBatch(ctx, known, rt, keys, q, nil, false)
 }
 
 // selectBatch is SelectBatch without the omitted backends, which are either a reserve or stale.
 func (f *Finder) selectBatch(
-	ctx context.Context, known *links, held *coverage, keys []multihash.Multihash, q selection.Query, omit []string, isReserve bool,
+	ctx context.Context, known *links, rt *router, keys []multihash.Multihash, q selection.Query, omit []string, isReserve bool,
 ) (find.Batch, error) {
 	index, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
 	unresponsive := make([][]string, len(keys))
@@ -74,14 +75,14 @@ func (f *Finder) selectBatch(
 	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {
-			held.avoid(asked[i])
+			rt.avoid(asked[i])
 			b = &find.Batch{Unknown: parts[asked[i]]}
 		}
 		truncated = append(truncated, b.Truncated...)
 		for _, r := range b.Results {
 			n := index[string(r.Multihash)]
 			for _, result := range r.ProviderResults {
-				if replacement := held.replacementFor(asked[i].Name, &result); replacement != nil {
+				if replacement := replacementFor(rt.Coverage, asked[i].Name, &result); replacement != nil {
 					suspects[n] = append(suspects[n], suspect{asked[i].Name, result, replacement})
 				} else {
 					found[n] = append(found[n], result)
@@ -105,9 +106,9 @@ func (f *Finder) selectBatch(
 			needed, unconfirmed := resolveSuspects(suspects[n], found[n], failed, isTruncated)
 			found[n] = append(found[n], needed...)
 			missing = append(missing, unconfirmed...)
-			unresponsive[n] = sortedUnion(unresponsive[n], unconfirmed)
+			unresponsive[n] = tracker.SortedUnion(unresponsive[n], unconfirmed)
 		}
-		partial[n], denied[n] = !held.completeWithout(unresponsive[n], now), denials[n].err
+		partial[n], denied[n] = !rt.CompleteWithout(unresponsive[n], now), denials[n].err
 		if !partial[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}
@@ -129,7 +130,7 @@ func (f *Finder) askParts(
 	ctx context.Context, parts map[*link][]multihash.Multihash, q selection.Query, within time.Duration,
 ) (asked []*link, answers []*find.Batch, missing []string) {
 	asked = slices.Collect(maps.Keys(parts))
-	answers, missing = scatter(ctx, f, asked, within, func(ctx context.Context, l *link) (*find.Batch, error) {
+	answers, missing = scatter(ctx, &f.meter, asked, within, func(ctx context.Context, l *link) (*find.Batch, error) {
 		b, err := l.source.SelectBatch(ctx, parts[l], q)
 		if err == nil && len(b.Missing) > 0 {
 			err = &find.PartialError{Missing: b.Missing}

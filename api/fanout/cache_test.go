@@ -39,8 +39,8 @@ func TestCacheServesCompleteResponses(t *testing.T) {
 		"kept shorter from now on": {steps: []string{"P/a/x"}, cacheFor: 5 * time.Second, then: func(f *Finder) { f.SetCacheFor(time.Second) }, asked: 2},
 		"kept longer from now on":  {steps: []string{"P/a/x"}, cacheFor: time.Second, then: func(f *Finder) { f.SetCacheFor(5 * time.Second) }, asked: 2},
 		"other backends": {steps: []string{"P/a/x"}, cacheFor: 5 * time.Second, then: func(f *Finder) {
-			b := f.links.Load().all[0].Backend
-			f.SetBackends([]Backend{b})
+			l := f.links.Load().all[0]
+			f.SetBackends([]Backend{{Name: l.Name, Finder: l.Finder}})
 		}, asked: 2},
 	} {
 		t.Run(name, func(t *testing.T) {

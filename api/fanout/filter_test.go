@@ -106,7 +106,7 @@ func TestFilterSpotCheckCatchesFalseNegatives(t *testing.T) {
 		if n := right.asked.Load() - before; n != spotChecksPerSecond/2 {
 			t.Errorf("%d questions at once", n)
 		}
-		f.spotChecks = newSpotCheckLimits()
+		f.spotChecks = newSpotChecker(f.filters, &f.meter)
 		f.spotChecks.asked.SetLimit(rate.Inf)
 		for before = right.asked.Load(); right.asked.Load() == before; {
 			for range f.Find(t.Context(), mh) {

@@ -2,8 +2,6 @@ package fanout
 
 import (
 	"context"
-	"encoding/binary"
-	"hash/maphash"
 	"iter"
 	"slices"
 
@@ -41,6 +39,23 @@ func (f *Finder) Select(
 	return omitted, err
 }
 
+// readLocally returns a finished lookup if the backend in this process suffices, and answers promptly. Otherwise it returns nil. It is a
+// shortcut: one local answer needs no merging, and is hardly more expensive than a cached one.
+func (f *Finder) readLocally(mh multihash.Multihash) lookup {
+	l := f.links.Load().router.Load().currentRoutes().local
+	if l == nil {
+		return nil
+	}
+	started := l.reader.Start(mh, l.source)
+	if started == nil || !started.Wait() {
+		return nil
+	}
+	took := started.Elapsed()
+	f.pace.update(l.addLatency(took))
+	f.observe(l.Name, took, nil)
+	return started
+}
+
 // Selects reports whether the argument is this Finder itself, as opposed to a wrapper that embeds it.
 func (f *Finder) Selects(other any) bool { return other == any(f) }
 
@@ -71,15 +86,15 @@ func (f *Finder) find(
 	if len(known.all) == 0 {
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
-	held := known.coverage.Load()
-	routes := held.currentRoutes(known.all, f.zone)
+	rt := known.router.Load()
+	routes := rt.currentRoutes()
 	asked, skipped := without(f.candidates(known, mh), routes.stale)
 	if len(asked) == 0 { // the fast path for nearly all misses
 		yieldAll(f.spotCheck(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
 	asked, first := reserveLast(asked, routes.reserveFor(mh))
-	g := f.newGathering(ctx, q, held, asked, first, skipped)
+	g := newGathering(ctx, &f.meter, q, rt, asked, first, skipped)
 	var seen map[fingerprint]struct{} // nil with a single backend, because one backend returns no duplicates
 	if len(asked)+len(skipped) > 1 {
 		seen = make(map[fingerprint]struct{})
@@ -107,7 +122,7 @@ func (f *Finder) find(
 	if len(skipped) > 0 && !g.isComplete() && ctx.Err() == nil {
 		// Another backend has just failed or restarted, or has returned a suspect result, so the stale ones are needed after all.
 		asked, skipped = f.candidates(known, mh), nil
-		g = f.newGathering(ctx, q, held, asked, len(asked), nil)
+		g = newGathering(ctx, &f.meter, q, rt, asked, len(asked), nil)
 		if !g.queryAll(mh, give) {
 			return nil, selection.Nothing, nil
 		}
@@ -180,24 +195,7 @@ func (f *Finder) candidatesFromLooker(links *links, key uint64) (asked []*link, 
 	return asked, true
 }
 
-// fingerprint is a 128-bit hash of a result, used for deduplication. Storing the results themselves would let a backend
-// consume arbitrary amounts of memory.
-type fingerprint [2]uint64
-
-var fingerprintSeeds = [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}
-
-func fingerprintOf(r *find.ProviderResult) (f fingerprint) {
-	b := binary.AppendUvarint(make([]byte, 0, 512), uint64(len(r.ContextID)))
-	b = binary.AppendUvarint(b, uint64(len(r.Metadata)))
-	b = append(append(append(b, r.Provider.ID...), r.ContextID...), r.Metadata...)
-	for _, a := range r.Provider.Addrs {
-		b = append(append(b, a.Bytes()...), 0) // 0 is a safe separator: no address component starts with it
-	}
-	if r.Unreachable {
-		b = append(b, 0)
-	}
-	for n, seed := range fingerprintSeeds {
-		f[n] = maphash.Bytes(seed, b) ^ maphash.Comparable(seed, r.Position)
-	}
-	return f
+// spotCheck returns the results for mh that the filters have wrongly excluded, for a sample of its calls.
+func (f *Finder) spotCheck(ctx context.Context, mh multihash.Multihash) []find.ProviderResult {
+	return f.spotChecks.sample(ctx, f.links.Load().all, mh)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/sony/gobreaker/v2"
 
+	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/pending"
 	"github.com/signpost-index/signpost/internal/selection"
@@ -18,6 +19,13 @@ import (
 // queueLen is the number of results that a lookup buffers for its consumer. Backends block when the buffer is full, but
 // the size is enough for nearly every lookup.
 const queueLen = 32
+
+// checkedResults is the number of results from each backend that are checked for newer versions. Backends send the best
+// results first, and most clients use only those.
+const checkedResults = 1024
+
+// largeAnswerTimeout is how long a backend may take to start a large answer.
+const largeAnswerTimeout = 2 * time.Second
 
 // event carries one result from a backend, or marks the end of its answer.
 type event struct {
@@ -31,12 +39,12 @@ type event struct {
 // gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
 // backends communicate through the events channel and the two atomic counters.
 type gathering struct {
-	f          *Finder
+	meter      *meter
 	ctx        context.Context // passed to the backends; when it is done, g.events is no longer read
 	backends   []*link         // the backends that may have the key
 	first      int             // the backends from this index on are in reserve
 	skipped    []string        // backends that may have the key, but are not queried because they are stale
-	coverage   *coverage
+	router     *router
 	wait       time.Duration      // timeout for each backend's first result
 	events     chan event         // from backends queried in the background; nil if there are none
 	cancel     context.CancelFunc // cancels ctx; set when the events channel is created
@@ -56,16 +64,16 @@ type gathering struct {
 }
 
 // newGathering returns the initial state of a lookup.
-func (f *Finder) newGathering(ctx context.Context, q selection.Query, c *coverage, asked []*link, first int, skipped []string) *gathering {
+func newGathering(ctx context.Context, m *meter, q selection.Query, rt *router, asked []*link, first int, skipped []string) *gathering {
 	g := &gathering{
-		f:        f,
+		meter:    m,
 		ctx:      ctx,
 		query:    q,
 		backends: asked,
 		first:    first,
 		skipped:  skipped,
-		coverage: c,
-		wait:     f.adaptiveTimeout(),
+		router:   rt,
+		wait:     m.adaptiveTimeout(),
 		errs:     slices.Repeat([]error{errPending}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),
 	}
@@ -108,7 +116,7 @@ func (g *gathering) queryWithReserve(mh multihash.Multihash, give func(find.Prov
 		return false
 	}
 	if g.open > 0 {
-		hedge := time.NewTimer(g.f.hedgeDelay() - time.Since(began))
+		hedge := time.NewTimer(g.meter.hedgeDelay() - time.Since(began))
 		defer hedge.Stop()
 		if !g.receive(give, hedge.C, g.hasFailure) {
 			return false
@@ -117,13 +125,13 @@ func (g *gathering) queryWithReserve(mh multihash.Multihash, give func(find.Prov
 	if g.checkSufficient() || g.ctx.Err() != nil {
 		return true
 	}
-	g.f.metrics.hedged.Inc()
+	g.meter.metrics.hedged.Inc()
 	if !g.start(g.first, len(g.backends), mh, give) || !g.receive(give, nil, g.checkSufficient) {
 		return false
 	}
 	for i, l := range g.backends[:g.first] {
 		if g.errs[i] != nil && g.ctx.Err() == nil {
-			g.coverage.avoid(l)
+			g.router.avoid(l)
 		}
 	}
 	return true
@@ -136,7 +144,7 @@ func (g *gathering) hasFailure() bool {
 
 // checkSufficient updates and returns g.sufficient.
 func (g *gathering) checkSufficient() bool {
-	g.sufficient = g.coverage.completeWithoutReserve(g.unresponsive(), time.Now())
+	g.sufficient = g.router.completeWithoutReserve(g.unresponsive(), time.Now())
 	return g.sufficient
 }
 
@@ -255,7 +263,7 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 
 // withhold keeps a result of backend i back if it is suspect, and reports whether it has.
 func (g *gathering) withhold(i int, r find.ProviderResult) bool {
-	replacement := g.coverage.replacementFor(g.backends[i].Name, &r)
+	replacement := replacementFor(g.router.Coverage, g.backends[i].Name, &r)
 	if replacement == nil || len(g.suspects) == checkedResults {
 		return false
 	}
@@ -297,7 +305,7 @@ func (g *gathering) queryBackend(
 	if !isBackendFailure(err) {
 		g.finished.Add(1)
 	}
-	g.f.observe(l.Name, took, err)
+	g.meter.observe(l.Name, took, err)
 	return omitted, err
 }
 
@@ -314,11 +322,28 @@ func (g *gathering) needsLongTimeout(i int) bool {
 	if g.arrived.Load() == 0 {
 		return true
 	}
-	if len(g.coverage.replicated) == 0 {
-		return slices.ContainsFunc(g.backends, (*link).isJoining)
+	if !g.router.IsReplicated() {
+		return slices.ContainsFunc(g.backends, (*link).IsJoining)
 	}
 	unfinished := len(g.backends) - int(g.finished.Load())
-	return unfinished > 1 || !g.coverage.completeWithout(sortedUnion(g.skipped, []string{g.backends[i].Name}), time.Now())
+	return unfinished > 1 || !g.router.CompleteWithout(tracker.SortedUnion(g.skipped, []string{g.backends[i].Name}), time.Now())
+}
+
+// timeoutForLargeAnswer implements watchOwner.
+func (g *gathering) timeoutForLargeAnswer() time.Duration {
+	return min(max(g.wait, largeAnswerTimeout), g.meter.timeout)
+}
+
+// extendedTimeout implements watchOwner.
+func (g *gathering) extendedTimeout(i int) (time.Duration, bool) {
+	return min(initialTimeout, g.meter.timeout), g.needsLongTimeout(i)
+}
+
+// reportTimeout implements watchOwner. It ends the answer of backend i, because the backend may never return.
+func (g *gathering) reportTimeout(i int) {
+	if g.events != nil {
+		g.sendEvent(event{backend: i, ended: true, err: errLate})
+	}
 }
 
 // streamResults streams the results of backend i to the callback until the callback returns false. It returns the time
@@ -336,7 +361,7 @@ func (g *gathering) streamResults(
 	if started != nil {
 		began = began.Add(-started.Elapsed())
 	}
-	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
+	w := &watch{Context: g.ctx, owner: g, backend: i, asked: began, due: began.Add(min(g.wait, g.meter.timeout))}
 	defer w.end()
 	if l.client == nil {
 		w.ensureTimer() // start the timer now, because the backend may never check its context
@@ -349,7 +374,7 @@ func (g *gathering) streamResults(
 		if inTime && !isBackendFailure(err) {
 			g.arrived.Add(1)
 			if first && !w.large.Load() { // a large answer would distort the latency estimate
-				g.f.pace.update(l.addLatency(took))
+				g.meter.pace.update(l.addLatency(took))
 			}
 		}
 		first = false
@@ -366,7 +391,7 @@ func (g *gathering) streamResults(
 			return false
 		}
 		began = time.Now()
-		w.setDeadline(began.Add(min(max(g.wait, initialTimeout), g.f.timeout-took)))
+		w.setDeadline(began.Add(min(max(g.wait, initialTimeout), g.meter.timeout-took)))
 		return true
 	}
 	if started != nil {
@@ -396,7 +421,7 @@ func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 // isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
 // of the backends that did not.
 func (g *gathering) isComplete() bool {
-	return g.sufficient || g.coverage.completeWithout(g.unresponsive(), time.Now())
+	return g.sufficient || g.router.CompleteWithout(g.unresponsive(), time.Now())
 }
 
 // unresponsive returns the sorted names of the backends that may have the key, and did not answer.

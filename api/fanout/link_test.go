@@ -461,13 +461,13 @@ func TestBreakerAdmitsABackendThatHasReturned(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newZonedPool("", 2, "- p", "- p")
 			p.backends[1].set("fail")
-			p.reports[1].silent = true
+			p.reports = p.reports[:1]
 			p.pollAfter(0)
 			for range tripAfter {
-				p.lookUp(t, mh)
+				oneFind(t, p.Finder)
 			}
 			p.backends[1].set("wait 1ms")
-			p.reports[1] = replica("b", time.Now(), "p[..]@5 q[..]@1")
+			p.reports = append(p.reports, replica("b", time.Now(), "p[..]@5 q[..]@1"))
 			p.pollAfter(after)
 			var lookups sync.WaitGroup
 			for range 2 {

@@ -11,10 +11,6 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// checkedResults is the number of results from each backend that are checked for newer versions. Backends send the best
-// results first, and most clients use only those.
-const checkedResults = 1024
-
 // recordID identifies a record across its versions.
 type recordID struct {
 	provider peer.ID
@@ -54,8 +50,8 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 	if len(asked) == 0 {
 		return nil
 	}
-	within := min(max(g.wait, initialTimeout), g.f.timeout)
-	answers, _ := scatter(ctx, g.f, asked, within, func(ctx context.Context, l *link) ([]find.ProviderResult, error) {
+	within := min(max(g.wait, initialTimeout), g.meter.timeout)
+	answers, _ := scatter(ctx, g.meter, asked, within, func(ctx context.Context, l *link) ([]find.ProviderResult, error) {
 		return askVersions(ctx, l.source, mh, suspects[l])
 	})
 	return slices.Concat(answers...)

@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // teller is a fake Teller. It reports which content a backend stores, unless the test makes it fail or hang.
@@ -53,7 +54,7 @@ func TestPollTracksHoldings(t *testing.T) {
 				return nil
 			})
 		}()
-		without := func(name string) bool { return f.coverage.Load().completeWithout([]string{name}, time.Now()) }
+		without := func(name string) bool { return f.coverage.Load().CompleteWithout([]string{name}, time.Now()) }
 		time.Sleep(time.Second)
 		if !without("a") || !without("b") || without("foreign") || without("mute") {
 			t.Error("what is held was not asked for")
@@ -63,7 +64,7 @@ func TestPollTracksHoldings(t *testing.T) {
 		}
 		less := "p[x..]@5"
 		b.holds.Store(&less)
-		time.Sleep(holdingsEvery)
+		time.Sleep(holdings.PollEvery)
 		if without("a") || !without("b") {
 			t.Error("what has changed was not noticed")
 		}
@@ -81,17 +82,18 @@ func TestPollTracksHoldings(t *testing.T) {
 		said := holds("a", time.Now(), "p[..]@4")
 		said.Coverage.ID = peer.ID("a")
 		others.Store(&said)
-		time.Sleep(holdingsEvery + holdingsWithin + time.Millisecond)
+		time.Sleep(holdings.PollEvery + holdings.PollWithin + time.Millisecond)
 		if !without("a") {
 			t.Error("what another said later does not count")
 		}
+		const upAfterResponse = 10 * time.Second // see Finder.Ready
 		b.hangs.Store(true)
-		time.Sleep(upAfterResponse + holdingsEvery)
+		time.Sleep(upAfterResponse + holdings.PollEvery)
 		if up, text := f.Ready(); !up {
 			t.Errorf("not ready although one of four answers: %s", text)
 		}
 		foreign.hangs.Store(true)
-		time.Sleep(upAfterResponse + holdingsEvery + holdingsWithin)
+		time.Sleep(upAfterResponse + holdings.PollEvery + holdings.PollWithin)
 		if up, text := f.Ready(); up || text != "no answer from a, b, foreign, mute" {
 			t.Errorf("ready %v although all are silent: %q", up, text)
 		}
@@ -117,9 +119,9 @@ func TestPollDoesNotRequireForgottenAddress(t *testing.T) {
 			}
 			return []Holdings{old, moved}
 		})
-		without := func(names ...string) bool { return f.coverage.Load().completeWithout(names, time.Now()) }
+		without := func(names ...string) bool { return f.coverage.Load().CompleteWithout(names, time.Now()) }
 		for round := range 4 {
-			time.Sleep(holdingsEvery + time.Millisecond)
+			time.Sleep(holdings.PollEvery + time.Millisecond)
 			if !without("old") || without("new", "old") || without("mute") {
 				t.Errorf("round %d: the indexer is missed at its old address, or not at the new one", round)
 			}

@@ -8,11 +8,28 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
+
+// Providers returns the providers of all backends, sorted by peer ID, with one merged record each.
+func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
+	links := f.links.Load().all
+	lists, missing := scatter(ctx, &f.meter, links, f.timeout, func(ctx context.Context, l *link) ([]find.ProviderInfo, error) {
+		infos, err := l.Finder.Providers(ctx)
+		if l.IsJoining() {
+			infos = slices.Clone(infos)
+			for i := range infos {
+				infos[i] = withoutProgress(infos[i])
+			}
+		}
+		return infos, err
+	})
+	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
+}
 
 // Provider returns the merged record of a provider. If any backend denies the provider, Provider returns that backend's
 // *find.DeniedError. It returns ErrNotFound only if all backends responded, or if the responding backends have all the
@@ -22,9 +39,10 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 		info   *find.ProviderInfo
 		denied *find.DeniedError
 	}
-	found, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) (k known, err error) {
+	links := f.links.Load().all
+	found, missing := scatter(ctx, &f.meter, links, f.timeout, func(ctx context.Context, l *link) (k known, err error) {
 		k.info, err = l.Finder.Provider(ctx, id)
-		if k.info != nil && l.isJoining() {
+		if k.info != nil && l.IsJoining() {
 			k.info = new(withoutProgress(*k.info))
 		}
 		k.denied = deniedBy(err)
@@ -56,7 +74,7 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 // incomplete returns the final error of an answer, given the backends that did not respond. It returns nil if the other
 // backends have all of their content.
 func (f *Finder) incomplete(ctx context.Context, missing []string) error {
-	if ctx.Err() == nil && f.coverage.Load().completeWithout(slices.Sorted(slices.Values(missing)), time.Now()) {
+	if ctx.Err() == nil && f.coverage.Load().CompleteWithout(slices.Sorted(slices.Values(missing)), time.Now()) {
 		return nil
 	}
 	return partialError(ctx, missing)
@@ -65,7 +83,8 @@ func (f *Finder) incomplete(ctx context.Context, missing []string) error {
 // Stats returns the sum of the backends' entry counts, and the maximum of their IndexSeconds. A multihash is counted
 // once for each backend that has it.
 func (f *Finder) Stats(ctx context.Context) (find.Stats, error) {
-	all, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) (find.Stats, error) {
+	links := f.links.Load().all
+	all, missing := scatter(ctx, &f.meter, links, f.timeout, func(ctx context.Context, l *link) (find.Stats, error) {
 		return l.Finder.Stats(ctx)
 	})
 	var sum find.Stats
@@ -89,4 +108,13 @@ func mergeProviders(infos []find.ProviderInfo) []find.ProviderInfo {
 		merged = append(merged, judge.Provider(byID[id]))
 	}
 	return merged
+}
+
+// withoutProgress returns a provider's record without the fields that report advertisements as indexed.
+func withoutProgress(info find.ProviderInfo) find.ProviderInfo {
+	info.LastAdvertisement = cid.Undef
+	info.LastAdvertisementTime = time.Time{}
+	info.FrozenAt = cid.Undef
+	info.Replica = nil
+	return info
 }

@@ -116,10 +116,8 @@ func TestLookupsQueryOnlySufficientReplicas(t *testing.T) {
 		{name: "an older release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "" }, want: "abcd"},
 		{name: "damage", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Damaged = true }, want: "abcd"},
 		{name: "a release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Releasing = true }, want: "abcd"},
-		{name: "a restart", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.process = "new" }, want: "abcd"},
 		{name: "one replica hides a publisher", replicas: 2, pool: twoZones, want: "abcd",
 			change: func(a *Holdings) { a.Coverage.Publishers[0].Hidden = true }},
-		{name: "a missed poll", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.silent = true }, want: "abcd"},
 		{name: "a replica that lags", zone: "x", replicas: 2, pool: twoZones, want: "abc",
 			change: func(a *Holdings) { a.Coverage.Publishers[0].Height, a.Coverage.Publishers[0].Ahead = 4, 1 }},
 	} {

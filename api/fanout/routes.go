@@ -1,32 +1,61 @@
 package fanout
 
 import (
+	"encoding/binary"
 	"slices"
+	"sync/atomic"
 	"time"
+
+	"github.com/multiformats/go-multihash"
+	"github.com/sony/gobreaker/v2"
+
+	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 )
 
 // routesFor is how long lookups share a choice of backends to leave out. Choosing reads the circuit breakers of all backends.
 const routesFor = 100 * time.Millisecond
 
+// avoidFor is how long lookups prefer to keep a backend in reserve after it has failed or has been slow.
+const avoidFor = time.Second
+
 // routes says which backends lookups leave out. It is immutable. At most one of its lists is not empty.
 type routes struct {
-	stale    []string  // see stale.go
-	reserves []reserve // see reserve.go
-	local    *link     // see local.go
+	stale    []string          // backends that may return removed content
+	reserves []tracker.Reserve // each lookup leaves out one of these
+	local    *link             // the backend in this process, if lookups need no other
 	until    time.Time
 }
 
-// currentRoutes returns the routes for a frontend in the given zone.
-func (c *coverage) currentRoutes(all []*link, zone string) *routes {
-	if len(c.stale) == 0 && c.reserves.Load() == nil {
+// reserveFor chooses the reserve for a key, or returns nil if there is none. The same key goes to the same backends, so that
+// successive answers agree, and each replica caches only its share of the index.
+func (r *routes) reserveFor(mh multihash.Multihash) tracker.Reserve {
+	if len(r.reserves) == 0 || len(mh) < 2 {
+		return nil
+	}
+	return r.reserves[int(binary.BigEndian.Uint16(mh[len(mh)-2:]))%len(r.reserves)]
+}
+
+// router chooses routes from what the backends store, and from how they currently respond. It is safe for concurrent use.
+type router struct {
+	*tracker.Coverage
+	links []*link // the backends that Coverage describes
+	zone  string  // see Config.Zone
+
+	reserves atomic.Pointer[[]tracker.Reserve] // nil if there are none, or if they are not computed yet
+	routes   atomic.Pointer[routes]            // caches the result of currentRoutes
+}
+
+// currentRoutes returns the routes that lookups should use now.
+func (rt *router) currentRoutes() *routes {
+	if len(rt.Stale()) == 0 && rt.reserves.Load() == nil {
 		return &noRoutes
 	}
 	now := time.Now()
-	r := c.routes.Load()
+	r := rt.routes.Load()
 	if r == nil || !now.Before(r.until) {
-		r = &routes{stale: c.dispensableStale(all, now), reserves: c.preferredReserves(all, zone, now), until: now.Add(routesFor)}
-		r.local = c.sufficientLocal(all, r.reserves, r.until)
-		c.routes.Store(r)
+		r = &routes{stale: rt.dispensableStale(now), reserves: rt.preferredReserves(now), until: now.Add(routesFor)}
+		r.local = rt.sufficientLocal(r.reserves, r.until)
+		rt.routes.Store(r)
 	}
 	return r
 }
@@ -35,9 +64,83 @@ func (c *coverage) currentRoutes(all []*link, zone string) *routes {
 var noRoutes routes
 
 // avoid records that a backend has failed or has been slower than the reserve.
-func (c *coverage) avoid(l *link) {
+func (rt *router) avoid(l *link) {
 	l.lastSlow.Store(new(time.Now()))
-	c.routes.Store(nil)
+	rt.routes.Store(nil)
+}
+
+// dispensableStale returns the names of as many stale backends as lookups can do without.
+func (rt *router) dispensableStale(now time.Time) []string {
+	if len(rt.Stale()) == 0 {
+		return nil
+	}
+	var failing []string
+	for _, l := range rt.links {
+		if l.breaker.State() != gobreaker.StateClosed {
+			failing = append(failing, l.Name)
+		}
+	}
+	return rt.DispensableStale(failing, len(rt.links), now)
+}
+
+// preferredReserves returns the reserves that lookups should currently use. Those that include every slow backend come first,
+// among them those that leave out nothing of the frontend's zone, and then those that do not leave out the local backend.
+func (rt *router) preferredReserves(now time.Time) []tracker.Reserve {
+	reserves := rt.reserves.Load()
+	if reserves == nil {
+		return nil
+	}
+	var slow, inProcess []string
+	for _, l := range rt.links {
+		if rt.HasMoved(l.Name) {
+			continue
+		}
+		if l.breaker.State() != gobreaker.StateClosed {
+			return nil
+		}
+		if at := l.lastSlow.Load(); at != nil && now.Sub(*at) < avoidFor {
+			slow = append(slow, l.Name)
+		}
+		if l.isLocal() {
+			inProcess = append(inProcess, l.Name)
+		}
+	}
+	inZone := rt.InZone(rt.zone)
+	fast := prefer(*reserves, func(r tracker.Reserve) bool { return r.Includes(slow) })
+	near := prefer(fast, func(r tracker.Reserve) bool { return r.Excludes(inZone) })
+	return prefer(near, func(r tracker.Reserve) bool { return r.Excludes(inProcess) })
+}
+
+// prefer returns the reserves that meet a condition, or all of them if none does.
+func prefer(reserves []tracker.Reserve, meets func(tracker.Reserve) bool) []tracker.Reserve {
+	preferred := slices.DeleteFunc(slices.Clone(reserves), func(r tracker.Reserve) bool { return !meets(r) })
+	if len(preferred) == 0 {
+		return reserves
+	}
+	return preferred
+}
+
+// sufficientLocal returns the backend in this process if lookups need no other until the given time, and otherwise nil.
+func (rt *router) sufficientLocal(preferred []tracker.Reserve, until time.Time) *link {
+	i := slices.IndexFunc(rt.links, (*link).isLocal)
+	if i < 0 {
+		return nil
+	}
+	for _, r := range preferred {
+		if len(r) == len(rt.links)-1 && !slices.Contains(r, rt.links[i].Name) && rt.CompleteWithout(r, until) {
+			return rt.links[i]
+		}
+	}
+	return nil
+}
+
+// completeWithoutReserve reports whether the named backends all belong to one reserve that lookups can still do without. Unlike
+// CompleteWithout, it never has to compare the contents of a new combination of backends.
+func (rt *router) completeWithoutReserve(names []string, now time.Time) bool {
+	reserves := rt.reserves.Load()
+	return reserves != nil && slices.ContainsFunc(*reserves, func(r tracker.Reserve) bool {
+		return r.Includes(names) && rt.CompleteWithout(r, now)
+	})
 }
 
 // without removes the named backends from a list, and also returns the names that it has removed. It does not modify the list.
@@ -57,7 +160,7 @@ func without(links []*link, names []string) (kept []*link, removed []string) {
 
 // reserveLast orders backends so that those of the reserve come last, and returns the number of the others. If there are no
 // others, the reserve must be queried, so it returns the number of all backends. It does not modify the list.
-func reserveLast(links []*link, r reserve) (ordered []*link, first int) {
+func reserveLast(links []*link, r tracker.Reserve) (ordered []*link, first int) {
 	if len(r) == 0 || len(links) < 2 {
 		return links, len(links)
 	}

@@ -3,23 +3,20 @@ package fanout
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
-
-// errLate is the error of a backend that did not answer in time.
-var errLate = fmt.Errorf("%w: no answer in time", find.ErrUnavailable)
 
 // scatter runs the given function for all backends concurrently, with a common timeout. It returns the values in the
 // order of the backends, and the names of the backends that failed or timed out. The value for such a backend is zero,
 // unless its error was a *find.PartialError. Outcomes are not reported to the circuit breakers.
 func scatter[T any](
-	ctx context.Context, f *Finder, links []*link, within time.Duration, call func(context.Context, *link) (T, error),
+	ctx context.Context, m *meter, links []*link, within time.Duration, call func(context.Context, *link) (T, error),
 ) (values []T, missing []string) {
 	if len(links) == 0 {
 		return nil, []string{noBackends}
@@ -36,10 +33,10 @@ func scatter[T any](
 		go func() {
 			a, start := answer{backend: i}, time.Now()
 			ctx := ctx
-			if l.breaker.State() == gobreaker.StateHalfOpen && !l.heardWithin(holdingsEvery+holdingsWithin) {
+			if l.breaker.State() == gobreaker.StateHalfOpen && !l.HeardWithin(holdings.PollEvery+holdings.PollWithin) {
 				// The backend is probably still hung, so use the shorter timeout of a lookup.
 				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, f.adaptiveTimeout())
+				ctx, cancel = context.WithTimeout(ctx, m.adaptiveTimeout())
 				defer cancel()
 			}
 			a.err = l.callUnrecorded(func() (err error) {
@@ -47,7 +44,7 @@ func scatter[T any](
 				a.value, err = call(ctx, l)
 				return err
 			})
-			f.observe(l.Name, time.Since(start), a.err)
+			m.observe(l.Name, time.Since(start), a.err)
 			came <- a
 		}()
 	}

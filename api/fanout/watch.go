@@ -7,6 +7,16 @@ import (
 	"time"
 )
 
+// watchOwner is the lookup that a watch belongs to. Its timeouts count from the start of the request.
+type watchOwner interface {
+	// timeoutForLargeAnswer returns the timeout of a backend that has announced a large answer.
+	timeoutForLargeAnswer() time.Duration
+	// extendedTimeout returns a longer timeout for a slow backend, and whether it currently applies.
+	extendedTimeout(backend int) (time.Duration, bool)
+	// reportTimeout is called after the backend's request has been cancelled.
+	reportTimeout(backend int)
+}
+
 // watch is the context for one backend's request within a lookup. It is cancelled with errLate when the backend times
 // out. Unlike a deadline, the timeout can be paused and extended.
 //
@@ -14,7 +24,7 @@ import (
 // its timer are created lazily, by the first call of ensureTimer.
 type watch struct {
 	context.Context // the context of the lookup
-	g               *gathering
+	owner           watchOwner
 	backend         int
 	asked           time.Time
 	large           atomic.Bool // ExtendForLargeAnswer was called
@@ -61,23 +71,19 @@ func (w *watch) setDeadline(due time.Time) bool {
 	return !w.late
 }
 
-// largeAnswerTimeout is how long a backend may take to start a large answer.
-const largeAnswerTimeout = 2 * time.Second
-
 // ExtendForLargeAnswer implements selection.TimeoutExtender.
 func (w *watch) ExtendForLargeAnswer() {
 	w.large.Store(true)
-	w.setDeadline(w.asked.Add(min(max(w.g.wait, largeAnswerTimeout), w.g.f.timeout)))
+	w.setDeadline(w.asked.Add(w.owner.timeoutForLargeAnswer()))
 }
 
 // onTimer is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
-// While gathering.needsLongTimeout returns true, the timeout is extended to at least a second.
 func (w *watch) onTimer() {
-	extend := w.g.needsLongTimeout(w.backend)
+	extended, extend := w.owner.extendedTimeout(w.backend)
 	w.mu.Lock()
 	left := time.Until(w.due)
 	if extend {
-		left = max(left, min(initialTimeout, w.g.f.timeout)-time.Since(w.asked))
+		left = max(left, extended-time.Since(w.asked))
 	}
 	late := !w.due.IsZero() && left <= 0
 	w.late = w.late || late
@@ -89,9 +95,7 @@ func (w *watch) onTimer() {
 		return
 	}
 	w.cancel(errLate)
-	if w.g.events != nil { // report the timeout here, because the backend may never return
-		w.g.sendEvent(event{backend: w.backend, ended: true, err: errLate})
-	}
+	w.owner.reportTimeout(w.backend)
 }
 
 // end stops the timer and cancels the context, which aborts the backend's request.

@@ -1,4 +1,4 @@
-package fanout
+package tracker
 
 import (
 	"context"
@@ -11,13 +11,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
-
-// shardBranches lists the other backends that are on the same branch as one backend, for the publishers of one shard. It is
-// immutable.
-type shardBranches struct {
-	known branch.Known
-	open  bool // some questions have no positive answer yet, so they are asked again in the next round
-}
 
 // noQuestions is the result for a shard in which there is nothing to ask.
 var noQuestions = &shardBranches{known: branch.Known{}}
@@ -37,29 +30,6 @@ type gap struct {
 
 // maxGapQuestions is the number of missing advertisements of one publisher that a backend is asked about.
 const maxGapQuestions = 8
-
-// askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
-// responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
-// results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
-func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]*[shardCount]*shardBranches {
-	stale := f.coverage.Load().stale
-	reports := sortedReports(slices.Collect(maps.Values(current)))
-	changed := changedShards(withoutBranches(sortedReports(slices.Collect(maps.Values(previous)))), withoutBranches(reports))
-	var needed [shardCount]*subjects // nil for the shards that need no questions
-	for n := range needed {
-		if changed[n] || hasOpenQuestions(previous, n) || !slices.Equal(stale, f.staleAtLastCheck) {
-			needed[n] = &subjects{neededEnds(reports, n, stale), gapsOf(reports, n)}
-		}
-	}
-	f.staleAtLastCheck = stale
-	return askAll(f, func(l *link) *[shardCount]*shardBranches {
-		w, ok := l.Teller.(branch.Witness)
-		if !ok {
-			return nil
-		}
-		return current[l.Name].askBranches(ctx, w, &needed, previous[l.Name])
-	})
-}
 
 // withoutBranches returns a copy of the reports without the results of askBranches.
 func withoutBranches(reports []Holdings) []Holdings {
@@ -140,9 +110,9 @@ func missingAds(p *admin.CoveredPublisher) map[string]bool {
 	return missing
 }
 
-// askBranches asks this backend about the needed advertisements of all shards at once. For the other shards, it keeps the results
+// askWitness asks this backend about the needed advertisements of all shards at once. For the other shards, it keeps the results
 // of the previous round.
-func (h Holdings) askBranches(
+func (h Holdings) askWitness(
 	ctx context.Context, w branch.Witness, needed *[shardCount]*subjects, lastRound Holdings,
 ) *[shardCount]*shardBranches {
 	results := [shardCount]*shardBranches(slices.Repeat([]*shardBranches{noQuestions}, shardCount))

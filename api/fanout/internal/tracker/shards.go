@@ -1,4 +1,4 @@
-package fanout
+package tracker
 
 import (
 	"hash/maphash"
@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // A pool can have 100,000 publishers, of which few change between two polling rounds. Reports are therefore split into shards
@@ -80,70 +81,9 @@ func (s *shards) find(publisher peer.ID) *admin.CoveredPublisher {
 	return nil
 }
 
-// sharded returns h with its publishers moved from Coverage.Publishers to shards.
-func (h Holdings) sharded() Holdings {
-	if h.shards == nil {
-		h.shards = new(shards).with(h.Coverage.Publishers, nil)
-		h.Coverage.Publishers = nil
-	}
-	return h
-}
-
-// inShard returns the part of a sharded report that concerns shard n. The result lists its publishers in Coverage.Publishers.
-func (h Holdings) inShard(n int) Holdings {
-	if h.shards != nil {
-		h.Coverage.Publishers = h.shards[n].list()
-	}
-	if h.branches != nil {
-		h.known = h.branches[n].known
-	}
-	if h.previous != nil {
-		h.previous = new(h.previous.inShard(n))
-	}
-	return h
-}
-
-// traits are the properties of a report, apart from its publishers, on which the evaluation of a shard depends.
-type traits struct {
-	backend, process, zone string
-	id                     peer.ID
-
-	frozen, replicated, unwritable, incomplete bool
-	rough, silent, expired, hasBranches        bool
-}
-
-func (h Holdings) traits() traits {
-	c := h.Coverage
-	return traits{
-		backend: h.Backend, process: h.process, zone: c.Zone, id: c.ID,
-		frozen: c.Frozen, replicated: c.Replicas > 1, unwritable: c.Unwritable, incomplete: c.Incomplete,
-		rough: h.Rough, silent: h.silent, expired: h.expired, hasBranches: h.branches != nil,
-	}
-}
-
-// changedShards reports which shards must be evaluated again. Both lists of sharded reports must be sorted by backend.
-func changedShards(before, after []Holdings) (changed [shardCount]bool) {
-	comparable := slices.EqualFunc(before, after, func(a, b Holdings) bool {
-		return a.traits() == b.traits() && a.baseline().traits() == b.baseline().traits()
-	})
-	if !comparable {
-		return [shardCount]bool(slices.Repeat([]bool{true}, shardCount))
-	}
-	for i, b := range after {
-		a := before[i]
-		markDifferences(&changed, (*[shardCount]*shard)(a.shards), (*[shardCount]*shard)(b.shards))
-		markDifferences(&changed, (*[shardCount]*shard)(a.baseline().shards), (*[shardCount]*shard)(b.baseline().shards))
-		markDifferences(&changed, a.branches, b.branches)
-	}
-	return changed
-}
-
-// markDifferences marks the shards in which a and b differ. Either both are nil, or neither is.
-func markDifferences[T any](changed *[shardCount]bool, a, b *[shardCount]*T) {
-	if a == b {
-		return
-	}
-	for n := range changed {
-		changed[n] = changed[n] || a[n] != b[n]
-	}
+// shardBranches lists the other backends that are on the same branch as one backend, for the publishers of one shard. It is
+// immutable.
+type shardBranches struct {
+	known branch.Known
+	open  bool // some questions have no positive answer yet, so they are asked again in the next round
 }

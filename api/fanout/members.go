@@ -1,9 +1,6 @@
 package fanout
 
 import (
-	"fmt"
-
-	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
@@ -24,18 +21,6 @@ type Members struct {
 // unlistedName is listed in PartialError.Missing while Members.Incomplete is true.
 const unlistedName = "indexers missing from the incomplete member list"
 
-// presence says whether a link has a server.
-type presence int
-
-const (
-	present        presence = iota
-	absentLost              // see Members.Lost
-	absentUnlisted          // see Members.Incomplete
-)
-
-// errAbsent is the immediate result of every request to a link that has no server.
-var errAbsent = fmt.Errorf("%w: there is no server to ask", find.ErrUnavailable)
-
 // Absent returns the names under which errors list the members that have no backend.
 func (m Members) Absent() (names []string) {
 	for _, id := range m.Lost {
@@ -49,16 +34,16 @@ func (m Members) Absent() (names []string) {
 
 // absentLinks returns a link for each member that has no backend. These links have neither a Finder nor a Teller.
 func (m Members) absentLinks() (links []*link) {
-	add := func(name string, p presence, indexer lost.Indexer) {
+	add := func(name string, indexer *lost.Indexer) {
 		l := newLink(Backend{Name: name}, nil) // its circuit breaker sees no requests, and never changes state
-		l.presence, l.lost = p, indexer
+		l.absent, l.Lost = true, indexer
 		links = append(links, l)
 	}
 	for _, id := range m.Lost {
-		add(lost.Indexer(id).Name(), absentLost, lost.Indexer(id))
+		add(lost.Indexer(id).Name(), new(lost.Indexer(id)))
 	}
 	if m.Incomplete {
-		add(unlistedName, absentUnlisted, "")
+		add(unlistedName, nil)
 	}
 	return links
 }

@@ -1,11 +1,10 @@
-package fanout
+package tracker
 
 import (
 	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -16,7 +15,7 @@ import (
 //  1. A replica is stale if it has still not read what another had read holdings.StaleAfter ago.
 //  2. Lookups leave out a backend that has a stale replica, cannot write, or has returned with a lag, if the others have all of its
 //     content. The last case keeps a planned restart from showing removed content at all.
-//  3. If lookups need the backend, they drop the results of each stale replica whose content current replicas have; see suspect.go.
+//  3. If lookups need the backend, they drop the results of each stale replica whose content current replicas have; see Replacement.
 //
 // The pool waits for longer than that before it reports a removal without a working indexer (see Awaits), so a replica that is merely
 // slow returns no content whose removal has been reported.
@@ -105,26 +104,6 @@ func (l lag) next(leaders []leader, isAhead func(*admin.CoveredPublisher) bool, 
 	return next
 }
 
-// findStale returns the sorted names of the backends that lookups should leave out.
-func (c *coverage) findStale() (stale []string) {
-	for _, h := range c.reports {
-		if h.Coverage.Unwritable {
-			stale = append(stale, h.Backend)
-		}
-	}
-	for _, shard := range c.shards {
-		if shard == nil {
-			continue
-		}
-		for key, l := range shard.lags {
-			if l.stale || l.returned {
-				stale = append(stale, key.backend)
-			}
-		}
-	}
-	return sortedUnion(stale)
-}
-
 // passedReplicas returns the replicas that are on a branch which another backend has left; see branch.Known.HasPassed.
 func passedReplicas(all []Holdings) map[replicaKey]bool {
 	var passed map[replicaKey]bool
@@ -144,35 +123,4 @@ func passedReplicas(all []Holdings) map[replicaKey]bool {
 		}
 	}
 	return passed
-}
-
-// dispensableStale returns the names of as many stale backends as lookups can do without.
-func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []string) {
-	if len(c.stale) == 0 {
-		return nil
-	}
-	absent := slices.Clone(c.silent)
-	for _, l := range all {
-		if l.breaker.State() != gobreaker.StateClosed {
-			absent = append(absent, l.Name)
-		}
-	}
-	for _, name := range c.stale {
-		trial := sortedUnion(absent, dispensable, []string{name})
-		if len(trial) < len(all) && c.completeWithout(trial, now) {
-			dispensable = append(dispensable, name)
-		}
-	}
-	return dispensable
-}
-
-// Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if
-// lookups query the backend for the publisher's content, and its last report suggests that the advertisement may remove some of
-// that content. A height of 0 means unknown. Signpost's own components use Awaits.
-func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64) bool {
-	c := f.coverage.Load()
-	shard := c.shards[shardOf(publisher)]
-	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
-		return h.backend == backend && holdings.MustProcess(h.Ranges, h.Height, height)
-	})
 }

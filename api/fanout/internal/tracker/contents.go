@@ -1,4 +1,4 @@
-package fanout
+package tracker
 
 import (
 	"slices"
@@ -17,12 +17,12 @@ type contents struct {
 	// are recent.
 	supply map[peer.ID][]holding
 	// frozen and replicated list, by backend name, the content that other backends must have for the corresponding
-	// requirement in coverage.
+	// requirement in Coverage.
 	frozen, replicated map[string][]holdings.Replica
 	// lags lists the replicas that have read less of a chain than others. See stale.go.
 	lags map[replicaKey]lag
-	// replacements lists, for each stale replica, the other backends that have its content. See suspect.go.
-	replacements map[replicaKey]*replacement
+	// replacements lists, for each stale replica, the other backends that have its content.
+	replacements map[replicaKey]*Replacement
 	// hidesLive is true if one backend hides the content of a publisher that another can reach.
 	hidesLive bool
 
@@ -30,31 +30,12 @@ type contents struct {
 	verdicts map[string]verdict // caches the result of verdictOn
 }
 
+// verdict is the result of verdictOn, with one element for each unresponsive backend. The two fields report whether the
+// responding backends meet that backend's requirement in Coverage.frozen and in Coverage.replicated.
+type verdict []struct{ frozen, replicated bool }
+
 // maxVerdicts limits the size of contents.verdicts.
 const maxVerdicts = 256
-
-// holding describes the part of one publisher's content that one backend stores.
-type holding struct {
-	backend    string
-	incomplete bool // the backend has lost content, and therefore replaces no other
-	holdings.Replica
-}
-
-// content returns what the backend stores, with one element for each publisher.
-func (h Holdings) content() []holdings.Replica {
-	content := holdings.ReplicasOf(h.Coverage, h.known)
-	for i := range content {
-		content[i].FromAssigner = h.Rough
-	}
-	return content
-}
-
-// baselineContent returns the content that other backends must have to replace this one; see baseline.
-func (h Holdings) baselineContent() []holdings.Replica {
-	baseline := h.baseline()
-	baseline.known = h.known
-	return baseline.content()
-}
 
 // newContents evaluates shard n of the reports. before is the previous result for that shard, or nil. The result is nil if the
 // shard has no publishers.
@@ -99,7 +80,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		earlierLags = before.lags
 	}
 	c.lags = findLags(all, earlierLags, now)
-	c.replacements = c.findReplacements(all)
+	c.replacements = findReplacements(all, c.lags, c.supply)
 	return c
 }
 

@@ -20,34 +20,37 @@ const (
 	maxSpotCheckResults = 1000 // maximum number of results read from one backend
 )
 
-// spotCheckLimits holds the sampling rate and the rate limit of the spot checks.
-type spotCheckLimits struct {
-	oneIn uint32
-	asked *rate.Limiter // limits the number of backends queried
+// spotChecker runs the spot checks, within their sampling rate and rate limit.
+type spotChecker struct {
+	filters Filters // may be nil
+	meter   *meter
+	oneIn   uint32
+	asked   *rate.Limiter // limits the number of backends queried
 }
 
-func newSpotCheckLimits() spotCheckLimits {
-	return spotCheckLimits{spotCheckOneIn, rate.NewLimiter(spotChecksPerSecond, spotChecksPerSecond)}
+func newSpotChecker(filters Filters, m *meter) spotChecker {
+	return spotChecker{filters, m, spotCheckOneIn, rate.NewLimiter(spotChecksPerSecond, spotChecksPerSecond)}
 }
 
-// spotCheck tests the filters for false negatives. It does so only for a random sample of its calls. The test queries
+// sample tests the filters for false negatives. It does so only for a random sample of its calls. The test queries
 // backends whose filters exclude mh, returns their results without duplicates, and notifies each filter that was wrong.
-func (f *Finder) spotCheck(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
-	if f.filters == nil || rand.Uint32N(f.spotChecks.oneIn) > 0 {
+func (s *spotChecker) sample(ctx context.Context, links []*link, mh multihash.Multihash) (found []find.ProviderResult) {
+	if s.filters == nil || rand.Uint32N(s.oneIn) > 0 {
 		return nil
 	}
-	key, links := f.filters.Key(mh), f.links.Load().all
+	key := s.filters.Key(mh)
 	var left []*link
 	for _, n := range rand.Perm(len(links)) {
 		if l := links[n]; len(left) < spotChecksPerSecond && l.filter != nil && l.filter.Lacks(key) {
 			left = append(left, l)
 		}
 	}
-	if !f.spotChecks.asked.AllowN(time.Now(), len(left)) {
+	if !s.asked.AllowN(time.Now(), len(left)) {
 		return nil
 	}
-	f.metrics.doubted.Add(float64(len(left)))
-	answers, _ := scatter(ctx, f, left, f.adaptiveTimeout(), func(ctx context.Context, l *link) (results []find.ProviderResult, err error) {
+	s.meter.metrics.doubted.Add(float64(len(left)))
+	within := s.meter.adaptiveTimeout()
+	answers, _ := scatter(ctx, s.meter, left, within, func(ctx context.Context, l *link) (results []find.ProviderResult, err error) {
 		for r, err := range l.Finder.Find(ctx, mh) {
 			if err != nil || len(results) == maxSpotCheckResults {
 				return results, err

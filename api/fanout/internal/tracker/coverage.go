@@ -1,11 +1,11 @@
-package fanout
+package tracker
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -30,8 +30,8 @@ import (
 // A report describes only the process that sent it, because a backend can restart with an empty or older disk. Until a
 // restarted backend has reported again, it replaces no other backend.
 
-// coverage is an immutable view of which content each backend stores. It is safe for concurrent use.
-type coverage struct {
+// Coverage is an immutable view of which content each backend stores. It is safe for concurrent use.
+type Coverage struct {
 	// moved is the set of backend addresses that are obsolete, because the same indexer has since responded at another
 	// address. This happens in Kubernetes.
 	moved map[string]bool
@@ -59,9 +59,6 @@ type coverage struct {
 	stale []string
 	// disturbed is when a backend was last away or left the pool.
 	disturbed time.Time
-	// reserves is the result of findReserves. It is nil if there are none, or if they are not computed yet.
-	reserves atomic.Pointer[[]reserve]
-	routes   atomic.Pointer[routes] // caches the result of currentRoutes
 	// reporters lists the backends whose reports are recent.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
@@ -71,20 +68,17 @@ type coverage struct {
 	verdicts sync.Map
 }
 
-// formerAddress has the two names of a lost indexer.
-type formerAddress struct{ lost, backend string }
-
 // reporter is a backend, and the ID of its process at the time of its report.
 type reporter struct {
-	link    *link
+	member  *Member
 	process string
 }
 
 // restarted returns the names of the backends that have responded from another process since their report.
-func (c *coverage) restarted() (names []string) {
+func (c *Coverage) restarted() (names []string) {
 	for _, r := range c.reporters {
-		if r.link.process.ID() != r.process {
-			names = append(names, r.link.Name)
+		if r.member.Process.ID() != r.process {
+			names = append(names, r.member.Name)
 		}
 	}
 	return names
@@ -100,100 +94,19 @@ type requirement struct {
 	replicas int
 }
 
-// verdict is the result of verdictOn, with one element for each unresponsive backend. The two fields report whether the
-// responding backends meet that backend's requirement in coverage.frozen and in coverage.replicated.
-type verdict []struct{ frozen, replicated bool }
-
-// newCoverage builds a coverage from the backends' reports of what they store. The reports are evaluated as of the
-// given time. It reuses the shards of the previous coverage that have not changed.
-func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
-	c := &coverage{
-		reports:  sortedReports(all),
-		versions: make(map[string]string),
-		frozen:   make(map[string]requirement), replicated: make(map[string]requirement),
-	}
-	c.disturbed = before.disturbed
-	for i := range c.reports {
-		h := &c.reports[i]
-		h.expired = now.After(h.until())
-		earlier := slices.IndexFunc(before.reports, func(r Holdings) bool { return r.Backend == h.Backend && r.process == h.process })
-		h.hasReturned = !h.silent && len(before.reports) > 0 && (earlier < 0 || before.reports[earlier].silent)
-		if h.silent || earlier < 0 {
-			h.lastAway, c.disturbed = now, now
-		} else {
-			h.lastAway = before.reports[earlier].lastAway
-		}
-		c.addBackend(*h, now)
-	}
-	if len(c.reports) != len(before.reports) {
-		c.disturbed = now
-	}
-	changed := changedShards(before.reports, c.reports)
-	for n, shard := range before.shards {
-		// Lags depend on the time, so a shard that has any is evaluated in every round.
-		if changed[n] || shard != nil && len(shard.lags) > 0 {
-			shard = newContents(c.reports, n, shard, now)
-		}
-		c.shards[n] = shard
-	}
-	c.stale = c.findStale()
-	return c
-}
-
-// sortedReports returns a sharded copy of the reports, sorted by backend.
-func sortedReports(all []Holdings) []Holdings {
-	sorted := make([]Holdings, len(all))
-	for i, h := range all {
-		sorted[i] = h.sharded()
-	}
-	slices.SortStableFunc(sorted, func(a, b Holdings) int { return strings.Compare(a.Backend, b.Backend) })
-	return sorted
-}
-
-// addBackend records the parts of a report that do not concern a particular publisher.
-func (c *coverage) addBackend(h Holdings, now time.Time) {
-	if n := h.Coverage.Replicas; n > 1 {
-		if now.Sub(h.AsOf) > holdings.RelayedAfter {
-			// Neither this frontend nor the assigner has reached the backend for a minute, so its failure is no
-			// longer recent. Otherwise the pool would tolerate one failure fewer until an operator removes the
-			// backend.
-			n = 0
-		}
-		// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
-		// a suspended process.
-		c.replicated[h.Backend] = requirement{until: now.Add(ConfirmedFor), domain: h.domain(), replicas: n}
-		if n > 0 && h.silent && h.expired {
-			c.unreported = append(c.unreported, h.Backend)
-		}
-	}
-	if h.silent {
-		c.silent = append(c.silent, h.Backend)
-	}
-	if h.expired {
-		return
-	}
-	if h.Coverage.Unwritable {
-		c.unwritable = append(c.unwritable, h.Backend)
-	}
-	c.versions[h.Backend] = h.Coverage.Version
-	if h.Coverage.Frozen {
-		c.frozen[h.Backend] = requirement{until: h.until()}
-	}
-}
-
-// completeWithout reports whether an answer is complete without the unresponsive backends. The list of names must be
+// CompleteWithout reports whether an answer is complete without the unresponsive backends. The list of names must be
 // sorted.
-func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
+func (c *Coverage) CompleteWithout(unresponsive []string, now time.Time) bool {
 	hasMoved := func(name string) bool { return c.moved[name] }
 	unresponsive = slices.DeleteFunc(slices.Clone(unresponsive), hasMoved)
 	if len(unresponsive) == 0 {
 		return true
 	}
 	if len(c.unreported) > 0 {
-		unresponsive = slices.DeleteFunc(sortedUnion(c.unreported, unresponsive), hasMoved)
+		unresponsive = slices.DeleteFunc(SortedUnion(c.unreported, unresponsive), hasMoved)
 	}
 	if restarted := c.restarted(); len(restarted) > 0 {
-		unresponsive = sortedUnion(restarted, unresponsive)
+		unresponsive = SortedUnion(restarted, unresponsive)
 	}
 	for _, former := range c.formerAddresses {
 		if slices.Contains(unresponsive, former.backend) {
@@ -231,7 +144,7 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 
 // verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check
 // visits every shard, so it runs once for each set of backends, and lookups share the result.
-func (c *coverage) verdictOn(unresponsive []string) verdict {
+func (c *Coverage) verdictOn(unresponsive []string) verdict {
 	key := strings.Join(unresponsive, "\n")
 	compute, known := c.verdicts.Load(key)
 	if !known {
@@ -255,4 +168,35 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 		}))
 	}
 	return compute.(func() verdict)()
+}
+
+// HasMoved reports whether a backend's address is obsolete, because the same indexer has since responded at another.
+func (c *Coverage) HasMoved(backend string) bool { return c.moved[backend] }
+
+// IsReplicated reports whether any backend belongs to a pool with several replicas.
+func (c *Coverage) IsReplicated() bool { return len(c.replicated) > 0 }
+
+// Differs reports whether the backends' roles or chain ranges, or the set of stale backends, have changed since an earlier Coverage.
+func (c *Coverage) Differs(before *Coverage) bool {
+	return !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale)
+}
+
+// CountSpare returns the number of backends whose failure alone would not make answers incomplete.
+func (c *Coverage) CountSpare(now time.Time) (spare int) {
+	for _, h := range c.reports {
+		if c.CompleteWithout([]string{h.Backend}, now) {
+			spare++
+		}
+	}
+	return spare
+}
+
+// InZone returns the backends that have reported the given zone. It returns nil if zone is empty.
+func (c *Coverage) InZone(zone string) (names []string) {
+	for _, h := range c.reports {
+		if zone != "" && h.Coverage.Zone == zone {
+			names = append(names, h.Backend)
+		}
+	}
+	return names
 }

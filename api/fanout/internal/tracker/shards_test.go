@@ -1,4 +1,4 @@
-package fanout
+package tracker
 
 import (
 	"context"
@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -82,37 +83,37 @@ func (b *changingBackend) setHeight(id peer.ID, height uint64) {
 	}
 }
 
-// TestIncrementalReportsGiveTheSameDecisions lets two Finders follow the same random pool. One receives only changes, and reuses
+// TestIncrementalReportsGiveTheSameDecisions lets two Pollers follow the same random pool. One receives only changes, and reuses
 // its results for unchanged shards. The other receives complete reports, and therefore evaluates everything in each round.
 func TestIncrementalReportsGiveTheSameDecisions(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	synctest.Test(t, func(t *testing.T) {
 		var pool []*changingBackend
-		var withDeltas, withoutDeltas []Backend
+		var withDeltas, withoutDeltas []*Member
 		for _, name := range []string{"a", "b", "c"} {
 			b := &changingBackend{header: admin.Coverage{ID: peer.ID(name), Replicas: 2}}
 			b.versions = append(b.versions, make(map[peer.ID]admin.CoveredPublisher))
 			pool = append(pool, b)
-			withDeltas = append(withDeltas, Backend{name, &actor{}, deltaBackend{b}})
-			withoutDeltas = append(withoutDeltas, Backend{name, &actor{}, b})
+			withDeltas = append(withDeltas, newMember(name, deltaBackend{b}))
+			withoutDeltas = append(withoutDeltas, newMember(name, b))
 		}
-		incremental, complete := New(Config{Backends: withDeltas}), New(Config{Backends: withoutDeltas})
-		go incremental.FollowHoldings(t.Context(), nil)
-		go complete.FollowHoldings(t.Context(), nil)
-		time.Sleep(holdingsEvery / 2)
+		incremental, complete := newFixedPool(withDeltas...), newFixedPool(withoutDeltas...)
+		go NewPoller(incremental).Run(t.Context(), nil)
+		go NewPoller(complete).Run(t.Context(), nil)
+		time.Sleep(holdings.PollEvery / 2)
 
 		outcomes := make(map[bool]int)
 		for round := range 600 {
 			synctest.Wait()
 			changePool(rng, pool)
-			time.Sleep(holdingsEvery)
+			time.Sleep(holdings.PollEvery)
 			got, want := incremental.coverage.Load(), complete.coverage.Load()
 			if !slices.Equal(got.stale, want.stale) {
 				t.Fatalf("round %d: got the stale backends %v, want %v", round, got.stale, want.stale)
 			}
 			for _, names := range [][]string{{"a"}, {"b"}, {"c"}, {"a", "b"}, {"b", "c"}} {
-				dispensable := want.completeWithout(names, time.Now())
-				if got.completeWithout(names, time.Now()) != dispensable {
+				dispensable := want.CompleteWithout(names, time.Now())
+				if got.CompleteWithout(names, time.Now()) != dispensable {
 					t.Fatalf("round %d: complete without %v: got %v, want %v", round, names, !dispensable, dispensable)
 				}
 				outcomes[dispensable]++

@@ -1,0 +1,107 @@
+package tracker
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// fixedPool is a Pool whose members do not change.
+type fixedPool struct {
+	members  []*Member
+	coverage atomic.Pointer[Coverage]
+}
+
+func newFixedPool(members ...*Member) *fixedPool {
+	p := &fixedPool{members: members}
+	p.coverage.Store(new(Coverage))
+	return p
+}
+
+func (p *fixedPool) Members() []*Member  { return p.members }
+func (p *fixedPool) Coverage() *Coverage { return p.coverage.Load() }
+
+func (p *fixedPool) SetHoldings(all []Holdings) {
+	p.coverage.Store(NewReports(all).Evaluate(p.members, p.Coverage(), time.Now()))
+}
+
+func newMember(name string, t Teller) *Member {
+	return &Member{Name: name, Teller: t, Liveness: new(Liveness)}
+}
+
+func TestAbsenceEndsReservesAndIsFollowedByAReturn(t *testing.T) {
+	for name, absence := range map[string]func(*Holdings){
+		"a restart":     func(h *Holdings) { h.process = "new" },
+		"a missed poll": func(h *Holdings) { h.silent = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newFixedPool(newMember("a", nil), newMember("b", nil))
+				poll := func(change func(*Holdings)) []Reserve {
+					a, b := replica("a", time.Now(), "p[..]@5"), replica("b", time.Now(), "p[..]@5")
+					a.Coverage.Rules, b.Coverage.Rules = "rules", "rules"
+					if change != nil {
+						change(&a)
+					}
+					p.SetHoldings([]Holdings{a, b})
+					return p.Coverage().FindReserves(p.members, time.Now())
+				}
+				poll(nil)
+				time.Sleep(holdings.ReportedAfter)
+				if got := poll(nil); len(got) != 2 {
+					t.Errorf("before the absence: got the reserves %v, want two", got)
+				}
+				if got := poll(absence); len(got) > 0 {
+					t.Errorf("got the reserves %v, want none", got)
+				}
+				poll(nil)
+				if a, b := p.members[0].HasReturned(), p.members[1].HasReturned(); !a || b {
+					t.Errorf("HasReturned: got %v for a and %v for b, want true and false", a, b)
+				}
+			})
+		})
+	}
+}
+
+// BenchmarkCoverageRound measures the CPU of one polling round without I/O, for 100,000 publishers on 100 indexers.
+func BenchmarkCoverageRound(b *testing.B) {
+	const indexers, publishers = 100, 100_000
+	own := make(map[string]Holdings)
+	var members []*Member
+	for i := range indexers {
+		h := replica(fmt.Sprint("indexer-", i), time.Now().Add(time.Hour), "")
+		for p := range publishers {
+			if p%indexers == i || (p+1)%indexers == i {
+				h.Coverage.Publishers = append(h.Coverage.Publishers, admin.CoveredPublisher{
+					Publisher: peer.ID(fmt.Sprint("publisher-", p)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(p), Height: 5,
+				})
+			}
+		}
+		own[h.Backend] = h
+		members = append(members, newMember(h.Backend, witness{}))
+	}
+	pool := newFixedPool(members...)
+	poller := NewPoller(pool)
+	var previous map[string]Holdings
+	for b.Loop() {
+		previous = poller.apply(b.Context(), chooseReports(own, nil, previous, time.Now()), previous)
+		pool.Coverage().CountSpare(time.Now()) // compares the content of the backends
+	}
+}
+
+// witness is a Teller that reports every advertisement it is asked about as processed.
+type witness struct{ Teller }
+
+func (witness) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
+	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
+}

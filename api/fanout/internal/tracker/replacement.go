@@ -1,0 +1,59 @@
+package tracker
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// holding describes the part of one publisher's content that one backend stores.
+type holding struct {
+	backend    string
+	incomplete bool // the backend has lost content, and therefore replaces no other
+	holdings.Replica
+}
+
+// Replacement is a stale replica, and the current replicas of the same publisher.
+type Replacement struct {
+	stale   holdings.Replica
+	current []holding
+}
+
+// IsCompleteWithout reports whether the current replicas have all the content of the stale one, even without the named backends.
+func (r *Replacement) IsCompleteWithout(absent []string) bool {
+	var others []holdings.Replica
+	for _, h := range r.current {
+		if !slices.Contains(absent, h.backend) {
+			others = append(others, h.Replica)
+		}
+	}
+	return len(others) > 0 && holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
+}
+
+// findReplacements returns the replacement of each stale replica that has one.
+func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.ID][]holding) map[replicaKey]*Replacement {
+	if len(lags) == 0 {
+		return nil
+	}
+	replacements := make(map[replicaKey]*Replacement)
+	for _, h := range all {
+		for _, needed := range h.baselineContent() {
+			key := replicaKey{h.Backend, needed.Publisher}
+			if !lags[key].stale {
+				continue
+			}
+			r := &Replacement{stale: needed}
+			for _, other := range supply[needed.Publisher] {
+				if !lags[replicaKey{other.backend, needed.Publisher}].stale && !other.incomplete {
+					r.current = append(r.current, other)
+				}
+			}
+			if r.IsCompleteWithout(nil) {
+				replacements[key] = r
+			}
+		}
+	}
+	return replacements
+}

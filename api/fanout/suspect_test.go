@@ -1,0 +1,92 @@
+package fanout
+
+import (
+	"context"
+	"iter"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// positioned is an actor whose results are from the advertisement at a given height.
+type positioned struct {
+	*actor
+	height uint64
+}
+
+func (p positioned) Find(ctx context.Context, key multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return func(yield func(find.ProviderResult, error) bool) {
+		for r, err := range p.actor.Find(ctx, key) {
+			r.Position.Height = p.height
+			if !yield(r, err) {
+				return
+			}
+		}
+	}
+}
+
+// TestLookupWithANeededBackendThatLags looks up a record that backend b returns. That backend has read less of p's chain than a, but has
+// the only replica of q.
+func TestLookupWithANeededBackendThatLags(t *testing.T) {
+	const record, long = "p/context/metadata", holdings.StaleAfter
+	type outcome struct{ found, partial bool }
+	for _, c := range []struct {
+		name   string
+		lag    time.Duration
+		a, c   string   // the reports of the other backends
+		atA    []string // the response of a
+		height uint64   // of b's result
+		above  uint64   // the number of advertisements that b has applied beyond its checkpoint
+		want   outcome
+	}{
+		{name: "b has just joined", a: "p[..]@5", want: outcome{found: true}},
+		{name: "a has removed the record", lag: long, a: "p[..]@5", height: 5, want: outcome{partial: true}},
+		{name: "a has the record", lag: long, a: "p[..]@5", atA: []string{record}, want: outcome{found: true}},
+		{name: "a fails", lag: long, a: "p[..]@5", atA: []string{"fail"}, want: outcome{found: true}},
+		{name: "a has only the newer content", lag: long, a: "p[x..]@5", want: outcome{found: true}},
+		{name: "b has applied more", lag: long, a: "p[..]@5", above: 1, want: outcome{found: true}},
+		{name: "the record is newer than the reports", lag: long, a: "p[..]@5", height: 6, want: outcome{found: true}},
+		{name: "a is left out, and has the record", lag: long, a: "p[..]@5 r[..]@1", c: "r[..]@1", atA: []string{record},
+			want: outcome{found: true}},
+		{name: "a is left out, and has removed the record", lag: long, a: "p[..]@5 r[..]@1", c: "r[..]@1", want: outcome{partial: true}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := New(Config{Backends: []Backend{
+					{Name: "a", Finder: &actor{steps: c.atA}},
+					{Name: "b", Finder: positioned{&actor{steps: []string{record}}, c.height}},
+					{Name: "c", Finder: &actor{}},
+				}})
+				for _, pause := range []time.Duration{0, c.lag} {
+					time.Sleep(pause)
+					now := time.Now()
+					all := []Holdings{replica("a", now, c.a), replica("b", now, "p[..]@5 q[..]@1"), replica("c", now, c.c)}
+					atA, atB := &all[0].Coverage.Publishers[0], &all[1].Coverage.Publishers[0]
+					atA.Publisher, atB.Publisher = peerNamed("p"), peerNamed("p") // the provider of the record
+					atA.Ahead, atB.Above = 2, c.above
+					if c.c != "" {
+						all[2].Coverage.Publishers[0].Ahead = 1
+					}
+					f.SetHoldings(all)
+				}
+
+				var got outcome
+				for _, err := range f.Find(t.Context(), mh) {
+					got.found, got.partial = got.found || err == nil, err != nil
+				}
+				if got != c.want {
+					t.Errorf("Find: got %+v, want %+v", got, c.want)
+				}
+				batch, err := f.FindBatch(t.Context(), []multihash.Multihash{mh})
+				if got = (outcome{len(batch.Results) > 0, len(batch.Missing) > 0}); err != nil || got != c.want {
+					t.Errorf("FindBatch: got %+v and %v, want %+v", got, err, c.want)
+				}
+			})
+		})
+	}
+}
