@@ -171,18 +171,6 @@ func (w *World) freeze(n *node) {
 	}
 }
 
-// growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes
-// ingesting the publishers that it still owns.
-func (w *World) growAndUnfreeze(n *node, factor float64) {
-	n.disk *= factor
-	n.frozen = false
-	for _, p := range w.publishers {
-		if r := p.roleAt(n); r != nil && r.owner {
-			r.open()
-		}
-	}
-}
-
 func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
 // execute executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or in the

@@ -117,12 +117,3 @@ func (p Plot) SVG() []byte {
 	b.WriteString("</svg>\n")
 	return b.Bytes()
 }
-
-// curve returns a Curve with one point per sample. The given function computes each point's value.
-func (w *World) curve(name string, of func(sample) float64) Curve {
-	c := Curve{Name: name}
-	for _, s := range w.samples {
-		c.At, c.Y = append(c.At, s.at), append(c.Y, of(s))
-	}
-	return c
-}
