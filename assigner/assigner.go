@@ -374,7 +374,7 @@ func (a *Assigner) Run(ctx context.Context) error {
 	start("health", a.board.Run)
 	start("heartbeats", a.runHeartbeats)
 	a.operate(start)
-	a.cfg.Logger.Info("assigner started", "id", a.id, "url", a.advertisedURL(), "members", len(a.pool.Members(time.Now())))
+	a.cfg.Logger.Info("assigner started", "id", a.id, "url", a.advertisedURL(), "members", len(a.pool.Registry.Members(time.Now())))
 	a.pool.Run(ctx)
 	return g.Wait()
 }

@@ -25,15 +25,15 @@ func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	for _, jump := range []time.Duration{-year, -time.Minute, time.Minute, year} {
 		read := time.Now()
 		a := idleAssigner(t, "A")
-		a.pool.Learn(url("admin", "A"), heldFacts(realID(t, 1), read.Add(time.Minute)), nil, read)
-		a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, read)
+		recordPoll(a.pool, url("admin", "A"), heldFacts(realID(t, 1), read.Add(time.Minute)), nil, read)
+		recordMap(a.pool, url("admin", "A"), &admin.PoolMap{}, read)
 		now := clocktest.Jump(t, read, jump).Add(20 * time.Second)
 
 		// Round(0) drops the monotonic reading, as JSON does.
 		if age := now.Sub(a.coverage(now).Members[0].AsOf.Round(0)); age != 20*time.Second {
 			t.Errorf("jump by %v: the report seems %v old, want 20s", jump, age)
 		}
-		m := a.pool.Map(now)
+		m := nextMap(a.pool, now)
 		if left := m.Members[0].HeldUntil.Round(0).Sub(m.Time); left != 40*time.Second {
 			t.Errorf("jump by %v: the pool map has a hold of %v, want 40s", jump, left)
 		}
@@ -48,10 +48,10 @@ func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 	written := now.Add(30 * time.Minute).Round(0)
 	held := heldFacts(realID(t, 1), written.Add(time.Minute))
 	a := idleAssigner(t, "A", "B")
-	a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
-	a.pool.Learn(url("admin", "A"), nil, admin.ErrUnavailable, now)
+	recordPoll(a.pool, url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+	recordPoll(a.pool, url("admin", "A"), nil, admin.ErrUnavailable, now)
 	m := &admin.PoolMap{Version: 1, Time: written, Members: []admin.MappedMember{held.Mapped(url("admin", "A"))}}
-	a.pool.LearnMap(url("admin", "B"), m, now)
+	recordMap(a.pool, url("admin", "B"), m, now)
 	if c := a.coverage(now).Members[0]; c.HeldSeconds > 0 {
 		t.Errorf("frontends are told of a hold of %v seconds, want none", c.HeldSeconds)
 	}
@@ -62,12 +62,12 @@ func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 func TestPoolMapsOutrankThoseOfAClockThatIsAhead(t *testing.T) {
 	now := time.Now()
 	a := idleAssigner(t, "A")
-	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1)}, nil, now)
-	a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, now)
+	recordPoll(a.pool, url("admin", "A"), &pool.Facts{ID: realID(t, 1)}, nil, now)
+	recordMap(a.pool, url("admin", "A"), &admin.PoolMap{}, now)
 
 	stored := uint64(now.Add(year).UnixMilli()) // the version of a map that an assigner with a fast clock wrote during a partition
-	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1), Node: admin.NodeStatus{PoolMapVersion: stored}}, nil, now)
-	if got := a.pool.Map(now).Version; got <= stored {
+	recordPoll(a.pool, url("admin", "A"), &pool.Facts{ID: realID(t, 1), Node: admin.NodeStatus{PoolMapVersion: stored}}, nil, now)
+	if got := nextMap(a.pool, now).Version; got <= stored {
 		t.Errorf("the next map has version %d, want more than %d", got, stored)
 	}
 }

@@ -48,7 +48,7 @@ func TestConnectionsToAFormerMemberAreClosed(t *testing.T) {
 			}
 		}
 	}
-	waitUntil("the member was polled", func() bool { return a.pool.Members(time.Now())[0].Error != "" && former.Open() > 0 })
+	waitUntil("the member was polled", func() bool { return a.pool.Registry.Members(time.Now())[0].Error != "" && former.Open() > 0 })
 
 	if err := a.SetPool(memberAt(srv.URL)); err != nil {
 		t.Fatal(err)

@@ -60,8 +60,8 @@ type coverageSnapshot struct {
 
 // snapshotCoverage returns the current coverage of all members.
 func (a *Assigner) snapshotCoverage(now time.Time) coverageSnapshot {
-	c := coverageSnapshot{PoolCoverage: PoolCoverage{Version: a.pool.Version()}}
-	for _, s := range a.pool.Members(now) {
+	c := coverageSnapshot{PoolCoverage: PoolCoverage{Version: a.pool.Registry.Version()}}
+	for _, s := range a.pool.Registry.Members(now) {
 		c.Members = append(c.Members, a.coveredMember(s, now))
 		c.facts = append(c.facts, s.Facts)
 	}
@@ -99,7 +99,7 @@ func (a *Assigner) coveredMember(s pool.Seen, now time.Time) CoveredMember {
 		}
 	}
 	m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare AsOf with the response's Date header
-	if replicas := a.pool.MappedReplicas(s.ID(), now); replicas > 1 && m.AsOf.IsZero() {
+	if replicas := a.pool.Marks.MappedReplicas(s.ID(), now); replicas > 1 && m.AsOf.IsZero() {
 		m.Replicas, m.AsOf = replicas, time.Unix(0, 0).UTC()
 	}
 	return m

@@ -30,9 +30,9 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 			role.Role, role.Ranges, role.Pending = admin.RoleOwner, []admin.Range{{From: "m"}}, 2
 		}
 		f.SetRoles([]admin.PublisherRole{role})
-		a.pool.Learn(url("admin", string(rune('A'+i))), f, nil, now)
+		recordPoll(a.pool, url("admin", string(rune('A'+i))), f, nil, now)
 	}
-	a.pool.Learn(url("admin", "A"), nil, admin.ErrUnavailable, now)
+	recordPoll(a.pool, url("admin", "A"), nil, admin.ErrUnavailable, now)
 
 	w := httptest.NewRecorder()
 	a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, admin.CoveragePath, nil))
@@ -66,9 +66,9 @@ func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 		m := &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "A")), facts(y).Mapped(url("admin", "B"))}}
 		for _, name := range []string{"A", "new"} {
 			a := idleAssigner(t, name, "B")
-			a.pool.Learn(url("admin", "B"), facts(y), nil, now)
-			a.pool.Learn(url("admin", name), nil, admin.ErrUnavailable, now)
-			a.pool.LearnMap(url("admin", "B"), m, now)
+			recordPoll(a.pool, url("admin", "B"), facts(y), nil, now)
+			recordPoll(a.pool, url("admin", name), nil, admin.ErrUnavailable, now)
+			recordMap(a.pool, url("admin", "B"), m, now)
 			c := a.coverage(now).Members[0]
 			if spared := c.Known && c.Frozen && c.HeldSeconds == left.Seconds() && a.pool.Complete(); spared != (left == time.Minute) {
 				t.Errorf("at %s, held for %v: frontends hear %+v, complete %v", name, left, c, a.pool.Complete())
@@ -84,14 +84,14 @@ func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 	x, now := realID(t, 1), time.Now()
 	for _, read := range []bool{true, false} { // whether the assigner polled the old address; if not, it knows it only from a pool map
 		a := idleWith(t, AnnounceConfig{StandbyFor: "http://primary.example"}, "old", "new", "B")
-		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
-		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{(&pool.Facts{ID: x}).Mapped(url("admin", "old"))}}, now)
+		recordPoll(a.pool, url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+		recordMap(a.pool, url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{(&pool.Facts{ID: x}).Mapped(url("admin", "old"))}}, now)
 		if read {
-			a.pool.Learn(url("admin", "old"), &pool.Facts{ID: x}, nil, now)
+			recordPoll(a.pool, url("admin", "old"), &pool.Facts{ID: x}, nil, now)
 		}
-		a.pool.Learn(url("admin", "old"), nil, admin.ErrUnavailable, now)
+		recordPoll(a.pool, url("admin", "old"), nil, admin.ErrUnavailable, now)
 		later := now.Add(10 * time.Second)
-		a.pool.Learn(url("admin", "new"), &pool.Facts{ID: x}, nil, later)
+		recordPoll(a.pool, url("admin", "new"), &pool.Facts{ID: x}, nil, later)
 		if a.pool.Restarted(); !a.pool.Complete() {
 			t.Errorf("read %v: the assigner misses a pool map of the old address", read)
 		}
@@ -99,7 +99,7 @@ func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 			t.Errorf("read %v: of the old address frontends hear %+v", read, c)
 		}
 		other := realID(t, 3)
-		a.pool.Learn(url("admin", "old"), &pool.Facts{ID: other}, nil, later)
+		recordPoll(a.pool, url("admin", "old"), &pool.Facts{ID: other}, nil, later)
 		if c := a.coverage(later).Members[0]; c.ID != other || !c.AsOf.Equal(later) {
 			t.Errorf("read %v: of another indexer at the old address frontends hear %+v", read, c)
 		}
@@ -113,10 +113,10 @@ func TestCoverageDoesNotWaitForStaleDNSAddress(t *testing.T) {
 	for _, left := range []time.Duration{time.Minute, -time.Second} {
 		held := &pool.Facts{ID: realID(t, 1), Frozen: true, HeldUntil: now.Add(left), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 		a := idleAssigner(t, "old", "B")
-		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
-		a.pool.Learn(url("admin", "old"), nil, admin.ErrUnavailable, now)
-		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "new"))}}, now)
-		if m, _ := a.pool.Find(url("admin", "old"), ""); m.Awaited != (left < 0) {
+		recordPoll(a.pool, url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
+		recordPoll(a.pool, url("admin", "old"), nil, admin.ErrUnavailable, now)
+		recordMap(a.pool, url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{held.Mapped(url("admin", "new"))}}, now)
+		if m, _ := a.pool.Registry.Find(url("admin", "old"), ""); m.Awaited != (left < 0) {
 			t.Errorf("the indexer is held for %v: awaited %v", left, m.Awaited)
 		}
 	}

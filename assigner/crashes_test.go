@@ -22,7 +22,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		u.tick(false)
 		bad := u.nodes[0]
 		view := func() (ix Indexer, steps []Step) {
-			v := u.pool.Peek(time.Now())
+			v := u.pool.Planner.Peek(time.Now())
 			for _, x := range v.Indexers {
 				if x.ID == bad.id {
 					ix = x
@@ -56,7 +56,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		if why := u.says(health.PoolNodeSilent, time.Now()); !strings.Contains(why, "is crashing") {
 			t.Errorf("health says %q", why)
 		}
-		x := Explain(u.pool.Peek(time.Now()), realID(t, 12))
+		x := Explain(u.pool.Planner.Peek(time.Now()), realID(t, 12))
 		if x.Places[0].State != StateCrashing && x.Places[1].State != StateCrashing {
 			t.Errorf("explained as %+v", x.Places)
 		}

@@ -40,7 +40,7 @@ func (a *Assigner) bothActiveCheck() health.Check {
 	return health.Check{Code: health.AssignersBothActive, Look: func(now time.Time) string {
 		all := a.assigners()
 		n := slices.IndexFunc(all[1:], func(other assigners.Assigner) bool { return other.ID != "" && other.State == assigners.Active })
-		if n < 0 || all[0].State != assigners.Active || a.pool.CutOff(now) {
+		if n < 0 || all[0].State != assigners.Active || a.pool.Freshness.CutOff(now) {
 			since = time.Time{}
 			return ""
 		}
@@ -57,7 +57,7 @@ func (a *Assigner) bothActiveCheck() health.Check {
 // then cannot manage the pool, and may not know the members.
 func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
 	err := a.links.healthy(ctx, baseURL)
-	if errors.Is(err, announces.ErrCutOff) && a.pool.CutOff(time.Now()) {
+	if errors.Is(err, announces.ErrCutOff) && a.pool.Freshness.CutOff(time.Now()) {
 		return nil
 	}
 	return err

@@ -151,8 +151,8 @@ func (u *upgradeTest) tick(command bool) {
 		}
 	}
 	u.most = max(u.most, out)
-	u.pool.PollAll(u.t.Context())
-	if steps := Plan(u.pool.Peek(time.Now())); len(steps) > 0 && !u.unheld {
+	pollAll(u.t.Context(), u.pool)
+	if steps := Plan(u.pool.Planner.Peek(time.Now())); len(steps) > 0 && !u.unheld {
 		u.t.Errorf("publishers would move: %v", steps)
 	}
 	u.controller.AdvanceTask(u.t.Context(), time.Now())

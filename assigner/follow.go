@@ -24,7 +24,7 @@ import (
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
 		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a}, Enforcer: followingSite{a},
-		Frozen: func() bool { return monitor.IngestStopped(a.pool.Members(time.Now())) },
+		Frozen: func() bool { return monitor.IngestStopped(a.pool.Registry.Members(time.Now())) },
 		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {
@@ -60,7 +60,7 @@ func (s followingSite) Announce(ctx context.Context, an message.Announce) error 
 }
 
 func (s followingSite) Progress() func(peer.ID) follow.Progress {
-	members := s.a.pool.Members(time.Now())
+	members := s.a.pool.Registry.Members(time.Now())
 	return func(publisher peer.ID) follow.Progress {
 		r := furthestOwner(members, publisher)
 		if r == nil {
@@ -88,11 +88,11 @@ func (s followingSite) ChangeDecisions(change func(map[string]string)) error {
 func (s followingSite) Stops(publisher peer.ID) bool { return s.a.intents.Policy().Stops(publisher) }
 
 func (s followingSite) HasPublisher(publisher peer.ID) bool {
-	return len(s.a.pool.Having(publisher)) > 0
+	return len(s.a.pool.Router.Having(publisher)) > 0
 }
 
 func (s followingSite) KnowsPublishers() bool {
-	return s.a.pool.Complete() && pool.Unread(s.a.pool.Members(time.Now())) == 0
+	return s.a.pool.Complete() && pool.Unread(s.a.pool.Registry.Members(time.Now())) == 0
 }
 
 func (s followingSite) MayHaveProvider(provider peer.ID) bool {

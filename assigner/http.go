@@ -47,7 +47,7 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc("/health", func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-cache")
-			if a.pool.CutOff(time.Now()) {
+			if a.pool.Freshness.CutOff(time.Now()) {
 				w.Header().Set(announces.CutOffHeader, "true")
 			}
 			status, text := http.StatusOK, "assigner ready"
@@ -61,7 +61,7 @@ func (a *Assigner) handler() http.Handler {
 	})
 	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, false) })
 	status := adstatus.NewPool(func() (all []adstatus.Indexer) {
-		for _, s := range a.pool.Members(time.Now()) {
+		for _, s := range a.pool.Registry.Members(time.Now()) {
 			ix := adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New}
 			if s.LostDisk {
 				ix.Absent = lost.Of(s.ID()).Name()
@@ -69,7 +69,7 @@ func (a *Assigner) handler() http.Handler {
 			all = append(all, ix)
 		}
 		return all
-	}, a.http).Awaiting(a.pool.Awaits)
+	}, a.http).Awaiting(a.pool.Registry.Awaits)
 	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.controller.Admission(id) }
 	mux.Handle(adstatus.Path, adstatus.NewHandler(states.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
 	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)

@@ -159,9 +159,9 @@ func TestPoolPageNamesEveryMember(t *testing.T) {
 		if i == 0 {
 			assigned = []admin.Assignment{{Publisher: p[0], Continued: y}, {Publisher: p[1]}}
 		}
-		a.pool.Learn(url("admin", string(rune('A'+i))), pool.PlainFacts(st, assigned), nil, now)
+		recordPoll(a.pool, url("admin", string(rune('A'+i))), pool.PlainFacts(st, assigned), nil, now)
 	}
-	a.pool.Plan(now)
+	a.pool.Planner.Plan(now)
 
 	get := func(path string) string {
 		w := httptest.NewRecorder()

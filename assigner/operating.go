@@ -123,11 +123,11 @@ func (a *Assigner) openOperating() error {
 	a.controller.Roster, err = roster.Open(context.Background(), roster.Config{
 		File: cfg.PoolFile, Ask: ask, Requests: a.intents, Apply: a.apply,
 		Known: func(adminURL string) (id peer.ID, waited bool) {
-			m, _ := a.pool.Find(adminURL, "")
+			m, _ := a.pool.Registry.Find(adminURL, "")
 			return m.ID(), m.Awaited
 		},
 		Left: func(adminURL string) bool {
-			m, _ := a.pool.Find(adminURL, "")
+			m, _ := a.pool.Registry.Find(adminURL, "")
 			// A drained indexer may leave the pool even before the assigner has told it to delete its content. A lost
 			// indexer may leave too, because the pool keeps a placeholder for it until other indexers have its content.
 			released := m.Publishers() == 0 || m.State == StateLost ||
@@ -260,9 +260,9 @@ func (a *Assigner) openAnnounces() (err error) {
 	journal.Dir = cfg.Journal
 	journal.Optional = a.cfg.Operating.Directory != nil
 	a.announces, err = announces.Open(announces.Config{
-		Pool: a.pool,
+		Pool: a.pool.Router,
 		Having: func(publisher peer.ID) (all []announces.Indexer) {
-			for _, m := range a.pool.Having(publisher) {
+			for _, m := range a.pool.Router.Having(publisher) {
 				all = append(all, m)
 			}
 			return all

@@ -79,8 +79,8 @@ func newOperatorTest(t *testing.T, o Operating) *operatorTest {
 		t.Fatal(err)
 	}
 	t.Cleanup(ot.Close)
-	ot.pool.Learn(url("admin", "x"), pool.PlainFacts(admin.Status{ID: ot.x.id}, []admin.Assignment{{Publisher: ot.p}}), nil, time.Now())
-	ot.pool.Learn(url("admin", "y"), pool.PlainFacts(admin.Status{ID: ot.y.id}, nil), nil, time.Now())
+	recordPoll(ot.pool, url("admin", "x"), pool.PlainFacts(admin.Status{ID: ot.x.id}, []admin.Assignment{{Publisher: ot.p}}), nil, time.Now())
+	recordPoll(ot.pool, url("admin", "y"), pool.PlainFacts(admin.Status{ID: ot.y.id}, nil), nil, time.Now())
 	srv := httptest.NewServer(ot.operatorHandler())
 	t.Cleanup(srv.Close)
 	if ot.client, err = NewClient(srv.URL, srv.Client(), o.Access.Token); err != nil {
@@ -197,7 +197,7 @@ func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	if done, err := ot.client.Remove(t.Context(), ot.y.id.String(), true, Wish{}); err != nil || !done.DryRun || ot.hosts() != "x y z" || len(ot.intents.Current().Removed) > 0 {
 		t.Errorf("%+v, %v, pool %s", done, err, ot.hosts())
 	}
-	ot.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour)) // down for longer than the grace period
+	recordPoll(ot.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour)) // down for longer than the grace period
 	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), false, Wish{}); err != nil || !strings.Contains(done.Note, "content of 1 publisher is only on a removed indexer") || !strings.HasPrefix(ot.hosts(), "y z "+strings.ToLower(ot.x.id.String())) {
 		t.Errorf("one that is lost: %+v, %v, pool %s", done, err, ot.hosts())
 	}
@@ -211,7 +211,7 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 		for host, id := range map[string]peer.ID{"x": ot.x.id, "y": ot.y.id, "z": realID(t, 3)} {
 			f := pool.PlainFacts(admin.Status{ID: id}, []admin.Assignment{{Publisher: ot.p}})
 			f.Role(ot.p).Mark, f.Role(ot.p).Unsure = mark, mark == ""
-			ot.pool.Learn(url("admin", host), f, nil, time.Now())
+			recordPoll(ot.pool, url("admin", host), f, nil, time.Now())
 		}
 	}
 	read("")
@@ -346,7 +346,7 @@ func TestMoveKeepsRestartingOwner(t *testing.T) {
 	ot, now := newOperatorTest(t, Operating{}), time.Now()
 	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 	z.SetRoles([]admin.PublisherRole{{Publisher: ot.p, Role: admin.RoleOwner}})
-	ot.pool.Learn(url("admin", "z"), z, nil, now)
+	recordPoll(ot.pool, url("admin", "z"), z, nil, now)
 	if _, err := ot.client.Move(t.Context(), ot.p, ot.x.id.String(), ot.y.id.String(), Wish{}); err != nil {
 		t.Fatal(err)
 	}

@@ -164,11 +164,11 @@ func TestProposalIsKeptIfConfirmationFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.pool.Learn(url("admin", "y"), &pool.Facts{ID: realID(t, 77)}, nil, time.Now()) // another indexer now has this address
+	recordPoll(o.pool, url("admin", "y"), &pool.Facts{ID: realID(t, 77)}, nil, time.Now()) // another indexer now has this address
 	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) || len(o.intents.Current().Proposals) != 1 {
 		t.Errorf("%v; waiting %+v", err, o.intents.Current().Proposals)
 	}
-	o.pool.Learn(url("admin", "y"), &pool.Facts{ID: o.y.id}, nil, time.Now())
+	recordPoll(o.pool, url("admin", "y"), &pool.Facts{ID: o.y.id}, nil, time.Now())
 	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, Wish{}); err != nil || o.hosts() != "x z" {
 		t.Errorf("%v; pool %s", err, o.hosts())
 	}

@@ -212,7 +212,7 @@ func TestCallErrorsStartWithCause(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.pool.PollAll(t.Context())
+		pollAll(t.Context(), a.pool)
 		hc.CloseIdleConnections()
 		members, _, _ := a.members(time.Now())
 		a.Close()
@@ -254,7 +254,7 @@ func TestRemovalOfADeadIndexerDoesNotAskToDrainIt(t *testing.T) {
 		s.setMode("B", isDown)
 		s.pass(time.Minute)
 		removable := func() error {
-			m, _ := s.assigner.pool.Find(url("admin", "B"), "")
+			m, _ := s.assigner.pool.Registry.Find(url("admin", "B"), "")
 			return s.assigner.controller.Removable(m)
 		}
 		if err := removable(); err == nil || strings.Contains(err.Error(), "drain") || !strings.Contains(err.Error(), "its publishers move to other indexers at 00:05:") {

@@ -63,14 +63,14 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 		{Code: health.StoreFailed, Severity: health.Critical, Since: now, Detail: "write /secret/dir", Meaning: "a write failed", Remedy: "look at the disk"},
 		{Code: "of-a-newer-version", Severity: health.Info, Meaning: "something new", Remedy: "read on"},
 	}}
-	ot.pool.Learn(url("admin", "x"), f, nil, now)
-	ot.pool.Learn(url("admin", "y"), nil, pool.WithCause(admin.ErrUnauthorized), now)
+	recordPoll(ot.pool, url("admin", "x"), f, nil, now)
+	recordPoll(ot.pool, url("admin", "y"), nil, pool.WithCause(admin.ErrUnauthorized), now)
 	if err := ot.SetPool(ot.cfg.Members[:2]); err != nil {
 		t.Fatal(err)
 	}
 	last := ot.cfg.Members[2]
 	ot.pool.SetMembers([]pool.Connected{{PoolMember: ot.cfg.Members[0], Client: ot.x}, {PoolMember: ot.cfg.Members[1], Client: ot.y}, {PoolMember: last, Client: newFake("Z")}}, now.Add(-time.Hour))
-	ot.pool.Learn(last.Admin, nil, pool.WithCause(admin.ErrUnavailable), now)
+	recordPoll(ot.pool, last.Admin, nil, pool.WithCause(admin.ErrUnavailable), now)
 	r.Header.Set(FrontendHeader, "3000 backend-down denylist-stale assigner-silent frozen <script> lookups=12/0.9")
 	ot.handler().ServeHTTP(httptest.NewRecorder(), r)
 
@@ -125,7 +125,7 @@ func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 			roles = append(roles, admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1})
 		}
 		f.SetRoles(roles)
-		a.pool.Learn(url("admin", name), f, nil, now)
+		recordPoll(a.pool, url("admin", name), f, nil, now)
 	}
 	var both []peer.ID
 	for n := range 60 {
@@ -133,7 +133,7 @@ func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 	}
 	learn("up", both...)
 	learn("down", append(both, "only-there")...)
-	a.pool.Learn(url("admin", "down"), nil, pool.WithCause(admin.ErrUnavailable), now)
+	recordPoll(a.pool, url("admin", "down"), nil, pool.WithCause(admin.ErrUnavailable), now)
 	_, body := ask(t, a.handler(), http.MethodGet, "/?part=live&publisher=admin.down", "pool.example", "")
 	if _, found, _ := strings.Cut(body, "The first 50 "); !strings.Contains(found, peer.ID("only-there").String()) {
 		t.Errorf("the only publisher that is not found is not among\n%.3000s", found)
@@ -146,7 +146,7 @@ func TestHealthNamesUnplacedPublisher(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	members := slices.Clone(ot.cfg.Members)
 	freeze := func(name string, id peer.ID, assigned ...admin.Assignment) {
-		ot.pool.Learn(url("admin", name), pool.PlainFacts(admin.Status{ID: id, Frozen: true}, assigned), nil, time.Now())
+		recordPoll(ot.pool, url("admin", name), pool.PlainFacts(admin.Status{ID: id, Frozen: true}, assigned), nil, time.Now())
 	}
 	members[0].Preset = []peer.ID{ot.p}
 	if err := ot.SetPool(members); err != nil {
@@ -154,7 +154,7 @@ func TestHealthNamesUnplacedPublisher(t *testing.T) {
 	}
 	freeze("x", ot.x.id, admin.Assignment{Publisher: ot.p})
 	look := func() string {
-		ot.pool.Plan(time.Now())
+		ot.pool.Planner.Plan(time.Now())
 		return ot.says(health.AssignerNoRoom, time.Now())
 	}
 	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: delete the publisher from preset= in the pool file"; !strings.Contains(got, want) {

@@ -167,7 +167,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	d := plan.Decision{}
 	for n, m := range members {
 		f := largeFacts(n, publishers(n))
-		a.pool.Learn(m.Admin, f, nil, now)
+		recordPoll(a.pool, m.Admin, f, nil, now)
 		drains = append(drains, intents.Drain{Indexer: f.ID})
 		for i := range steps {
 			d.Steps = append(d.Steps, Step{Kind: Assign, Publisher: peer.ID(fmt.Sprint("moving ", n, i)), Indexer: f.ID, Why: Reason(fmt.Sprint("reason ", i))})
@@ -180,7 +180,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.pool.Dispatch(d, now)
+	a.pool.Planner.Dispatch(d, now)
 	random := rand.New(rand.NewPCG(1, 2))
 	for at := now.Add(-24 * time.Hour); at.Before(now); at = at.Add(15 * time.Minute) {
 		for name := range samples {
@@ -247,8 +247,8 @@ func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 			}
 		}
 		f.SetRoles(roles)
-		ot.pool.Learn(url("admin", "x"), f, nil, time.Now())
-		ot.pool.Dispatch(plan.Decision{}, time.Now())
+		recordPoll(ot.pool, url("admin", "x"), f, nil, time.Now())
+		ot.pool.Planner.Dispatch(plan.Decision{}, time.Now())
 		var out []string
 		for _, l := range leavingOf(ot.monitor.Make(time.Now())) {
 			out = append(out, fmt.Sprintf("%d of %d, %d of %d, drained %v", l.OwnedDone(), l.OwnedTotal, l.HeldDone(), l.HeldTotal, l.Drained))

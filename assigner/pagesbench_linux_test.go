@@ -18,7 +18,7 @@ func BenchmarkPoolPage(b *testing.B) {
 	for name, query := range map[string]string{"refresh": "", "search": "&publisher=zzzz"} {
 		b.Run(name, func(b *testing.B) {
 			before := cpuTime(b)
-			v := a.pool.Peek(time.Now())
+			v := a.pool.Planner.Peek(time.Now())
 			Plan(v)
 			plan.Advise(v)
 			planning := cpuTime(b) - before

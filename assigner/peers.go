@@ -83,7 +83,7 @@ func (a *Assigner) runHeartbeats(ctx context.Context) error {
 func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, timeout time.Duration) [][]assigners.Assigner {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	members := slices.DeleteFunc(a.pool.Members(time.Now()), func(m pool.Seen) bool { return !m.Up || m.Facts.Plain })
+	members := slices.DeleteFunc(a.pool.Registry.Members(time.Now()), func(m pool.Seen) bool { return !m.Up || m.Facts.Plain })
 	tokens := make(map[string]string) // tokens by the path of their file
 	for _, m := range members {
 		if _, read := tokens[m.TokenFile]; !read && m.TokenFile != "" {

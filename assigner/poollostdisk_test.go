@@ -24,7 +24,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	sees := func(name string, id peer.ID, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: id}
 		f.SetRoles(roles)
-		ot.pool.Learn(url("admin", name), f, nil, time.Now())
+		recordPoll(ot.pool, url("admin", name), f, nil, time.Now())
 	}
 	whole := admin.PublisherRole{Publisher: ot.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
 	lost := func() *CoveredMember {
@@ -43,29 +43,29 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	if s := ot.explain(ot.p).Standing.State; s != judge.Silent {
 		t.Errorf("the publisher is %s, but clients do not find its content", s)
 	}
-	ot.pool.DropReplaced(time.Now())
+	ot.pool.Lost.DropReplaced(time.Now())
 	if err := ot.SetPool(ot.cfg.Members); err != nil || lost() == nil {
 		t.Errorf("forgotten before others have what it had (%v)", err)
 	}
 	sees("z", realID(t, 78))
-	m := ot.pool.Map(time.Now())
+	m := nextMap(ot.pool, time.Now())
 	later := newOperatorTest(t, Operating{})
 	later.pool.SetMembers(nil, time.Now())
 	if err := later.SetPool(later.cfg.Members); err != nil { // adds the members again, so that none of them counts as polled
 		t.Fatal(err)
 	}
-	later.pool.LearnMap(url("admin", "y"), &m, time.Now())
-	if _, ok := later.pool.Find("", ot.x.id); !ok {
+	recordMap(later.pool, url("admin", "y"), &m, time.Now())
+	if _, ok := later.pool.Registry.Find("", ot.x.id); !ok {
 		t.Error("the next assigner does not know of it from the pool map")
 	}
 	if _, err := later.client.Remove(t.Context(), ot.x.id.String(), false, Wish{}); err != nil {
 		t.Errorf("an operator cannot give it up: %v", err)
 	}
-	if _, ok := later.pool.Find("", ot.x.id); ok {
+	if _, ok := later.pool.Registry.Find("", ot.x.id); ok {
 		t.Error("removed, and still there")
 	}
 	sees("y", ot.y.id, whole)
-	ot.pool.DropReplaced(time.Now())
+	ot.pool.Lost.DropReplaced(time.Now())
 	if lost() != nil {
 		t.Error("it is missed although another indexer has what it had")
 	}
@@ -78,10 +78,10 @@ func TestLostOffChainContentIsMissing(t *testing.T) {
 	sees := func(name string, id peer.ID, parts ...string) {
 		f := &pool.Facts{ID: id}
 		f.SetRoles([]admin.PublisherRole{{Publisher: rt.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1, OffChain: true, OffChainParts: parts}})
-		rt.pool.Learn(url("admin", name), f, nil, time.Now())
+		recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 	}
 	sees("x", rt.x.id, "a")
-	before := rt.pool.Map(time.Now())
+	before := nextMap(rt.pool, time.Now())
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -90,8 +90,8 @@ func TestLostOffChainContentIsMissing(t *testing.T) {
 		want  judge.State
 	}{{nil, judge.Unknown}, {[]string{"b"}, judge.Unknown}, {[]string{"b", "a"}, judge.Indexed}} {
 		sees("y", rt.y.id, c.parts...)
-		rt.pool.DropReplaced(time.Now())
-		if _, missed := rt.pool.Find("", rt.x.id); rt.standing() != c.want || missed != (c.want != judge.Indexed) {
+		rt.pool.Lost.DropReplaced(time.Now())
+		if _, missed := rt.pool.Registry.Find("", rt.x.id); rt.standing() != c.want || missed != (c.want != judge.Indexed) {
 			t.Errorf("another indexer has %q: the publisher is %s, want %s; missed %v", c.parts, rt.standing(), c.want, missed)
 		}
 	}
@@ -108,20 +108,20 @@ func TestLostOwnerMayHaveIngestedSinceLastPoll(t *testing.T) {
 		f := &pool.Facts{ID: id}
 		role.Publisher, role.Mark, role.Height = rt.p, "ad", 1
 		f.SetRoles([]admin.PublisherRole{role})
-		rt.pool.Learn(url("admin", name), f, nil, time.Now())
+		recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 	}
 	sees("x", rt.x.id, admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{From: "ad"}}})
 	sees("y", rt.y.id, admin.PublisherRole{Role: admin.RoleHolder, Ranges: []admin.Range{{To: "ad"}}})
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
-	rt.pool.DropReplaced(time.Now())
-	if _, missed := rt.pool.Find("", rt.x.id); !missed {
+	rt.pool.Lost.DropReplaced(time.Now())
+	if _, missed := rt.pool.Registry.Find("", rt.x.id); !missed {
 		t.Error("forgotten while no indexer takes what comes next")
 	}
 	sees("y", rt.y.id, admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}})
-	rt.pool.DropReplaced(time.Now())
-	if _, missed := rt.pool.Find("", rt.x.id); missed {
+	rt.pool.Lost.DropReplaced(time.Now())
+	if _, missed := rt.pool.Registry.Find("", rt.x.id); missed {
 		t.Error("missed although another indexer has all, and takes what comes next")
 	}
 }
@@ -144,13 +144,13 @@ func whatARestoredIndexerForgotIsMissed(t *testing.T, back string) {
 	sees := func(name string, started time.Time, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: ot.x.id, Node: admin.NodeStatus{Started: started}}
 		f.SetRoles(roles)
-		ot.pool.Learn(url("admin", name), f, nil, time.Now())
+		recordPoll(ot.pool, url("admin", name), f, nil, time.Now())
 	}
 	began := time.Now()
 	sees("x", began, role(ot.p), role(newer), role(released))
 	release := plan.Decision{Steps: []Step{{Kind: Release, Publisher: released, Indexer: ot.x.id, Why: ReasonStale}}}
-	ot.pool.Dispatch(release, time.Now())
-	ot.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now())
+	ot.pool.Planner.Dispatch(release, time.Now())
+	recordPoll(ot.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now())
 	sees(back, began.Add(time.Minute), role(ot.p))
 	for id, want := range map[peer.ID]judge.State{ot.p: judge.Indexed, newer: judge.Silent, released: judge.Unknown} {
 		if s := ot.explain(id).Standing.State; s != want {
@@ -167,7 +167,7 @@ func newRemovedTest(t *testing.T) *removedTest {
 	rt.sees("x", rt.x.id, 2)
 	rt.sees("y", rt.y.id, 0)
 	rt.sees("z", realID(t, 3), 0)
-	rt.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour))
+	recordPoll(rt.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour))
 	return rt
 }
 
@@ -177,7 +177,7 @@ func (rt *removedTest) sees(name string, id peer.ID, ads uint64) {
 	if ads > 0 {
 		f.SetRoles([]admin.PublisherRole{{Publisher: rt.p, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint("ad ", ads), Height: ads}})
 	}
-	rt.pool.Learn(url("admin", name), f, nil, time.Now())
+	recordPoll(rt.pool, url("admin", name), f, nil, time.Now())
 }
 
 func (rt *removedTest) standing() judge.State { return rt.explain(rt.p).Standing.State }
@@ -208,8 +208,8 @@ func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	}
 	for ads, want := range []judge.State{judge.Silent, judge.Silent, judge.Indexed} {
 		rt.sees("y", rt.y.id, uint64(ads))
-		rt.pool.DropReplaced(time.Now())
-		if _, missed := rt.pool.Find("", rt.x.id); rt.standing() != want || missed != (want == judge.Silent) {
+		rt.pool.Lost.DropReplaced(time.Now())
+		if _, missed := rt.pool.Registry.Find("", rt.x.id); rt.standing() != want || missed != (want == judge.Silent) {
 			t.Errorf("out of the pool file, and another indexer has %d of 2 advertisements: the publisher is %s, missed %v", ads, rt.standing(), missed)
 		}
 	}
@@ -220,7 +220,7 @@ func TestRemovedIndexerContentIsMissing(t *testing.T) {
 func TestRemovedPoolFileEntryContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("x", rt.x.id, 2)
-	before := rt.pool.Map(time.Now())
+	before := nextMap(rt.pool, time.Now())
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
@@ -230,12 +230,12 @@ func TestRemovedPoolFileEntryContentIsMissing(t *testing.T) {
 	for of, want := range map[peer.ID]judge.State{before.Assigner: judge.Silent, "of another pool": judge.Waiting} {
 		later := newRemovedTest(t)
 		later.pool.SetMembers(nil, time.Now())
-		later.pool.DropLost(later.x.id, "this test begins without it")
+		later.pool.Lost.Drop(later.x.id, "this test begins without it")
 		if err := later.SetPool(later.without("x")); err != nil {
 			t.Fatal(err)
 		}
 		before.Assigner = of
-		later.pool.LearnMap(url("admin", "y"), &before, time.Now())
+		recordMap(later.pool, url("admin", "y"), &before, time.Now())
 		later.sees("y", later.y.id, 0)
 		if s := later.standing(); s != want {
 			t.Errorf("left the file while no assigner ran, map of %q: the publisher is %s, want %s", of, s, want)
@@ -270,8 +270,8 @@ func TestRemovedIndexerThatReturnsIsListedOnce(t *testing.T) {
 		if err := rt.controller.Roster.Update(); err != nil {
 			t.Fatal(err)
 		}
-		m, ok := rt.pool.Find("", rt.x.id)
-		if !ok || !m.Up || m.LostDisk || len(rt.pool.Members(time.Now())) != 3 || rt.standing() != judge.Indexed {
+		m, ok := rt.pool.Registry.Find("", rt.x.id)
+		if !ok || !m.Up || m.LostDisk || len(rt.pool.Registry.Members(time.Now())) != 3 || rt.standing() != judge.Indexed {
 			t.Errorf("%s: %+v, pool %s, the publisher is %s", name, m, rt.hosts(), rt.standing())
 		}
 	}

@@ -30,7 +30,7 @@ func TestPoolMapCannotLeakTokens(t *testing.T) {
 	}
 	ot := newOperatorTest(t, Operating{PoolFile: file})
 	take := func(version uint64, now time.Time, added ...string) {
-		ot.pool.LearnMap("http://a:3", &admin.PoolMap{Version: version, Added: added}, now)
+		recordMap(ot.pool, "http://a:3", &admin.PoolMap{Version: version, Added: added}, now)
 	}
 	take(1, time.Now(), "find=http://c:1 ingest=http://c:2 admin=http://c:3 token-file="+own, "nonsense", "find=http://u:p@d:1 ingest=http://d:2 admin=http://d:3",
 		"find=http://e:1 ingest=http://e:2 admin=http://e:3 token-file="+other, lines[:len(lines)/2-1])

@@ -60,7 +60,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 		b.set(func() { b.mode = up; b.change("unassign", []peer.ID{"p"}) })
 		s.pass(pool.RefreshFacts + 2*time.Second)
 		then("empty", "drained(alice: disk is dying)")
-		s.assigner.pool.Asked("B", "", Wish{Since: time.Now(), By: "bob"})
+		s.assigner.pool.History.Asked("B", "", Wish{Since: time.Now(), By: "bob"})
 		wish(func(in *intents.Requests) error { return in.Undrain("B") })
 		then("no longer drained", "active(bob: )")
 		b.set(func() { b.change("freeze", nil) })
@@ -128,7 +128,7 @@ func TestHistoryAppearsOnPoolPage(t *testing.T) {
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {
 		t.Fatal(err)
 	}
-	ot.pool.RecordStates(time.Now())
+	ot.pool.History.RecordStates(time.Now())
 	path := "/?history=" + ot.x.id.String()
 	for name, h := range map[string]http.Handler{"operator": ot.operatorHandler(), "anybody": ot.handler()} {
 		_, body := ask(t, h, http.MethodGet, path, "127.0.0.1", "")

@@ -121,14 +121,14 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 		s.pool("a ours")
 		time.Sleep(10 * time.Second)
 		for _, assigner := range []*story{s, standby} {
-			if m, _ := assigner.assigner.pool.Find("", b.id); !m.LostDisk {
+			if m, _ := assigner.assigner.pool.Registry.Find("", b.id); !m.LostDisk {
 				t.Fatalf("an assigner (passive: %v) has no lost indexer among %+v", assigner == standby, assigner.poolPage().Members)
 			}
 		}
 		standby.mustCommand(http.MethodDelete, control.MembersPath+"?indexer="+b.id.String(), "")
 		time.Sleep(10 * time.Second)
 		for _, assigner := range []*story{s, standby} {
-			if _, found := assigner.assigner.pool.Find("", b.id); found {
+			if _, found := assigner.assigner.pool.Registry.Find("", b.id); found {
 				t.Error("an assigner still has the indexer that was given up")
 			}
 		}

@@ -14,7 +14,7 @@ import (
 
 // publisherStates is a states.Source for the whole pool.
 func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement, error), error) {
-	members := a.pool.Members(time.Now())
+	members := a.pool.Registry.Members(time.Now())
 	known := append(a.follower.Listed(), a.announces.Denied()...)
 	for _, m := range members {
 		if m.Facts == nil {

@@ -322,7 +322,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 	synctest.Wait() // this command may add to s.fakes, so wait until the assigner has stopped reading it
 	args := td.CmdArgs
 	if args[0].Key == "clean" {
-		s.assigner.pool.Clean()
+		s.assigner.pool.Planner.Clean()
 		return "ok"
 	}
 	err := s.assigner.intents.Change(func(in *intents.Requests) error {
@@ -364,7 +364,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 
 // plan formats the steps that the assigner would plan now.
 func (s *story) plan() string {
-	if steps := Plan(s.assigner.pool.Peek(time.Now())); len(steps) > 0 {
+	if steps := Plan(s.assigner.pool.Planner.Peek(time.Now())); len(steps) > 0 {
 		return signs(steps)
 	}
 	return "nothing"
@@ -372,7 +372,7 @@ func (s *story) plan() string {
 
 // explain formats the result of Explain for a publisher: which indexers have it, the planned steps, and what it is waiting for.
 func (s *story) explain(td *datadriven.TestData) string {
-	x := Explain(s.assigner.pool.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
+	x := Explain(s.assigner.pool.Planner.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
 	var b strings.Builder
 	fmt.Fprintf(&b, "wished %d, whole %d\n", x.Wished, x.Whole)
 	for _, p := range x.Places {

@@ -17,7 +17,7 @@ func TestTasksEstimateRemainingTime(t *testing.T) {
 	see := func(name string, after time.Duration, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: peer.ID(name), Node: admin.NodeStatus{MultihashesPerSecond: 10}}
 		f.SetRoles(roles)
-		a.pool.Learn(url("admin", name), f, nil, now.Add(after))
+		recordPoll(a.pool, url("admin", name), f, nil, now.Add(after))
 	}
 	tasks := func(after time.Duration) (text string) {
 		for _, task := range a.controller.Tasks(now.Add(after)) {

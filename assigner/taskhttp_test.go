@@ -234,7 +234,7 @@ func TestDrainsAreTasks(t *testing.T) {
 			t.Errorf("%s: kept %+v", do, d)
 		}
 	}
-	for _, v := range ot.pool.Peek(time.Now()).Indexers {
+	for _, v := range ot.pool.Planner.Peek(time.Now()).Indexers {
 		if v.ID == ot.x.id && (!v.Draining || v.NoNew) {
 			t.Errorf("drained: %+v", v)
 		}

@@ -189,7 +189,7 @@ func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 		for range 3 {
 			u.tick(false)
 		}
-		if steps := Plan(u.pool.Peek(time.Now())); len(steps) == 0 {
+		if steps := Plan(u.pool.Planner.Peek(time.Now())); len(steps) == 0 {
 			t.Error("no publisher moves after the hold")
 		}
 	})

@@ -295,7 +295,7 @@ func (ctl *Controller) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	before := ctl.Requests.Changes()
-	ctl.Pool.Replicate(ctx)
+	ctl.Pool.Replicator.Replicate(ctx)
 	if ctl.Requests.Changes() != before {
 		_ = ctl.Roster.Update() // Roster.Run retries, and logs the error
 	}
@@ -305,9 +305,9 @@ func (ctl *Controller) catchUp(ctx context.Context) {
 // assigner. In a pool with two assigners, replicate returns an error if no indexer stores the change, because the other
 // assigner would not learn of it.
 func (ctl *Controller) replicate(ctx context.Context) (note string, err error) {
-	stored := ctl.Pool.Replicate(ctx)
-	if ctl.Pool.NeedsMap() {
-		ctl.Pool.DistributeMap(ctx)
+	stored := ctl.Pool.Replicator.Replicate(ctx)
+	if ctl.Pool.Replicator.NeedsMap() {
+		ctl.Pool.MapWriter.DistributeMap(ctx)
 	}
 	switch {
 	case stored > 0:
@@ -315,7 +315,7 @@ func (ctl *Controller) replicate(ctx context.Context) (note string, err error) {
 	case ctl.Requests.Unsaved() != nil:
 		return "", fmt.Errorf("%w: the command is in effect, but a restart would undo it, because no disk has stored it yet: %v",
 			admin.ErrUnavailable, ctl.Requests.Unsaved())
-	case ctl.Shared() && ctl.Pool.CanReplicate():
+	case ctl.Shared() && ctl.Pool.Replicator.CanReplicate():
 		return "", fmt.Errorf("%w: no indexer has stored the command: it is in effect at this assigner, "+
 			"but the other assigner will not get it until an indexer responds", admin.ErrUnavailable)
 	case ctl.Shared():

@@ -20,7 +20,7 @@ func (ctl *Controller) discard(r *request) (Done, error) {
 	if r.err != nil {
 		return Done{DryRun: dry}, r.err
 	}
-	members := ctl.Pool.Members(time.Now())
+	members := ctl.Pool.Registry.Members(time.Now())
 	if err := conflict.CheckDiscard(members, publisher, m.ID()); err != nil {
 		return Done{DryRun: dry}, err
 	}
@@ -53,7 +53,7 @@ func (ctl *Controller) releaseReplica(ctx context.Context, publisher peer.ID, m 
 	defer cancel()
 	ctl.pollKeepers(ctx, publisher)
 	now := time.Now()
-	if err := conflict.CheckDiscard(ctl.Pool.Members(now), publisher, m.ID()); err != nil {
+	if err := conflict.CheckDiscard(ctl.Pool.Registry.Members(now), publisher, m.ID()); err != nil {
 		return err
 	}
 	outcomes, err := m.Client.Release(ctx, []peer.ID{publisher})
@@ -64,16 +64,16 @@ func (ctl *Controller) releaseReplica(ctx context.Context, publisher peer.ID, m 
 		return fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), outcomes[0].Error)
 	}
 	ctl.Conflicts.NoteDiscard(publisher, now)
-	ctl.Pool.PollNow(ctx, m.Admin)
+	ctl.Pool.Poller.PollNow(ctx, m.Admin)
 	return nil
 }
 
 // pollKeepers polls the members that keep a publisher, and waits for the results.
 func (ctl *Controller) pollKeepers(ctx context.Context, publisher peer.ID) {
 	var polls sync.WaitGroup
-	for _, m := range ctl.Pool.Members(time.Now()) {
+	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
 		if m.Facts != nil && m.Facts.Role(publisher) != nil {
-			polls.Go(func() { ctl.Pool.PollNow(ctx, m.Admin) })
+			polls.Go(func() { ctl.Pool.Poller.PollNow(ctx, m.Admin) })
 		}
 	}
 	polls.Wait()

@@ -51,16 +51,16 @@ type PlanPage struct {
 
 func (ctl *Controller) getPlan(*http.Request) (any, error) {
 	now := time.Now()
-	v := ctl.Pool.Peek(now)
+	v := ctl.Pool.Planner.Peek(now)
 	d := plan.Decide(v)
 	p := PlanPage{Time: now, Steps: []PlannedStep{}, Underway: []PlannedStep{}, Unplaced: d.Unplaced, Unread: v.Unread}
 	for _, s := range d.Steps {
 		p.Steps = append(p.Steps, planned(s))
 	}
-	for _, s := range ctl.Pool.Steps() {
+	for _, s := range ctl.Pool.Executor.Steps() {
 		p.Underway = append(p.Underway, planned(s.Step))
 	}
-	members := ctl.Pool.Members(now)
+	members := ctl.Pool.Registry.Members(now)
 	for _, m := range members {
 		if w, waits := d.Waits[m.ID()]; waits {
 			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s waits for %s", m.Host(), pool.DescribeWait(w, members)))
@@ -174,18 +174,18 @@ func (ctl *Controller) getExplain(hr *http.Request) (any, error) {
 // Explain describes a publisher by combining the members' reports (see Controller.Look) with the planner's next steps.
 func (ctl *Controller) Explain(id peer.ID) Explanation {
 	now := time.Now()
-	x, seen := Explain(ctl.Pool.Peek(now), id), ctl.Look(id)
+	x, seen := Explain(ctl.Pool.Planner.Peek(now), id), ctl.Look(id)
 	x.Standing, x.Places, x.Events = seen.Standing, seen.Places, seen.Events
 	x.Waiting = cmp.Or(x.Waiting, seen.Waiting)
 	if x.Whole >= 0 {
 		x.Whole = x.Standing.Whole
 	}
-	for _, s := range ctl.Pool.Steps() {
+	for _, s := range ctl.Pool.Executor.Steps() {
 		if s.Publisher == id {
 			x.Underway = append(x.Underway, planned(s.Step))
 		}
 	}
-	x.Refused = ctl.Pool.Refusals(id, now)
+	x.Refused = ctl.Pool.Executor.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
 	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner:
 		// The publisher is waiting for an indexer, so add the list of unusable indexers to the explanation.
@@ -207,7 +207,7 @@ func (ctl *Controller) Admission(id peer.ID) (a judge.Admission) {
 
 // Look returns the members' reports and the recent events for a publisher. It does not run the planner.
 func (ctl *Controller) Look(id peer.ID) Explanation {
-	members := ctl.Pool.Members(time.Now())
+	members := ctl.Pool.Registry.Members(time.Now())
 	x := Explanation{Publisher: id, Standing: pool.Standing(members, id, ctl.Admission(id))}
 	for _, m := range members {
 		if m.Facts == nil {
@@ -238,9 +238,9 @@ func (ctl *Controller) clean(r *request) (Done, error) {
 	if r.err != nil {
 		return Done{}, r.err
 	}
-	steps := plan.Surplus(ctl.Pool.Peek(time.Now()))
+	steps := plan.Surplus(ctl.Pool.Planner.Peek(time.Now()))
 	if !dry {
-		ctl.Pool.Clean()
+		ctl.Pool.Planner.Clean()
 		return Done{Text: fmt.Sprintf("releasing %s", text.Count(len(steps), "surplus replica"))}, nil
 	}
 	var names []string
@@ -252,8 +252,8 @@ func (ctl *Controller) clean(r *request) (Done, error) {
 }
 
 func (ctl *Controller) getAdvice(*http.Request) (any, error) {
-	advice := plan.Advise(ctl.Pool.Peek(time.Now()))
-	if m, ok := ctl.Pool.Find("", advice.Indexer); ok && advice.Indexer != "" {
+	advice := plan.Advise(ctl.Pool.Planner.Peek(time.Now()))
+	if m, ok := ctl.Pool.Registry.Find("", advice.Indexer); ok && advice.Indexer != "" {
 		advice.Admin = m.Admin
 	}
 	return advice, nil

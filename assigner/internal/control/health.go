@@ -40,7 +40,7 @@ func (ctl *Controller) unsavedIntents(time.Time) string {
 func (ctl *Controller) unusableMembers(now time.Time) string {
 	var names []string
 	broken := []pool.State{pool.StateCrashing, pool.StateUnwritable, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
-	for _, s := range ctl.Pool.Members(now) {
+	for _, s := range ctl.Pool.Registry.Members(now) {
 		if slices.Contains(broken, s.State) || !s.Joining && (s.State == pool.StateDown || s.State == pool.StateUnknown) {
 			names = append(names, s.Trouble())
 		}
@@ -51,11 +51,11 @@ func (ctl *Controller) unusableMembers(now time.Time) string {
 // noRoom describes the publishers that no indexer can accept: their number, and the states of the indexers. It points
 // out pinned publishers, because adding an indexer does not help them.
 func (ctl *Controller) noRoom(now time.Time) string {
-	last := ctl.Pool.Outcome()
+	last := ctl.Pool.Planner.Outcome()
 	if last.Unplaced == 0 {
 		return ""
 	}
-	members := ctl.Pool.Members(now)
+	members := ctl.Pool.Registry.Members(now)
 	states := text.Tally(members, func(s pool.Seen) string { return string(s.State) })
 	summary := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
 	summary = append(summary, "indexers: "+cmp.Or(states, "none"))
@@ -78,7 +78,7 @@ func (ctl *Controller) noRoom(now time.Time) string {
 // stuckDrains describes the drains that cannot finish, or have stopped making progress.
 func (ctl *Controller) stuckDrains(now time.Time) string {
 	var details []string
-	for _, m := range ctl.Pool.Members(now) {
+	for _, m := range ctl.Pool.Registry.Members(now) {
 		if detail := ctl.stuckDrain(m); detail != "" {
 			details = append(details, detail)
 		}
@@ -91,7 +91,7 @@ func (ctl *Controller) stuckDrain(m pool.Seen) string {
 	if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
 		return fmt.Sprintf("indexer %s: %s", m.Name(), content)
 	}
-	if m.Leaving.Stalled || ctl.Pool.Outcome().Stuck[m.ID()] > 0 {
+	if m.Leaving.Stalled || ctl.Pool.Planner.Outcome().Stuck[m.ID()] > 0 {
 		return fmt.Sprintf("indexer %s waits for %s", m.Name(), m.Leaving.Waiting)
 	}
 	return ""

@@ -37,7 +37,7 @@ func (ctl *Controller) addMember(r *request) (Done, error) {
 	if err := ctl.checkAddable(l); err != nil {
 		return Done{}, err
 	}
-	ctl.Pool.Asked("", l.Admin, r.origin())
+	ctl.Pool.History.Asked("", l.Admin, r.origin())
 	return Done{Text: "added to the pool: " + l.String()}, ctl.changeMembers(r, func(in *intents.Requests) error { return in.Add(l) })
 }
 
@@ -70,7 +70,7 @@ func (ctl *Controller) checkAddable(l admin.PoolLine) error {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
 			return fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 		}
-		if m, ok := ctl.Pool.Find(l.Admin, ""); ok {
+		if m, ok := ctl.Pool.Registry.Find(l.Admin, ""); ok {
 			return fmt.Errorf("%w: the indexer at %s is already in the pool", admin.ErrRefused, m.Admin)
 		}
 	} else if slices.ContainsFunc(ctl.Roster.Lines(), func(f admin.PoolLine) bool { return f.Name() == l.Name() }) {
@@ -104,7 +104,7 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 	m := r.anyMember(name)
 	if ctl.Unlist != nil && m.Up && !dry {
 		// An unlisted machine exits immediately, whereas a separate indexer runs until its operator stops it.
-		if !wait.For(r.Context(), time.Until(ctl.Pool.NeededUntil(m.Admin))) {
+		if !wait.For(r.Context(), time.Until(ctl.Pool.History.NeededUntil(m.Admin))) {
 			return Done{}, r.Context().Err()
 		}
 		m = r.anyMember(name)
@@ -117,7 +117,7 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 		return Done{DryRun: dry}, err
 	}
 	done := Done{Text: fmt.Sprintf("indexer %s at %s is removed from the pool", m.Name(), m.Admin), DryRun: dry}
-	missed := ctl.Pool.Missed(m.ID(), time.Now())
+	missed := ctl.Pool.Lost.Missed(m.ID(), time.Now())
 	switch {
 	case m.LostDisk:
 		done.Text = fmt.Sprintf("lost indexer %s is removed from the pool", m.Name())
@@ -141,10 +141,10 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 	}
 	if m.LostDisk {
 		r.changesIntents = true
-		return done, ctl.Pool.GiveUp(m.ID())
+		return done, ctl.Pool.Lost.GiveUp(m.ID())
 	}
 	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.origin()}
-	ctl.Pool.Asked(m.ID(), m.Admin, removal.Wish)
+	ctl.Pool.History.Asked(m.ID(), m.Admin, removal.Wish)
 	elsewhere := ctl.Roster.Elsewhere(m.Admin)
 	unlist := elsewhere && ctl.Unlist != nil
 	err := ctl.changeMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere && !unlist) })
@@ -174,11 +174,11 @@ func (ctl *Controller) removeName(r *request, name string, dry bool) (Done, erro
 	done := Done{Text: "members at " + name + " are removed from the pool", DryRun: dry}
 	missed := 0
 	for _, m := range ctl.Roster.MembersOf(name) {
-		if found, ok := ctl.Pool.Find(m.Admin, ""); ok {
+		if found, ok := ctl.Pool.Registry.Find(m.Admin, ""); ok {
 			if err := ctl.Removable(found); err != nil {
 				return Done{DryRun: dry}, err
 			}
-			missed += ctl.Pool.Missed(found.ID(), time.Now())
+			missed += ctl.Pool.Lost.Missed(found.ID(), time.Now())
 		}
 	}
 	if missed > 0 {
@@ -191,7 +191,7 @@ func (ctl *Controller) removeName(r *request, name string, dry bool) (Done, erro
 		return done, err
 	}
 	for _, m := range ctl.Roster.MembersOf(name) {
-		ctl.Pool.Asked("", m.Admin, r.origin())
+		ctl.Pool.History.Asked("", m.Admin, r.origin())
 	}
 	return done, ctl.changeMembers(r, func(in *intents.Requests) error {
 		in.Unadd(func(l admin.PoolLine) bool { return l.Name() == name })
@@ -210,7 +210,7 @@ func (ctl *Controller) Removable(m pool.Seen) error {
 	if m.ID() == "" {
 		return nil
 	}
-	needing := plan.Needing(ctl.Pool.Peek(time.Now()), m.ID())
+	needing := plan.Needing(ctl.Pool.Planner.Peek(time.Now()), m.ID())
 	if len(needing) == 0 {
 		if content := m.UnassignedContent(); content != "" {
 			return fmt.Errorf("%w: content would disappear from lookups without indexer %s: %s", admin.ErrRefused, m.Name(), content)
@@ -261,11 +261,11 @@ func (ctl *Controller) callMember(successText string, call func(pool.Client, con
 		if m.LostDisk {
 			return Done{}, fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), m.Error)
 		}
-		ctl.Pool.Asked(m.ID(), m.Admin, r.origin())
+		ctl.Pool.History.Asked(m.ID(), m.Admin, r.origin())
 		ctx, cancel := context.WithTimeout(r.Context(), memberTimeout)
 		defer cancel()
 		if err := call(m.Client, ctx); err != nil {
-			ctl.Pool.Asked(m.ID(), m.Admin, intents.Wish{})
+			ctl.Pool.History.Asked(m.ID(), m.Admin, intents.Wish{})
 			return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), advice.Reword(pool.WithCause(err), m.Direct))
 		}
 		return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), successText)}, nil
@@ -286,7 +286,7 @@ func (ctl *Controller) MergeMap(m *admin.PoolMap, tokenFile string) {
 		ctl.Logger.Warn("cannot yet add the members that are listed in the saved pool map", "err", err)
 	}
 	for _, mm := range m.Members {
-		_, member := ctl.Pool.Find(mm.Admin, mm.ID)
+		_, member := ctl.Pool.Registry.Find(mm.Admin, mm.ID)
 		if member || len(mm.Publishers) == 0 || !ctl.Requests.Lost() || ctl.mapMerged {
 			continue
 		}

@@ -152,7 +152,7 @@ func (ctl *Controller) awaitDeletions(ctx context.Context) error {
 	var pending []string
 	for range wait.Ticks(ctx, 100*time.Millisecond) {
 		pending = nil
-		for _, m := range ctl.Pool.Members(time.Now()) {
+		for _, m := range ctl.Pool.Registry.Members(time.Now()) {
 			if !m.LostDisk && m.Moved == "" && !isOlderRelease(m) && !hasApplied(m, ctl.Requests.Policy()) {
 				pending = append(pending, m.Host())
 			}
@@ -173,7 +173,7 @@ func isOlderRelease(m pool.Seen) bool { return m.Up && m.Facts.Node.Rules == nil
 func (ctl *Controller) changeOwnRules(ctx context.Context, rule providerRule) (note string) {
 	ctx, cancel := context.WithTimeout(ctx, ownRulesWithin)
 	defer cancel()
-	members := slices.DeleteFunc(ctl.Pool.Members(time.Now()), func(m pool.Seen) bool {
+	members := slices.DeleteFunc(ctl.Pool.Registry.Members(time.Now()), func(m pool.Seen) bool {
 		return m.LostDisk || m.Moved != "" || rule.value != "" && !isOlderRelease(m)
 	})
 	_, errs := fetch.All(members, len(members), func(m pool.Seen) (struct{}, error) {

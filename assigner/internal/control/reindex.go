@@ -45,7 +45,7 @@ func (ctl *Controller) reindex(ctx context.Context, t Task, s TaskStep, now time
 		}
 		return to(StepDone, "marked as complete")
 	}
-	m, inPool := ctl.Pool.Find("", s.Indexer)
+	m, inPool := ctl.Pool.Registry.Find("", s.Indexer)
 	if !m.Up {
 		downSince := m.Failing // when the indexer stopped responding; zero if it has not been polled yet
 		if !inPool {

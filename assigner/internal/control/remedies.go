@@ -39,8 +39,8 @@ func (ctl *Controller) AddIndexer() string {
 // noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.
 func (ctl *Controller) noRoomRemedy() string {
 	var remedies []string
-	members := ctl.Pool.Members(time.Now())
-	for _, id := range ctl.Pool.Outcome().Homeless {
+	members := ctl.Pool.Registry.Members(time.Now())
+	for _, id := range ctl.Pool.Planner.Outcome().Homeless {
 		remedy := cmp.Or(ctl.unpinRemedy(id, members), ctl.AddIndexer())
 		if !slices.Contains(remedies, remedy) {
 			remedies = append(remedies, remedy)
@@ -63,7 +63,7 @@ func (ctl *Controller) unpinRemedy(publisher peer.ID, members []pool.Seen) strin
 
 func (ctl *Controller) stuckDrainRemedy() string {
 	var remedies []string
-	for _, m := range ctl.Pool.Members(time.Now()) {
+	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
 		if ctl.stuckDrain(m) != "" {
 			remedies = append(remedies, "fix the cause in the detail, or cancel the drain with "+advice.PoolUndrain.With(m.Host()))
 		}

@@ -84,7 +84,7 @@ func (r *request) anyMember(indexer string) pool.Seen {
 		r.invalid("missing indexer: specify its peer ID or admin URL")
 	}
 	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
-	m, ok := r.ctl.Pool.Find(adminURL(indexer), id)
+	m, ok := r.ctl.Pool.Registry.Find(adminURL(indexer), id)
 	if !ok {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from %s",
 			admin.ErrNotFound, indexer, advice.PoolList))
@@ -98,7 +98,7 @@ func adminURL(text string) string { return strings.TrimRight(userinput.URL(text)
 // member is like anyMember, but also requires that the member's peer ID is known.
 func (r *request) member(indexer string) pool.Seen {
 	// The indexer at a URL may have a new identity since the last poll. A command for the old identity would have no effect.
-	r.ctl.Pool.PollNow(r.Context(), adminURL(indexer))
+	r.ctl.Pool.Poller.PollNow(r.Context(), adminURL(indexer))
 	m := r.anyMember(indexer)
 	if m.ID() == "" {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: "+

@@ -22,7 +22,7 @@ const rulesSpreadWithin = 10 * time.Second
 
 // differingRules returns the detail of the condition health.PolicyDiffers.
 func (ctl *Controller) differingRules(now time.Time) string {
-	detail := describeDifferences(ctl.Pool.Members(now), ctl.Requests.Policy(), ctl.Frontends.Denylists(now))
+	detail := describeDifferences(ctl.Pool.Registry.Members(now), ctl.Requests.Policy(), ctl.Frontends.Denylists(now))
 	if detail == "" {
 		ctl.rulesDifferSince.Store(nil)
 		return ""
@@ -107,7 +107,7 @@ func (ctl *Controller) effectiveSettings() map[string]string {
 			settings[flag] = strings.Join(slices.Sorted(maps.Keys(groups)), " or ")
 		}
 	}
-	members := ctl.Pool.Members(time.Now())
+	members := ctl.Pool.Registry.Members(time.Now())
 	add("any-publisher", groupByRules(members, func(r *admin.Rules) string { return strconv.FormatBool(r.AnyPublisher) }))
 	add("denylist", groupByRules(members, denylistOf))
 	if settings["denylist"] == frontends.NoDenylist {

@@ -67,7 +67,7 @@ func drain(r *request) setting {
 // describeDrain describes the effect of draining the given indexer now: which indexers would take over its
 // publishers, and how much space they would have left.
 func (ctl *Controller) describeDrain(id peer.ID) string {
-	v, to := ctl.Pool.Peek(time.Now()), make(map[peer.ID]int)
+	v, to := ctl.Pool.Planner.Peek(time.Now()), make(map[peer.ID]int)
 	var bytesEach int64 // average bytes per publisher
 	for i := range v.Indexers {
 		if ix := &v.Indexers[i]; ix.ID == id {
@@ -101,7 +101,7 @@ func undrain(r *request) setting {
 	}
 	r.event.Indexer = id
 	if r.err == nil {
-		r.ctl.Pool.Asked(id, "", r.origin())
+		r.ctl.Pool.History.Asked(id, "", r.origin())
 	}
 	return setting{
 		summary: fmt.Sprintf("indexer %s accepts publishers again; those that have already moved do not return", id),
@@ -173,7 +173,7 @@ func move(r *request, publisher peer.ID, from string, to []peer.ID) setting {
 	}
 	r.event.Indexer, r.event.From = to[0], m.ID()
 	var owners []peer.ID
-	for _, is := range pool.Readings(r.ctl.Pool.Members(time.Now()), publisher) {
+	for _, is := range pool.Readings(r.ctl.Pool.Registry.Members(time.Now()), publisher) {
 		if is.Role == admin.RoleOwner && !is.Frozen {
 			owners = append(owners, is.Indexer)
 		}

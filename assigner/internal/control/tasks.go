@@ -86,7 +86,7 @@ func (ctl *Controller) AdvanceTask(ctx context.Context, now time.Time) {
 		return
 	}
 	if s.State != was.State {
-		ctl.Pool.Replicate(ctx) // share the progress now, so that the other assigner does not repeat the step
+		ctl.Pool.Replicator.Replicate(ctx) // share the progress now, so that the other assigner does not repeat the step
 		e := events.Event{Kind: string(t.Kind), Indexer: s.Indexer, Text: t.ID + ": " + string(s.State)}
 		if s.State == StepFailed {
 			e.Error = s.Text
@@ -100,7 +100,7 @@ func (ctl *Controller) AdvanceTask(ctx context.Context, now time.Time) {
 // NewTask returns the task t with one step for each of the given indexers, in pool order. If the list is empty, an
 // upgrade covers all indexers, and a re-index covers the indexers that have lost index entries.
 func (ctl *Controller) NewTask(t Task, only []peer.ID) (Task, error) {
-	members := ctl.Pool.Members(time.Now())
+	members := ctl.Pool.Registry.Members(time.Now())
 	if t.Kind == TaskUpgrade {
 		if _, err := t.Settings.maxDown(len(members)); err != nil {
 			return t, err
@@ -190,7 +190,7 @@ func (ctl *Controller) retry(s TaskStep, now time.Time) (TaskStep, error) {
 	if s.State != StepFailed {
 		return s, fmt.Errorf("%w: only a failed step can be retried, and the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	}
-	if m, _ := ctl.Pool.Find("", s.Indexer); s.restarted(m) {
+	if m, _ := ctl.Pool.Registry.Find("", s.Indexer); s.restarted(m) {
 		return s.withState(StepThawing, now, ""), nil
 	}
 	return s.withState(StepPending, now, ""), nil
@@ -216,7 +216,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 // to show their progress.
 func (ctl *Controller) Tasks(now time.Time) []Task {
 	all := slices.Clone(ctl.Requested())
-	members := ctl.Pool.Members(now)
+	members := ctl.Pool.Registry.Members(now)
 	for _, d := range ctl.Requests.Current().Drains {
 		all = append(all, drainTask(d, members))
 	}

@@ -60,7 +60,7 @@ func (s UpgradeSettings) maxDown(n int) (int, error) {
 // other indexers have replicas of the indexer's content. The step is done when the indexer has been restarted and has
 // caught up.
 func (ctl *Controller) upgrade(ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep {
-	m, _ := ctl.Pool.Find("", s.Indexer)
+	m, _ := ctl.Pool.Registry.Find("", s.Indexer)
 	set := *t.Settings
 	to := func(state StepState, format string, args ...any) TaskStep {
 		return s.withState(state, now, format, args...)
@@ -125,7 +125,7 @@ func (ctl *Controller) awaitReady(ctx context.Context, set UpgradeSettings, s Ta
 
 // restartBlocker returns the reason why an indexer must not be restarted now, or "" if it may be.
 func (ctl *Controller) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Time) string {
-	members := ctl.Pool.Members(now)
+	members := ctl.Pool.Registry.Members(now)
 	most, err := set.maxDown(len(members))
 	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
 	switch {
@@ -137,12 +137,12 @@ func (ctl *Controller) restartBlocker(m pool.Seen, set UpgradeSettings, now time
 		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time",
 			text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
-	w := plan.RestartWait(ctl.Pool.Peek(now), m.ID(), set.MinCopies, behindAds)
+	w := plan.RestartWait(ctl.Pool.Planner.Peek(now), m.ID(), set.MinCopies, behindAds)
 	if w.Publishers == 0 {
 		return ""
 	}
 	return fmt.Sprintf("waiting for %s on other indexers of %s",
-		text.Count(set.MinCopies, "complete replica"), pool.DescribeWait(w, ctl.Pool.Members(now)))
+		text.Count(set.MinCopies, "complete replica"), pool.DescribeWait(w, ctl.Pool.Registry.Members(now)))
 }
 
 // Results that a client reports for the command that restarts an indexer.

@@ -21,8 +21,8 @@ type poolState struct {
 }
 
 func stateOf(p *pool.Pool, now time.Time) poolState {
-	version := p.Version() // read first, so that a concurrent change is noticed next time
-	return poolState{p.Members(now), version}
+	version := p.Registry.Version() // read first, so that a concurrent change is noticed next time
+	return poolState{p.Registry.Members(now), version}
 }
 
 // changedSince is like pool.Changed. It also sets all after a change of the assignments or the operator settings.

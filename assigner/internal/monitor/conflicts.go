@@ -16,7 +16,7 @@ import (
 func (w *ReplicaWatch) conflicts() []conflict.Conflict {
 	ctl := w.controller
 	return w.lastConflicts.Get(struct{}{}, func(now time.Time) []conflict.Conflict {
-		members := ctl.Pool.Members(now)
+		members := ctl.Pool.Registry.Members(now)
 		return ctl.Conflicts.Update(members, wantedReplicas(members, ctl.Replication, ctl.Requests.Current()), now)
 	})
 }
@@ -29,7 +29,8 @@ func (w *ReplicaWatch) BehindDetail(now time.Time) string {
 	}
 	example := conflicts[0].Publisher
 	return fmt.Sprintf("the replicas of %s differ, and cannot be merged; for example, for %s, %s",
-		text.Count(len(conflicts), "dead or broken publisher"), example, conflict.Describe(w.controller.Pool.Members(now), example))
+		text.Count(len(conflicts), "dead or broken publisher"), example,
+		conflict.Describe(w.controller.Pool.Registry.Members(now), example))
 }
 
 // BehindRemedy returns the remedy for the conflicts, or "" if there are none.

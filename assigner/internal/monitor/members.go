@@ -136,12 +136,12 @@ func MemberOf(s pool.Seen) Member {
 // Brief returns a reduced Summary for frontends, which poll it often. It omits Vitals, Standings and Worst, which are
 // expensive to compute.
 func (mon *Monitor) Brief(now time.Time) PoolPage {
-	d := mon.Pool.Outcome()
+	d := mon.Pool.Planner.Outcome()
 	p := PoolPage{ID: mon.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !mon.Active(), Incomplete: !mon.Pool.Complete()}
 	p.Assigners = mon.Assigners()
 	p.Follows = mon.Follows
 	p.PoolPolicy = mon.Requests.Policy().Digest()
-	members := mon.Pool.Members(now)
+	members := mon.Pool.Registry.Members(now)
 	if !p.Passive {
 		p.Shortfall = shortfallOf(members, mon.following())
 	}
@@ -157,7 +157,7 @@ func (mon *Monitor) Summary(now time.Time, operate bool) PoolPage {
 	p := mon.Brief(now)
 	p.Standings, p.Vitals, p.Worst = seen.Standings, seen.Vitals, seen.Worst
 	if operate {
-		v := mon.frontendView(now, mon.Pool.Members(now))
+		v := mon.frontendView(now, mon.Pool.Registry.Members(now))
 		v.addVitals(&p.Vitals)
 		p.Frontends = v.all
 		p.Following = mon.following()
@@ -186,7 +186,7 @@ type Placement struct {
 func Placements(p *pool.Pool, now time.Time) []Placement {
 	rows := []Placement{} // non-nil, so that it encodes as an empty JSON array
 	facts := make(map[peer.ID]*pool.Facts)
-	for _, s := range p.Members(now) {
+	for _, s := range p.Registry.Members(now) {
 		if s.Facts == nil {
 			continue
 		}
@@ -206,7 +206,7 @@ func Placements(p *pool.Pool, now time.Time) []Placement {
 			rows = append(rows, row)
 		}
 	}
-	for _, u := range p.Steps() {
+	for _, u := range p.Executor.Steps() {
 		if f := facts[u.Indexer]; f != nil && f.Role(u.Publisher) == nil {
 			rows = append(rows, Placement{Publisher: u.Publisher, Indexer: u.Indexer, Continued: u.From, State: pool.StatePending})
 		}

@@ -119,7 +119,7 @@ func (mon *Monitor) current() views {
 
 // preview runs the planner without executing its steps.
 func (mon *Monitor) preview(now time.Time) (p preview) {
-	view := mon.Pool.Peek(now)
+	view := mon.Pool.Planner.Peek(now)
 	p.advice = plan.Advise(view)
 	groups, steps := make(stepGroups), plan.Plan(view)
 	for _, s := range steps {
@@ -151,7 +151,7 @@ func nameMatcher(text string) func(name string) bool {
 // their indexers. The publishers that most need attention come first.
 func (mon *Monitor) find(text string, operate bool) (found []page.Publisher, more bool) {
 	has, called := nameMatcher(text), mon.Page(operate).Called
-	s := summarizePublishers(mon.Pool.Members(time.Now()), mon.Admission, func(id peer.ID, indexer string) bool {
+	s := summarizePublishers(mon.Pool.Registry.Members(time.Now()), mon.Admission, func(id peer.ID, indexer string) bool {
 		return has(indexer) || has(id.String()) || strings.Contains(strings.ToLower(called[id]), strings.ToLower(text))
 	})
 	return s.Worst, len(s.Worst) == WorstShown

@@ -47,7 +47,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 			unanswered = append(unanswered, m.Host())
 		}
 	}
-	groups, underway := make(stepGroups), mon.Pool.Steps()
+	groups, underway := make(stepGroups), mon.Pool.Executor.Steps()
 	for _, u := range underway {
 		switch g := groups.Add(u.Step); u.State {
 		case pool.StepDone:
@@ -57,7 +57,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 		}
 	}
 	p.Steps, p.MoreSteps = groups.Largest(len(underway))
-	last := mon.Pool.Outcome()
+	last := mon.Pool.Planner.Outcome()
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
 	summary := mon.publishers.summary(state, mon.Admission)
 	p.Vitals = vitals(p.Nodes, summary)

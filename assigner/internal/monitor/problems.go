@@ -153,7 +153,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 // Health returns the assigner's health report for the whole pool. The command "signpost health" groups the report's
 // conditions into the same problems that the pool page shows.
 func (mon *Monitor) Health(now time.Time) health.Report {
-	all, _ := mon.conditions(now, mon.Pool.Members(now), true)
+	all, _ := mon.conditions(now, mon.Pool.Registry.Members(now), true)
 	r := health.ReportOf(all)
 	r.Doubt = mon.Page(false).Doubt()
 	r.Survival = mon.Replicas.survival().text

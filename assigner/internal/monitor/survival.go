@@ -42,9 +42,9 @@ type survival struct {
 // survival returns a cached answer. A large pool keeps it for long, but not beyond the failure or the return of a member.
 func (w *ReplicaWatch) survival() survival {
 	ctl := w.controller
-	return w.lastSurvival.Get(reliability(ctl.Pool.Members(time.Now())), func(now time.Time) survival {
+	return w.lastSurvival.Get(reliability(ctl.Pool.Registry.Members(time.Now())), func(now time.Time) survival {
 		return w.judged.update(stateOf(ctl.Pool, now), now, func(members []pool.Seen, behind []laggard) survival {
-			return judgeSurvival(members, ctl.Replication, ctl.Requests.Current(), ctl.Pool.Rebalances(), behind)
+			return judgeSurvival(members, ctl.Replication, ctl.Requests.Current(), ctl.Pool.Planner.Rebalances(), behind)
 		})
 	})
 }

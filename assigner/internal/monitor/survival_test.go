@@ -102,7 +102,9 @@ func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
 	const first, second = "http://first", "http://second"
 	p.SetMembers([]pool.Connected{{PoolMember: admin.PoolMember{Admin: first}}, {PoolMember: admin.PoolMember{Admin: second}}}, time.Now())
 	report := func(member string, replicas int) {
-		p.Learn(member, &pool.Facts{ID: peer.ID(member), Node: admin.NodeStatus{Replicas: replicas}}, nil, time.Now())
+		n := p.Registry.At(member)
+		seq, _, _, _ := p.Poller.StartPoll(n, time.Now())
+		p.Poller.FinishPoll(n, seq, &pool.Facts{ID: peer.ID(member), Node: admin.NodeStatus{Replicas: replicas}}, nil, time.Now())
 	}
 	w := NewReplicaWatch(&control.Controller{Config: control.Config{Pool: p, Requests: requests, Replication: 2}})
 	w.lastSurvival.Age = time.Hour

@@ -13,7 +13,7 @@ import (
 // includes that ad. If not, the two indexers are on different branches.
 //
 // The answers are stored in current, the result of this poll. previous is the result of the last poll, or nil.
-func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, current *Facts) {
+func (p *Poller) readBranches(ctx context.Context, w branch.Witness, previous, current *Facts) {
 	var questions []branch.Question
 	for _, other := range p.unavailableOrReleasing(time.Now()) {
 		for i := 0; i < len(other.Roles) && other.ID != current.ID; i++ {
@@ -41,12 +41,12 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, cur
 
 // unavailableOrReleasing returns the last known state of each member that is unavailable or may be told to delete
 // content.
-func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (p *Poller) unavailableOrReleasing(now time.Time) (facts []*Facts) {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
+	for _, n := range p.registry.members {
 		if f := n.facts; f != nil && !f.Plain &&
-			(!n.up() || f.Resting(now, p.cfg.Grace) || p.cleaning.Load() || p.requests().Drained(f.ID)) {
+			(!n.up() || f.Resting(now, p.cfg.Grace) || p.planner.cleaning.Load() || p.cfg.Requests.Current().Drained(f.ID)) {
 			facts = append(facts, f)
 		}
 	}

@@ -36,16 +36,16 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 			n := newMember(now)
 			r.Publisher, n.facts = "publisher", &Facts{ID: id}
 			n.facts.SetRoles([]admin.PublisherRole{r})
-			p.members = append(p.members, n)
+			p.Registry.members = append(p.Registry.members, n)
 			return n
 		}
 		holder := member("holder", admin.PublisherRole{Role: admin.RoleHolder, Ranges: []admin.Range{{To: "old"}}, Mark: "old", Height: 2})
 		owner := member("owner", admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "new", Height: 3})
-		p.Clean()
-		p.readBranches(t.Context(), has, nil, owner.facts)
+		p.Planner.Clean()
+		p.Poller.readBranches(t.Context(), has, nil, owner.facts)
 		var d plan.Decision
-		p.addSurplus(p.Peek(now), &d)
-		released, replaced := len(d.Steps) > 0, len(p.missingRoles(p.snapshots(now), holder.facts, true)) == 0
+		p.Planner.addSurplus(p.Planner.Peek(now), &d)
+		released, replaced := len(d.Steps) > 0, len(p.Lost.missingRoles(p.Registry.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

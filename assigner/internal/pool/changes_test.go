@@ -81,7 +81,7 @@ func roleAt(publisher peer.ID, height uint64) *admin.PublisherRole {
 // newDeltaPool returns a pool of three indexers. Publisher n is on the indexers n%3 and (n+1)%3.
 func newDeltaPool(publishers int) (p *Pool, indexers []*deltaIndexer) {
 	p = newPool()
-	p.cfg.Replication, p.cfg.CallTimeout, p.cfg.Grace, p.mapMerged = 2, time.Minute, time.Hour, true
+	p.cfg.Replication, p.cfg.CallTimeout, p.cfg.Grace, p.MapReader.mapMerged = 2, time.Minute, time.Hour, true
 	p.cfg.Active = func() (bool, <-chan struct{}) { return true, nil }
 	p.cfg.OnAssigned = func(*Member, peer.ID) {}
 	var members []Connected
@@ -120,9 +120,9 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 			ix, id := indexers[(n+rng.IntN(2))%3], peer.ID(fmt.Sprint(n))
 			ix.roles.Set(id, roleAt(id, uint64(1+step/10)))
 		}
-		p.PollAll(t.Context())
+		pollAll(t.Context(), p)
 		now := time.Now()
-		members := p.Members(now)
+		members := p.Registry.Members(now)
 		for i, m := range members {
 			var want Facts
 			want.SetRoles(indexers[i].roles.Since("").Entries)
@@ -148,26 +148,26 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 			}
 		}
 
-		v := p.Peek(now)
+		v := p.Planner.Peek(now)
 		v.Moves = 0
-		if d := plan.Decide(v); p.isSettled(now) {
+		if d := plan.Decide(v); p.Planner.isSettled(now) {
 			skipped++
 			if !isEmpty(v, d) {
 				t.Fatalf("step %d: the pool skips the plan %+v", step, d)
 			}
 		} else {
-			p.plannerInput(now)
-			p.last, p.inputs.empty = d, isEmpty(v, d)
+			p.Planner.plannerInput(now)
+			p.Planner.last, p.Planner.inputs.empty = d, isEmpty(v, d)
 		}
 
-		if p.Version() == mapped && p.refreshMap(t.Context()) {
+		if p.Registry.Version() == mapped && p.MapWriter.refreshMap(t.Context()) {
 			patched++
 		} else {
-			mapped = p.Version()
-			p.DistributeMap(t.Context())
+			mapped = p.Registry.Version()
+			p.MapWriter.DistributeMap(t.Context())
 		}
 		for _, ix := range indexers {
-			if want := p.Map(now).Members; !ix.down && !reflect.DeepEqual(want, ix.stored.Members) {
+			if want := nextMap(p, now).Members; !ix.down && !reflect.DeepEqual(want, ix.stored.Members) {
 				t.Fatalf("step %d: the map at %s differs (-want +got):\n%s", step, ix.node.ID, cmp.Diff(want, ix.stored.Members))
 			}
 		}
@@ -210,13 +210,13 @@ func disturb(rng *rand.Rand, indexers []*deltaIndexer, n int) (undo func()) {
 
 func TestProgressDoesNotRewriteThePoolMap(t *testing.T) {
 	p, indexers := newDeltaPool(30)
-	p.PollAll(t.Context())
-	p.DistributeMap(t.Context())
+	pollAll(t.Context(), p)
+	p.MapWriter.DistributeMap(t.Context())
 	ix := indexers[0]
 	refresh := func() {
 		t.Helper()
-		p.PollAll(t.Context())
-		if !p.refreshMap(t.Context()) || ix.maps != 1 {
+		pollAll(t.Context(), p)
+		if !p.MapWriter.refreshMap(t.Context()) || ix.maps != 1 {
 			t.Fatal("the assigner writes a complete map")
 		}
 	}

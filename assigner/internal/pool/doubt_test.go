@@ -20,16 +20,16 @@ func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Memb
 	for _, id := range []peer.ID{"hung", "other", "source"} {
 		n := newMember(now)
 		n.facts = &Facts{ID: id}
-		p.members = append(p.members, n)
+		p.Registry.members = append(p.Registry.members, n)
 	}
-	hung = p.members[0]
+	hung = p.Registry.members[0]
 	s := plan.Step{Kind: kind, Publisher: "publisher", Indexer: "hung"}
 	if kind == plan.Handoff {
 		s.From = "source"
 	}
 	hung.steps.underway[s.Publisher] = &Underway{Step: s}
 	hung.steps.queued = 1
-	p.finishCall(hung, call{Kind: kind, Steps: []plan.Step{s}}, nil, context.DeadlineExceeded, now)
+	p.Executor.finishCall(hung, call{Kind: kind, Steps: []plan.Step{s}}, nil, context.DeadlineExceeded, now)
 	return p, hung
 }
 
@@ -41,21 +41,21 @@ func TestStepAtHungIndexerIsNotAwaited(t *testing.T) {
 			now := time.Now()
 			p, hung := doubtPool(t, kind, now)
 			hung.poll.err = context.DeadlineExceeded
-			v := p.viewNow(now)
+			v := p.Planner.viewNow(now)
 			if slices.Contains(v.Busy, "publisher") || slices.Contains(v.Indexers[0].Expected, "publisher") {
 				t.Errorf("the pool waits for an indexer that hangs: busy %v, expected %v", v.Busy, v.Indexers[0].Expected)
 			}
 			hung.poll.err, hung.steps.backoffUntil = nil, time.Time{}
-			if v := p.viewNow(now); !slices.Contains(v.Busy, "publisher") {
+			if v := p.Planner.viewNow(now); !slices.Contains(v.Busy, "publisher") {
 				t.Error("the publisher is given away although the indexer answers and may have it")
 			}
 			before := hung.poll.count
-			p.finishPoll(hung, before, &Facts{ID: "hung"}, nil, now)
+			p.Poller.FinishPoll(hung, before, &Facts{ID: "hung"}, nil, now)
 			if hung.steps.underway["publisher"] == nil {
 				t.Error("a look that began before the call ended has decided that it came to nothing")
 			}
-			seq, _, _, _ := p.startPoll(hung, time.Now())
-			p.finishPoll(hung, seq, &Facts{ID: "hung"}, nil, now)
+			seq, _, _, _ := p.Poller.StartPoll(hung, time.Now())
+			p.Poller.FinishPoll(hung, seq, &Facts{ID: "hung"}, nil, now)
 			if hung.steps.underway["publisher"] != nil {
 				t.Error("the indexer says that it does not have the publisher, and is waited for")
 			}
@@ -68,14 +68,14 @@ func TestStepAtHungIndexerIsNotAwaited(t *testing.T) {
 func TestSlowIndexerGetsNoNewPublishers(t *testing.T) {
 	p, hung := doubtPool(t, plan.Assign, time.Now())
 	hung.steps.underway, hung.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
-	seq, _, _, _ := p.startPoll(hung, time.Now())
+	seq, _, _, _ := p.Poller.StartPoll(hung, time.Now())
 	for after, reachable := range map[time.Duration]bool{0: true, slowPoll / 2: true, slowPoll: false, time.Minute: false} {
-		if got := p.viewNow(hung.poll.start.Add(after)).Indexers[0].Reachable; got != reachable {
+		if got := p.Planner.viewNow(hung.poll.start.Add(after)).Indexers[0].Reachable; got != reachable {
 			t.Errorf("with a look under way for %v the indexer counts as reachable: %v, want %v", after, got, reachable)
 		}
 	}
-	p.finishPoll(hung, seq, hung.facts, nil, time.Now())
-	if !p.viewNow(time.Now().Add(time.Minute)).Indexers[0].Reachable {
+	p.Poller.FinishPoll(hung, seq, hung.facts, nil, time.Now())
+	if !p.Planner.viewNow(time.Now().Add(time.Minute)).Indexers[0].Reachable {
 		t.Error("it is not reachable although the look has ended well")
 	}
 }
@@ -85,14 +85,14 @@ func TestSlowIndexerGetsNoNewPublishers(t *testing.T) {
 func TestSlowIndexerIsPreferredToStandby(t *testing.T) {
 	p, busy := doubtPool(t, plan.Assign, time.Now())
 	busy.steps.underway, busy.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
-	p.members = p.members[:2]
-	spare := p.members[1]
+	p.Registry.members = p.Registry.members[:2]
+	spare := p.Registry.members[1]
 	spare.Standby = true
 	takes := func(now time.Time) bool {
-		steps := plan.Decide(plan.View{Replication: 1, Wanted: []peer.ID{"new"}, Indexers: p.viewNow(now).Indexers}).Steps
+		steps := plan.Decide(plan.View{Replication: 1, Wanted: []peer.ID{"new"}, Indexers: p.Planner.viewNow(now).Indexers}).Steps
 		return len(steps) == 1 && steps[0].Indexer == spare.facts.ID
 	}
-	seq, _, _, _ := p.startPoll(busy, time.Now())
+	seq, _, _, _ := p.Poller.StartPoll(busy, time.Now())
 	if takes(busy.poll.start.Add(slowPoll)) {
 		t.Error("the spare gets a publisher while the other indexer is slow")
 	}
@@ -101,7 +101,7 @@ func TestSlowIndexerIsPreferredToStandby(t *testing.T) {
 		t.Error("the spare waits for a frozen indexer")
 	}
 	busy.facts.Frozen = false
-	p.finishPoll(busy, seq, nil, errors.New("timed out"), time.Now())
+	p.Poller.FinishPoll(busy, seq, nil, errors.New("timed out"), time.Now())
 	if !takes(time.Now()) {
 		t.Error("the spare gets nothing although the other indexer does not answer")
 	}

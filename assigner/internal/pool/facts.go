@@ -25,7 +25,7 @@ const staleAfter = time.Hour
 const holdJitter = 5 * time.Second
 
 // Facts is the state of an indexer. It normally comes from one poll. If the indexer has not responded yet, it may come
-// from the pool map (see map.go). Once shared, a Facts value is immutable; each poll creates a new one.
+// from the pool map (see mapread.go). Once shared, a Facts value is immutable; each poll creates a new one.
 type Facts struct {
 	ID    peer.ID
 	Plain bool // the indexer has no roles API

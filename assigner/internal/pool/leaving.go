@@ -7,7 +7,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -35,10 +34,10 @@ type drainProgress struct {
 	copied     float64 // the sum of the completed fractions of their copies
 }
 
-// noteLeaving updates the Leaving record of each member from a plan. The caller holds mu.
-func (p *Pool) noteLeaving(d plan.Decision, now time.Time) {
-	requests := p.requests()
-	for _, n := range p.members {
+// noteLeaving updates the Leaving record of each member from a plan. The caller holds Registry.mu.
+func (p *Planner) noteLeaving(d plan.Decision, now time.Time) {
+	requests := p.cfg.Requests.Current()
+	for _, n := range p.registry.members {
 		f := n.facts
 		if f == nil || !f.Frozen && !requests.Drained(f.ID) {
 			n.leaving = Leaving{}
@@ -50,7 +49,7 @@ func (p *Pool) noteLeaving(d plan.Decision, now time.Time) {
 		n.leaving.Owned = max(n.leaving.Owned, f.Owned())
 		n.leaving.Held = max(n.leaving.Held, len(f.Roles))
 		if w, waits := d.Waits[f.ID]; waits {
-			members := p.snapshots(now)
+			members := p.registry.snapshots(now)
 			n.leaving.noteWait(DescribeWait(w, members), progressOfDrain(f, members), now)
 		} else {
 			n.leaving.noteWait("", drainProgress{}, now)
@@ -92,19 +91,6 @@ func progressOfDrain(draining *Facts, members []Seen) drainProgress {
 		}
 	}
 	return progress
-}
-
-// NeededUntil returns the time until which frontends may rely on a report from before the end of a member's drain. Such a report lists
-// the content that the member has since deleted, so lookups can fail if the member stops earlier.
-func (p *Pool) NeededUntil(adminURL string) time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
-		if n.Admin == adminURL {
-			return n.history.drained.Add(holdings.ReliedOn)
-		}
-	}
-	return time.Time{}
 }
 
 // DescribeWait names the number of publishers that a drain or a restart waits for, an example, and the cause.

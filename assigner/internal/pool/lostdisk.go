@@ -39,6 +39,21 @@ const (
 var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, " +
 	"remove the indexer")
 
+// LostMembers adds the placeholders for lost indexers to the Registry, and removes them once their content is no longer missing.
+type LostMembers struct {
+	cfg      *Config
+	registry *Registry
+	// added is signalled when a placeholder is added to the members.
+	added chan struct{}
+
+	// overflow is true if maxLostRoles was reached, so that some lost indexer has no placeholder. Registry.mu guards it.
+	overflow bool
+}
+
+func newLostMembers(cfg *Config, registry *Registry) *LostMembers {
+	return &LostMembers{cfg: cfg, registry: registry, added: make(chan struct{}, 1)}
+}
+
 // Listed returns the URLs under which pool maps and the API list the member.
 func (s Seen) Listed() admin.PoolMember {
 	if !s.LostDisk {
@@ -53,14 +68,14 @@ func (n *Member) listed() admin.PoolMember {
 	return Seen{PoolMember: n.PoolMember, Facts: n.facts, LostDisk: n.lostDisk}.Listed()
 }
 
-// addLostMember adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
+// add adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
 // content that the other members do not have. If there are no such publishers, it adds nothing. The caller holds
-// mu.
-func (p *Pool) addLostMember(f *Facts, now time.Time) {
-	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
+// Registry.mu.
+func (l *LostMembers) add(f *Facts, now time.Time) {
+	if l.registry.byID(f.ID) != nil || l.givenUp(f.ID) {
 		return
 	}
-	roles := p.missingRoles(p.snapshots(now), f, true)
+	roles := l.missingRoles(l.registry.snapshots(now), f, true)
 	if len(roles) == 0 {
 		return
 	}
@@ -68,32 +83,31 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	gone.SetRoles(roles)
 	f = &gone
 	kept := lostMemberCost + len(f.Roles)
-	for _, n := range p.members {
+	for _, n := range l.registry.members {
 		if n.lostDisk {
 			kept += lostMemberCost + len(n.facts.Roles)
 		}
 	}
-	if kept > p.lostRoleLimit {
-		p.lostOverflow = true
-		p.cfg.Logger.Error("too many lost indexers to track another one; lookups that find nothing return 503 until the assigner restarts",
+	if kept > maxLostRoles {
+		l.overflow = true
+		l.cfg.Logger.Error("too many lost indexers to track another one; lookups that find nothing return 503 until the assigner restarts",
 			"indexer", f.ID, "publishers", len(f.Roles))
 		return
 	}
 	n := newMember(now)
 	n.lostDisk = true
-	n.facts, n.poll.err, n.poll.failingSince, n.poll.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
+	n.facts, n.poll.err, n.poll.failingSince, n.poll.lastSuccess = f, errLostDisk, now.Add(-l.cfg.Grace), now
 	n.started, n.history.state = true, StateLost // so that Run starts no goroutines for the placeholder
-	p.members = append(p.members, n)
-	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost,
+	l.registry.add(n)
+	l.cfg.Events.Add(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
-	p.changeCount++
-	wait.Wake(p.replan)
-	wait.Wake(p.lostMemberAdded)
+	l.registry.noteChange()
+	wait.Wake(l.added)
 }
 
 // trackRestoreLoss handles an indexer that has fewer publishers after a restart, because it was restored from a
-// snapshot. It adds a placeholder member that represents the content of the missing publishers. The caller holds mu.
-func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
+// snapshot. It adds a placeholder member that represents the content of the missing publishers. The caller holds Registry.mu.
+func (l *LostMembers) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
 		released := n.steps.underway[r.Publisher] != nil && n.steps.underway[r.Publisher].Kind == plan.Release
@@ -108,24 +122,25 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 		return
 	}
 	gone := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1, Node: admin.NodeStatus{Zone: old.Node.Zone}}
-	if p.isLastReportSufficient(nil, old) {
+	if l.isLastReportSufficient(nil, old) {
 		gone.mappedReplicas = max(old.Replicas(), old.mappedReplicas) // so the placeholder does not wait for broken publishers
 	}
 	gone.SetRoles(roles)
-	p.addLostMember(gone, now)
+	l.add(gone, now)
 }
 
-// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. The map may also list
+// addFromMap adds a placeholder member for each lost indexer that a pool map lists. The map may also list
 // members that were removed from the pool file or DNS while this assigner was not running. They get placeholders too,
-// but only if one of this pool's assigners wrote the map. The caller holds mu.
-func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
-	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
+// but only if one of this pool's assigners wrote the map. ownMap is true if the caller already knows that.
+// The caller holds Registry.mu.
+func (l *LostMembers) addFromMap(m *admin.PoolMap, ownMap bool, now time.Time) {
+	own := (m.Assigner == l.cfg.ID || l.cfg.Standby || ownMap) && l.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
 		// The address may have responded with a new identity before the map was read.
 		mayBeSame := func(n *Member) bool { return n.Admin == mm.Admin && (n.facts == nil || n.facts.ID == mm.ID) }
-		left := own && !slices.ContainsFunc(p.members, mayBeSame)
+		left := own && !slices.ContainsFunc(l.registry.members, mayBeSame)
 		if mm.ID != "" && (left || lost.IsURL(mm.Admin)) {
-			p.addLostMember(FactsOf(mm), now)
+			l.add(FactsOf(mm), now)
 		}
 	}
 }
@@ -137,12 +152,14 @@ const (
 	maxGivenUp    = 1000
 )
 
-func (p *Pool) givenUp(id peer.ID) bool { return p.cfg.Requests.Value(givenUpPrefix+id.String()) != "" }
+func (l *LostMembers) givenUp(id peer.ID) bool {
+	return l.cfg.Requests.Value(givenUpPrefix+id.String()) != ""
+}
 
 // GiveUp abandons the content of a lost indexer. Both assigners then drop the indexer's placeholder, even though no
 // other indexer has that content.
-func (p *Pool) GiveUp(id peer.ID) error {
-	err := p.cfg.Requests.ChangeValues(givenUpPrefix, func(values map[string]string) error {
+func (l *LostMembers) GiveUp(id peer.ID) error {
+	err := l.cfg.Requests.ChangeValues(givenUpPrefix, func(values map[string]string) error {
 		oldestFirst := slices.SortedFunc(maps.Keys(values), func(a, b string) int { return strings.Compare(values[a], values[b]) })
 		for _, key := range oldestFirst[:max(0, len(values)-maxGivenUp+1)] {
 			delete(values, key)
@@ -151,68 +168,67 @@ func (p *Pool) GiveUp(id peer.ID) error {
 		return nil
 	})
 	if err == nil {
-		p.DropLost(id, "an operator removed it")
+		l.Drop(id, "an operator removed it")
 	}
 	return err
 }
 
 // cancelGiveUp undoes GiveUp for an indexer that has rejoined the pool as member n. Otherwise the pool would ignore a
 // later loss of the same indexer.
-func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
-	if !p.givenUp(id) || p.requests().Removes(n.url, id) {
+func (l *LostMembers) cancelGiveUp(n *Member, id peer.ID) {
+	if !l.givenUp(id) || l.cfg.Requests.Current().Removes(n.url, id) {
 		return
 	}
-	err := p.cfg.Requests.ChangeValues(givenUpPrefix+id.String(), func(values map[string]string) error {
+	err := l.cfg.Requests.ChangeValues(givenUpPrefix+id.String(), func(values map[string]string) error {
 		clear(values)
 		return nil
 	})
 	if err != nil {
-		p.cfg.Logger.Warn("cannot record that a lost indexer has returned", "indexer", id, "err", err)
+		l.cfg.Logger.Warn("cannot record that a lost indexer has returned", "indexer", id, "err", err)
 	}
 }
 
-// DropLost removes the placeholder for the lost indexer with the given ID, and reports whether it existed.
-func (p *Pool) DropLost(id peer.ID, why string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	i := slices.IndexFunc(p.members, func(n *Member) bool { return n.lostDisk && n.facts.ID == id })
+// Drop removes the placeholder for the lost indexer with the given ID, and reports whether it existed.
+func (l *LostMembers) Drop(id peer.ID, why string) bool {
+	l.registry.mu.Lock()
+	defer l.registry.mu.Unlock()
+	i := slices.IndexFunc(l.registry.members, func(n *Member) bool { return n.lostDisk && n.facts.ID == id })
 	if i < 0 {
 		return false
 	}
-	p.note(events.Event{
+	l.cfg.Events.Add(events.Event{
 		Kind:    EventMember,
 		Indexer: id,
 		State:   StateRemoved,
 		Text:    "lost indexer dropped: " + why,
 	})
-	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
-	p.changeCount++
-	wait.Wake(p.replan)
+	l.registry.remove(l.registry.members[i])
+	l.registry.noteChange()
 	return true
 }
 
 // DropReplaced removes the placeholder for a lost indexer once other indexers have its content, or an operator has
 // abandoned that content.
-func (p *Pool) DropReplaced(now time.Time) {
-	members := p.Members(now)
+func (l *LostMembers) DropReplaced(now time.Time) {
+	members := l.registry.Members(now)
 	for _, m := range members {
-		if m.LostDisk && p.givenUp(m.ID()) {
-			p.DropLost(m.ID(), "an operator removed it")
-		} else if m.LostDisk && len(p.missingRoles(members, m.Facts, true)) == 0 {
-			p.DropLost(m.Facts.ID, "other indexers have its content")
+		if m.LostDisk && l.givenUp(m.ID()) {
+			l.Drop(m.ID(), "an operator removed it")
+		} else if m.LostDisk && len(l.missingRoles(members, m.Facts, true)) == 0 {
+			l.Drop(m.Facts.ID, "other indexers have its content")
 		}
 	}
 }
 
 // Missed returns the number of publishers that would have missing content without the given indexer.
-func (p *Pool) Missed(id peer.ID, now time.Time) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	n := p.byID(id)
+func (l *LostMembers) Missed(id peer.ID, now time.Time) int {
+	l.registry.mu.Lock()
+	defer l.registry.mu.Unlock()
+	n := l.registry.byID(id)
 	if n == nil {
 		return 0
 	}
-	return len(p.missingRoles(p.snapshots(now), n.facts, !n.up()))
+	return len(l.missingRoles(l.registry.snapshots(now), n.facts, !n.up()))
 }
 
 // missingRoles finds the publishers for which some content is only on the departed indexer, and returns that indexer's
@@ -221,9 +237,9 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 // If requireSameBranch is true, another member's content counts only if that member is known to be on the same branch
 // of the chain as the departed indexer. The pool normally compares branches only after an indexer has become
 // unavailable.
-func (p *Pool) missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
+func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
-	sufficient := p.isLastReportSufficient(others, departed)
+	sufficient := l.isLastReportSufficient(others, departed)
 	for _, r := range departed.Roles {
 		if departed.wasEmpty(r) || r.Obstacles.Deleted {
 			continue

@@ -19,10 +19,10 @@ func TestEmptyRoleOfLostIndexerIgnoresItsClock(t *testing.T) {
 			return f
 		}
 		first := poll(new(Facts), assigned.Add(time.Second))
-		if missing := new(Pool).missingRoles(nil, first, true); len(missing) != 1 || !missing[0].Unsure {
+		if missing := new(LostMembers).missingRoles(nil, first, true); len(missing) != 1 || !missing[0].Unsure {
 			t.Errorf("skew %v, lost after a second: the missing roles are %+v, want one with unknown content", skew, missing)
 		}
-		if missing := new(Pool).missingRoles(nil, poll(first, assigned.Add(time.Minute)), true); len(missing) != 0 {
+		if missing := new(LostMembers).missingRoles(nil, poll(first, assigned.Add(time.Minute)), true); len(missing) != 0 {
 			t.Errorf("skew %v, lost after a minute: the missing roles are %+v, want none", skew, missing)
 		}
 	}

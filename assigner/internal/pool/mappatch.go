@@ -17,7 +17,7 @@ import (
 // maxPatchShare is the fraction of the entries above which the complete map is written instead of a patch.
 const maxPatchShare = 0.25
 
-// writtenMap describes the pool map that this assigner last wrote. The semaphore Pool.writingMap guards it.
+// writtenMap describes the pool map that this assigner last wrote. The semaphore MapWriter.writingMap guards it.
 type writtenMap struct {
 	base    uint64             // version of the complete map
 	version uint64             // version of the last patch, or base
@@ -26,55 +26,55 @@ type writtenMap struct {
 }
 
 // refreshMap records the progress of publishers in the stored maps. It reports false if a complete map must be written instead.
-func (p *Pool) refreshMap(ctx context.Context) bool {
+func (mw *MapWriter) refreshMap(ctx context.Context) bool {
 	select {
-	case p.writingMap <- struct{}{}:
-		defer func() { <-p.writingMap }()
+	case mw.writingMap <- struct{}{}:
+		defer func() { <-mw.writingMap }()
 	case <-ctx.Done():
 		return false
 	}
-	if active, _ := p.cfg.Active(); !active || !p.mapsRead(time.Now()) {
+	if active, _ := mw.cfg.Active(); !active || !mw.mapReader.mapsRead(time.Now()) {
 		return false
 	}
-	patch, patchers, ok := p.newPatch(time.Now())
+	patch, patchers, ok := mw.newPatch(time.Now())
 	if !ok {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, mw.cfg.CallTimeout)
 	defer cancel()
 	_, errs := fetch.All(patchers, len(patchers), func(ix admin.PoolMapPatcher) (struct{}, error) {
-		return struct{}{}, ix.PatchPoolMap(ctx, p.written.base, patch)
+		return struct{}{}, ix.PatchPoolMap(ctx, mw.written.base, patch)
 	})
 	for _, err := range errs {
 		if err != nil {
-			p.cfg.Logger.Debug("cannot patch the pool map (the saved publisher assignments); writing all of it", "err", err)
+			mw.cfg.Logger.Debug("cannot patch the pool map (the saved publisher assignments); writing all of it", "err", err)
 			return false
 		}
 	}
-	p.written.version, p.written.patched = patch.Version, patch.Members
+	mw.written.version, mw.written.patched = patch.Version, patch.Members
 	return true
 }
 
 // newPatch returns a patch and the members to send it to. It reports false if no patch can make the stored maps current.
-func (p *Pool) newPatch(now time.Time) (patch admin.PoolMap, patchers []admin.PoolMapPatcher, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (mw *MapWriter) newPatch(now time.Time) (patch admin.PoolMap, patchers []admin.PoolMapPatcher, ok bool) {
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
 	entries, changed := 0, 0
-	for _, n := range p.members {
+	for _, n := range mw.registry.members {
 		if n.facts == nil {
 			continue
 		}
-		publishers, ok := changedEntries(p.written.facts[n.facts.ID], n.facts)
+		publishers, ok := changedEntries(mw.written.facts[n.facts.ID], n.facts)
 		if !ok {
 			return patch, nil, false
 		}
-		patch.Members = append(patch.Members, p.mapped(n, n.facts.only(publishers), now))
+		patch.Members = append(patch.Members, mw.mapped(n, n.facts.only(publishers), now))
 		entries += len(n.facts.Roles)
 		changed += len(publishers)
 		if !n.up() || n.facts.Plain {
 			continue
 		}
-		if n.facts.Node.PoolMapVersion != p.written.version {
+		if n.facts.Node.PoolMapVersion != mw.written.version {
 			return patch, nil, false // it has lost the map, or has another assigner's
 		}
 		patcher, ok := n.indexer.(admin.PoolMapPatcher)
@@ -83,14 +83,14 @@ func (p *Pool) newPatch(now time.Time) (patch admin.PoolMap, patchers []admin.Po
 		}
 		patchers = append(patchers, patcher)
 	}
-	if len(patchers) == 0 || len(patch.Members) != len(p.written.facts) || float64(changed) > maxPatchShare*float64(entries) {
+	if len(patchers) == 0 || len(patch.Members) != len(mw.written.facts) || float64(changed) > maxPatchShare*float64(entries) {
 		return patch, nil, false
 	}
 	// A patch is sent even if nothing has changed, to find the members that cannot store it. It then keeps its version, so that the
 	// other assigner does not read the map again.
-	patch.Version, patch.Time, patch.Assigner = p.written.version, now, p.cfg.ID
-	if !reflect.DeepEqual(patch.Members, p.written.patched) {
-		patch.Version = p.nextMapVersion(now)
+	patch.Version, patch.Time, patch.Assigner = mw.written.version, now, mw.cfg.ID
+	if !reflect.DeepEqual(patch.Members, mw.written.patched) {
+		patch.Version = mw.mapReader.nextMapVersion(now)
 	}
 	return patch, patchers, true
 }

@@ -1,7 +1,6 @@
 package pool
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,7 +15,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -42,6 +40,37 @@ const (
 	finalMapTimeout = 2 * time.Second
 )
 
+// MapWriter keeps the pool maps at the indexers current, with complete maps and with patches (mappatch.go).
+type MapWriter struct {
+	cfg       *Config
+	registry  *Registry
+	freshness *Freshness
+	lost      *LostMembers
+	mapReader *MapReader
+	// roundDone is signalled after each round of Pool.Run.
+	roundDone chan struct{}
+
+	// writingMap is a semaphore that serializes writes of the pool map, and guards written. It is acquired before Registry.mu.
+	writingMap chan struct{}
+	written    writtenMap
+}
+
+func newMapWriter(cfg *Config, registry *Registry, freshness *Freshness, lost *LostMembers, mapReader *MapReader) *MapWriter {
+	return &MapWriter{
+		cfg: cfg, registry: registry, freshness: freshness, lost: lost, mapReader: mapReader,
+		roundDone: make(chan struct{}, 1), writingMap: make(chan struct{}, 1),
+	}
+}
+
+// mapWriteProgress tracks the writes of the pool map to one member.
+type mapWriteProgress struct {
+	sentRoster string  // identifies the member list in the last pool map that was sent to the member
+	failure    failure // of the last write
+	// startedAtLastWrite is the start time that the indexer's process had when the pool map was last written. If the
+	// current start time differs, the indexer has restarted since then.
+	startedAtLastWrite time.Time
+}
+
 // mapRecipient is a member to which the pool map is sent.
 type mapRecipient struct {
 	member     *Member
@@ -57,8 +86,8 @@ type encodedMap struct {
 	err  error
 }
 
-// mapWriter is a Client that can send a map without encoding it again.
-type mapWriter interface {
+// encodedMapClient is a Client that can send a map without encoding it again.
+type encodedMapClient interface {
 	writeMap(ctx context.Context, json string) error
 }
 
@@ -109,10 +138,10 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	return forms
 }
 
-// distributeMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
-func (p *Pool) distributeMaps(ctx context.Context) {
+// run writes the pool map whenever a write is due, and one last time when ctx is canceled.
+func (mw *MapWriter) run(ctx context.Context) {
 	var (
-		version   uint64 // Pool.Version at the last write
+		version   uint64 // Registry.Version at the last write
 		began     time.Time
 		elapsed   time.Duration
 		sent      int
@@ -126,37 +155,40 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 			if !began.IsZero() { // before the first write, the member list may be incomplete
 				end, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalMapTimeout)
 				defer cancel()
-				p.DistributeMap(end)
+				mw.DistributeMap(end)
 			}
 			return
-		case <-p.lostMemberAdded:
+		case <-mw.lost.added:
 			urgent = true
-		case <-p.roundDone:
+		case <-mw.roundDone:
 		case <-tick:
-			p.DropReplaced(time.Now())
+			mw.lost.DropReplaced(time.Now())
 		}
-		now, current := time.Now(), p.Version()
-		outdated, failed := p.mapState()
+		now, current := time.Now(), mw.registry.Version()
+		outdated, failed := mw.mapState()
 		urgent = urgent || outdated && now.Sub(began) >= 2*elapsed
 		pause := max(mapPause, min(20*elapsed, 10*time.Second), time.Duration(sent)*time.Second/mapBytesPerSecond)
 		due := now.Sub(began) >= pause && (current != version || failed || now.Sub(refreshed) > mapAge)
-		if !urgent && !due || !p.mayPlan(now) {
+		if !urgent && !due || !mw.freshness.mayPlan(now) {
 			continue
 		}
-		if onlyOld := !urgent && !failed && current == version; onlyOld && p.refreshMap(ctx) {
+		if onlyOld := !urgent && !failed && current == version; onlyOld && mw.refreshMap(ctx) {
 			refreshed = now
-		} else if n, ok := p.distributeMap(ctx, nil); ok {
+		} else if n, ok := mw.distributeMap(ctx, nil); ok {
 			version, began, elapsed, sent = current, now, time.Since(now), n
 			refreshed = now
 		}
 	}
 }
 
+// noteRound makes the writer check whether a write is due, because a round of Pool.Run has ended.
+func (mw *MapWriter) noteRound() { wait.Wake(mw.roundDone) }
+
 // memberListKey returns a string that identifies the current members. When the string changes, the indexers need a new
-// pool map immediately. The caller holds mu.
-func (p *Pool) memberListKey() string {
+// pool map immediately. The caller holds Registry.mu.
+func (mw *MapWriter) memberListKey() string {
 	var b strings.Builder
-	for _, n := range p.members {
+	for _, n := range mw.registry.members {
 		if n.facts != nil {
 			b.WriteString(string(n.facts.ID) + n.listed().Find)
 		}
@@ -166,37 +198,37 @@ func (p *Pool) memberListKey() string {
 
 // mapState reports whether the pool map must be sent again. The first result is true if a responding member has not
 // been sent the current member list. The second is true if the last write to a responding member failed.
-func (p *Pool) mapState() (outdated, failed bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	roster := p.memberListKey()
-	for _, n := range p.members {
+func (mw *MapWriter) mapState() (outdated, failed bool) {
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
+	roster := mw.memberListKey()
+	for _, n := range mw.registry.members {
 		if n.up() && !n.facts.Plain {
-			outdated = outdated || n.poolMap.sentRoster != roster
-			failed = failed || n.poolMap.failure.err != nil
+			outdated = outdated || n.mapWrite.sentRoster != roster
+			failed = failed || n.mapWrite.failure.err != nil
 		}
 	}
 	return outdated, failed
 }
 
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
-func (p *Pool) DistributeMap(ctx context.Context) { p.distributeMap(ctx, nil) }
+func (mw *MapWriter) DistributeMap(ctx context.Context) { mw.distributeMap(ctx, nil) }
 
 // distributeMap implements DistributeMap. It first waits for any write in progress. It then calls the function needed,
 // unless that is nil, and skips the write if the result is false. It returns the number of bytes sent, and whether it
 // attempted a write.
-func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
+func (mw *MapWriter) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
-	case p.writingMap <- struct{}{}:
-		defer func() { <-p.writingMap }()
+	case mw.writingMap <- struct{}{}:
+		defer func() { <-mw.writingMap }()
 	case <-ctx.Done():
 		return 0, false
 	}
-	if active, _ := p.cfg.Active(); !active || !p.mapsRead(time.Now()) || needed != nil && !needed() {
+	if active, _ := mw.cfg.Active(); !active || !mw.mapReader.mapsRead(time.Now()) || needed != nil && !needed() {
 		return 0, false
 	}
-	members := p.Members(time.Now())
-	m, written, targets := p.newMap(time.Now())
+	members := mw.registry.Members(time.Now())
+	m, written, targets := mw.NewMap(time.Now())
 	if len(targets) == 0 {
 		return 0, false
 	}
@@ -207,30 +239,21 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 		if form.sendable() == nil {
 			sent += len(form.json)
 		}
-		wg.Go(func() { p.writeMap(ctx, targets[i], form) })
+		wg.Go(func() { mw.writeMap(ctx, targets[i], form) })
 	}
 	wg.Wait()
-	p.cfg.Metrics.mapBytes.Set(float64(largest))
-	p.noteMapped(members)
-	p.written = written
+	mw.cfg.Metrics.mapBytes.Set(float64(largest))
+	mw.noteMapped(members)
+	mw.written = written
 	return sent, true
 }
 
-// mapsRead reports whether the pool maps stored at the responding members have been read and merged. Until then, the
-// assigner must not overwrite them with a new map.
-func (p *Pool) mapsRead(now time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	unread := func(n *Member) bool { return n.poolMap.oldUnread && n.acceptsSteps(now) && !n.facts.Plain }
-	return p.mapMerged && p.unmergedMap == nil && !slices.ContainsFunc(p.members, unread)
-}
-
 // writeMap writes the map to one member, and records the result.
-func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
-	call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout+time.Duration(len(m.json))*time.Second/mapBytesPerSecond)
+func (mw *MapWriter) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
+	call, cancel := context.WithTimeout(ctx, mw.cfg.CallTimeout+time.Duration(len(m.json))*time.Second/mapBytesPerSecond)
 	defer cancel()
 	err := m.sendable()
-	if w, ok := t.client.(mapWriter); err == nil && ok {
+	if w, ok := t.client.(encodedMapClient); err == nil && ok {
 		err = w.writeMap(call, m.json)
 	} else if err == nil {
 		err = t.client.SetPoolMap(call, m.PoolMap)
@@ -240,46 +263,46 @@ func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 	}
 	if err != nil {
 		err = fmt.Errorf("write pool map: %w", WithCause(err))
-		p.cfg.Metrics.mapFailures.Inc()
+		mw.cfg.Metrics.mapFailures.Inc()
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	t.member.poolMap.failure.note(err)
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
+	t.member.mapWrite.failure.note(err)
 }
 
-// newMap returns a new pool map, its description, and the members to send it to. In a large pool, only the first few members get the
+// NewMap returns a new pool map, its description, and the members to send it to. In a large pool, only the first few members get the
 // complete map, so those are in different domains, and members whose last write failed come last.
 //
 // It returns no members while the assigner is still recovering a lost intents file from the members.
-func (p *Pool) newMap(now time.Time) (m admin.PoolMap, written writtenMap, targets []mapRecipient) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.hasAllSettings(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
+func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap, targets []mapRecipient) {
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
+	if !mw.mapReader.hasAllSettings(func(n *Member) bool { return n.awaited(now, mw.cfg.Grace) }) {
 		return m, written, nil
 	}
-	m.Version, m.Time, m.Assigner = p.nextMapVersion(now), now, p.cfg.ID
+	m.Version, m.Time, m.Assigner = mw.mapReader.nextMapVersion(now), now, mw.cfg.ID
 	written = writtenMap{base: m.Version, version: m.Version, facts: make(map[peer.ID]*Facts)}
-	m.Replicas = p.cfg.Replication
-	for _, l := range p.requests().Added {
+	m.Replicas = mw.cfg.Replication
+	for _, l := range mw.cfg.Requests.Current().Added {
 		m.Added = append(m.Added, l.String())
 	}
-	roster := p.memberListKey()
+	roster := mw.memberListKey()
 	var sameDomain, failing []mapRecipient
 	domains := make(map[holdings.Domain]bool)
-	for _, n := range p.members {
+	for _, n := range mw.registry.members {
 		if n.facts == nil {
 			continue
 		}
-		m.Members = append(m.Members, p.mapped(n, n.facts, now))
+		m.Members = append(m.Members, mw.mapped(n, n.facts, now))
 		written.facts[n.facts.ID] = n.facts
-		written.patched = append(written.patched, p.mapped(n, n.facts.only(nil), now))
+		written.patched = append(written.patched, mw.mapped(n, n.facts.only(nil), now))
 		if !n.up() || n.facts.Plain {
 			continue
 		}
-		n.poolMap.sentRoster = roster
+		n.mapWrite.sentRoster = roster
 		t := mapRecipient{n, n.indexer, errors.Is(n.intents.err, errNoIntentStore)}
 		switch {
-		case n.poolMap.failure.err != nil:
+		case n.mapWrite.failure.err != nil:
 			failing = append(failing, t)
 		case domains[n.facts.Domain()]:
 			sameDomain = append(sameDomain, t)
@@ -291,61 +314,42 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, written writtenMap, targe
 	return m, written, slices.Concat(targets, sameDomain, failing)
 }
 
-// nextMapVersion returns the version for a new map or patch. The caller holds mu.
-func (p *Pool) nextMapVersion(now time.Time) uint64 {
-	for _, n := range p.members {
-		// An indexer ignores a map with a lower version than the one it stores. Versions are timestamps, and the stored
-		// map may come from an assigner whose clock is ahead, so continue from the highest version.
-		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
-			p.version = max(p.version, n.facts.Node.PoolMapVersion)
-		}
-	}
-	p.version = max(p.version+1, uint64(now.UnixMilli()))
-	return p.version
-}
-
-// mapped returns a member's entry in the pool map, with the roles in f. The caller holds mu.
-func (p *Pool) mapped(n *Member, f *Facts, now time.Time) admin.MappedMember {
+// mapped returns a member's entry in the pool map, with the roles in f. The caller holds Registry.mu.
+func (mw *MapWriter) mapped(n *Member, f *Facts, now time.Time) admin.MappedMember {
 	urls := n.listed()
 	m := f.Mapped(urls.Admin)
 	m.Find = urls.Find
 	m.HeldUntil = wait.Rebase(m.HeldUntil, now)
 	m.AwayUntil = wait.Rebase(m.AwayUntil, now)
-	m.Draining = p.requests().Drained(m.ID)
+	m.Draining = mw.cfg.Requests.Current().Drained(m.ID)
 	return m
 }
 
-// failure records the latest error of an operation, and since when it has been failing. The zero value means success.
-type failure struct {
-	err   error
-	since time.Time
-}
-
-func (f *failure) note(err error) {
-	if err == nil {
-		*f = failure{}
-		return
-	}
-	f.err, f.since = err, cmp.Or(f.since, time.Now())
-}
-
-// WriteFailures describes the members that respond to polls but fail to store the pool map or the operator settings. It
-// returns "" if there are none. It omits a member whose write failed only because the member has just gone down.
-func (p *Pool) WriteFailures(time.Time) string {
-	active, _ := p.cfg.Active()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var details []string
-	for _, n := range p.members {
-		failures := []failure{n.intentsFailure}
-		if active {
-			failures = append(failures, n.poolMap.failure)
-		}
-		for _, f := range failures {
-			if f.err != nil && n.up() && n.poll.lastStart.Sub(f.since) > contactSlack {
-				details = append(details, fmt.Sprintf("%s: %v", n.Admin, f.err))
-			}
+// noteMapped records that a pool map which lists the given members has been sent to the indexers.
+func (mw *MapWriter) noteMapped(members []Seen) {
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
+	for _, m := range members {
+		if n := mw.registry.byID(m.ID()); n != nil && m.Up {
+			n.mapWrite.startedAtLastWrite = m.Facts.Node.Started
 		}
 	}
-	return text.Some(details, 3, "; ")
+}
+
+// hasUnmappedOffChain reports whether the pool map must be written before an assignment. That is the case if both of
+// these are true:
+//
+//   - Some member has content that cannot be fetched from the publisher, such as an import or the part of a chain behind a gap.
+//   - Some member has started or restarted since the pool map was last written.
+//
+// The map tells a new owner which indexers it can copy a publisher's content from. Without the map, the new owner would
+// only fetch the chain from the publisher, and would miss that content.
+func (mw *MapWriter) hasUnmappedOffChain() bool {
+	mw.registry.mu.Lock()
+	defer mw.registry.mu.Unlock()
+	unmapped := func(n *Member) bool { return n.up() && !n.mapWrite.startedAtLastWrite.Equal(n.facts.Node.Started) }
+	hasOffChain := func(n *Member) bool {
+		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain || r.Gaps > 0 })
+	}
+	return slices.ContainsFunc(mw.registry.members, unmapped) && slices.ContainsFunc(mw.registry.members, hasOffChain)
 }

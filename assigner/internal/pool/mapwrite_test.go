@@ -57,7 +57,7 @@ func TestMapOfALargePool(t *testing.T) {
 
 	p := newPool()
 	p.cfg.Active = func() (bool, <-chan struct{}) { return true, nil }
-	p.cfg.CallTimeout, p.mapMerged = time.Minute, true
+	p.cfg.CallTimeout, p.MapReader.mapMerged = time.Minute, true
 	for n := range indexers {
 		m, url := newMember(time.Now()), fmt.Sprint(srv.URL, "/", n)
 		m.PoolMember, m.facts = admin.PoolMember{Find: url, Ingest: url, Admin: url}, &Facts{ID: peer.ID(hash("indexer", n))}
@@ -66,10 +66,10 @@ func TestMapOfALargePool(t *testing.T) {
 		if m.indexer, err = Connect(m.PoolMember, srv.Client(), ""); err != nil {
 			t.Fatal(err)
 		}
-		p.members = append(p.members, m)
+		p.Registry.members = append(p.Registry.members, m)
 	}
 	began := time.Now()
-	sent, _ := p.distributeMap(t.Context(), nil)
+	sent, _ := p.MapWriter.distributeMap(t.Context(), nil)
 	t.Logf("one write sends %.1f MiB in %v", float64(sent)/(1<<20), time.Since(began))
 	if limit := 2<<20 + 1000*publishers; sent > limit || len(bodies) != indexers {
 		t.Errorf("sent %d bytes to %d indexers, want at most %d bytes to %d", sent, len(bodies), limit, indexers)
@@ -93,7 +93,7 @@ func TestMapOfALargePool(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Logf("the packed map takes %.1f MiB, and %v to read", float64(len(b))/(1<<20), time.Since(began))
-		if !reflect.DeepEqual(whole.Members, p.Map(time.Now()).Members) {
+		if !reflect.DeepEqual(whole.Members, nextMap(p, time.Now()).Members) {
 			t.Error("the map that the next assigner reads differs from the pool")
 		}
 	}

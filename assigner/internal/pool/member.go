@@ -1,14 +1,17 @@
 package pool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -19,11 +22,13 @@ import (
 // All daemons of a pool may start together, and an indexer may have to recover its store first.
 const joinTime = time.Minute
 
-// Member holds the pool's knowledge of one indexer, and the steps in progress on that indexer. The pool's mutex guards
-// all fields except the channels and the fields named pool and url.
+// Member holds the pool's knowledge of one indexer, and the steps in progress on that indexer. The pool's lock guards
+// all fields except the channels and the fields named mu, send and url.
 type Member struct {
 	admin.PoolMember
-	pool       *Pool
+	mu   *sync.Mutex                                                         // Registry.mu
+	send func(ctx context.Context, ingest string, an message.Announce) error // Config.Announce
+
 	url        string // immutable copy of Admin
 	indexer    Client
 	since      time.Time       // when it joined the pool
@@ -41,16 +46,17 @@ type Member struct {
 	movedID     peer.ID
 	crashes     crashes
 	writeOutage writeOutage
-	leaving     Leaving
 	growth      growth
 
-	poll    pollProgress
-	steps   stepProgress
-	poolMap mapProgress
-	history history
-
-	intents        intentsReplica
-	intentsFailure failure
+	// Each of these fields is maintained by the component that its comment names.
+	history        memberHistory    // History
+	mapRead        mapReadProgress  // MapReader
+	intents        intentsReplica   // Replicator
+	intentsFailure failure          // Replicator
+	mapWrite       mapWriteProgress // MapWriter
+	steps          stepProgress     // Executor
+	leaving        Leaving          // Planner
+	poll           pollProgress     // Poller
 }
 
 func newMember(now time.Time) *Member {
@@ -67,7 +73,7 @@ func newMember(now time.Time) *Member {
 // forget resets n to the state of a member that was never polled. The results of steps that are still running will be
 // ignored.
 func (n *Member) forget() {
-	n.facts, n.fromMap, n.poolMap.oldUnread, n.growth = nil, false, false, growth{}
+	n.facts, n.fromMap, n.mapRead.oldUnread, n.growth = nil, false, false, growth{}
 	n.steps.underway = make(map[peer.ID]*Underway)
 	n.steps.refused = make(map[peer.ID]*refusal)
 	n.steps.spent = make(map[peer.ID]struct{})
@@ -234,3 +240,17 @@ func stateAfter(err error) State {
 
 // isDuplicate reports whether the last poll of n reached an indexer that is already in the pool as another member.
 func (n *Member) isDuplicate() bool { return errors.Is(n.poll.err, errDuplicate) }
+
+// failure records the latest error of an operation, and since when it has been failing. The zero value means success.
+type failure struct {
+	err   error
+	since time.Time
+}
+
+func (f *failure) note(err error) {
+	if err == nil {
+		*f = failure{}
+		return
+	}
+	f.err, f.since = err, cmp.Or(f.since, time.Now())
+}

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -22,6 +20,21 @@ const (
 	// be detected only after the call timeout.
 	slowPoll = time.Second
 )
+
+// Poller polls the members, stores the reported Facts in them, and tells the other components what each poll has shown. No other
+// component calls it. Its state for each member is Member.poll.
+type Poller struct {
+	cfg        *Config
+	reader     *factsReader
+	registry   *Registry
+	history    *History
+	freshness  *Freshness
+	lost       *LostMembers
+	mapReader  *MapReader
+	replicator *Replicator
+	executor   *Executor
+	planner    *Planner
+}
 
 // pollProgress tracks the polls of one member. At most one of them is in progress at a time.
 type pollProgress struct {
@@ -71,29 +84,29 @@ func (p *pollProgress) finish(seq uint64, err error, now time.Time) {
 }
 
 // pollLoop polls n once per poll interval and after steps, with backoff while the polls fail.
-func (p *Pool) pollLoop(ctx context.Context, n *Member) {
+func (p *Poller) pollLoop(ctx context.Context, n *Member) {
 	for ctx.Err() == nil {
-		wait.Or(ctx, p.poll(ctx, n), n.poll.wake)
+		wait.Or(ctx, p.Poll(ctx, n), n.poll.wake)
 	}
 }
 
 // PollNow polls the member with the given admin URL, and waits for the result for at most slowPoll. It does nothing if there is no
 // such member, or if the member's current poll is already slow.
-func (p *Pool) PollNow(ctx context.Context, adminURL string) {
-	p.mu.Lock()
-	i := slices.IndexFunc(p.members, func(n *Member) bool { return !n.lostDisk && text.Host(n.Admin) == text.Host(adminURL) })
-	if i < 0 || !p.members[i].started || p.members[i].poll.slow(time.Now()) {
-		p.mu.Unlock()
+func (p *Poller) PollNow(ctx context.Context, adminURL string) {
+	p.registry.mu.Lock()
+	i := slices.IndexFunc(p.registry.members, func(n *Member) bool { return !n.lostDisk && text.Host(n.Admin) == text.Host(adminURL) })
+	if i < 0 || !p.registry.members[i].started || p.registry.members[i].poll.slow(time.Now()) {
+		p.registry.mu.Unlock()
 		return
 	}
-	n := p.members[i]
+	n := p.registry.members[i]
 	next := n.poll.count + 1
 	wait.Wake(n.poll.wake)
-	p.mu.Unlock()
+	p.registry.mu.Unlock()
 
 	finished := func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
+		p.registry.mu.Lock()
+		defer p.registry.mu.Unlock()
 		return n.poll.finished(next)
 	}
 	ctx, cancel := context.WithTimeout(ctx, slowPoll)
@@ -102,11 +115,11 @@ func (p *Pool) PollNow(ctx context.Context, adminURL string) {
 	}
 }
 
-// poll polls n once, and returns the time until the next poll.
-func (p *Pool) poll(ctx context.Context, n *Member) time.Duration {
+// Poll polls n once, and returns the time until the next poll.
+func (p *Poller) Poll(ctx context.Context, n *Member) time.Duration {
 	started := time.Now()
-	seq, ix, old, mapped := p.startPoll(n, started)
-	f, err := p.read(ctx, ix, old)
+	seq, ix, old, mapped := p.StartPoll(n, started)
+	f, err := p.reader.read(ctx, ix, old)
 	if ctx.Err() != nil {
 		return 0
 	}
@@ -114,84 +127,79 @@ func (p *Pool) poll(ctx context.Context, n *Member) time.Duration {
 		p.readShared(ctx, n, ix, old, f, mapped)
 	}
 	if err == nil && !f.Plain && f.Node.Replicas > 1 {
-		p.announceReleases(ctx, ix, f.ID)
+		p.executor.announceReleases(ctx, ix, f.ID)
 	}
 	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
 		p.readBranches(ctx, w, old, f)
 	}
 	now := time.Now()
 	p.cfg.Metrics.pollSeconds.Observe(now.Sub(started).Seconds())
-	return p.finishPoll(n, seq, f, err, now)
+	return p.FinishPoll(n, seq, f, err, now)
 }
 
 // readShared reads the data that assigners store at member n: the operator settings and the pool map. It takes the same
 // arguments as readMap.
-func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
+func (p *Poller) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
 	if f.Plain {
-		p.noteNoIntentStore(n)
+		p.replicator.NoteNoIntentStore(n)
 		return
 	}
-	if errors.Is(p.exchange(ctx, n), errForeignIntents) {
-		p.ignoreMap(n)
+	if errors.Is(p.replicator.exchange(ctx, n), errForeignIntents) {
+		p.mapReader.ignoreMap(n)
 		return
 	}
 	if old == nil {
-		p.cancelGiveUp(n, f.ID)
+		p.lost.cancelGiveUp(n, f.ID)
 	}
-	p.readMap(ctx, n, ix, old, f, oldMapUnread)
+	p.mapReader.readMap(ctx, n, ix, old, f, oldMapUnread)
 }
 
-// startPoll records the start of a poll of member n. It returns:
+// StartPoll records the start of a poll of member n. It returns:
 //
 //   - the poll's sequence number,
 //   - the member's client,
 //   - the result of the previous poll, or nil, and
 //   - whether the member may store a pool map that has not been read yet.
-func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *Facts, mapped bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *Poller) StartPoll(n *Member, now time.Time) (seq uint64, ix Client, old *Facts, mapped bool) {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
 	n.poll.count++
 	n.poll.start = now
 	if n.fromMap {
-		return n.poll.count, n.indexer, nil, n.poolMap.oldUnread
+		return n.poll.count, n.indexer, nil, n.mapRead.oldUnread
 	}
-	return n.poll.count, n.indexer, n.facts, n.poolMap.oldUnread
+	return n.poll.count, n.indexer, n.facts, n.mapRead.oldUnread
 }
 
-// finishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
+// FinishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
 // left the pool during the poll. The pool may have replaced that member with a placeholder for its content, and
 // recording the result would remove the placeholder.
-func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *Poller) FinishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
 	if n.membership.Err() != nil {
 		return p.cfg.PollInterval
 	}
-	defer p.recordEvents(n, now)
+	defer p.history.recordEvents(n, now)
 	if err == nil {
 		err = p.claimID(n, f, now)
 	}
 	wasUp := n.up()
-	if err == nil && n.history.outage != "" {
-		n.history.outage = ""
-		downtime := now.Sub(n.poll.failingSince).Round(time.Second)
-		n.history.pending = append(n.history.pending, fmt.Sprintf("%s is responding again after %v", n.Admin, downtime))
+	if err == nil {
+		p.history.noteRecovery(n, now)
 	}
 	if err == nil && n.facts != nil && !n.fromMap && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
-		p.noteRestart(n, now)
-	}
-	if err == nil && n.poll.start.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
-		p.refresh(n.poll.start) // no poll succeeded for a long time: the assigner was suspended or cut off
+		p.history.noteRestart(n, now)
 	}
 	if err == nil {
-		p.lastRead = now
+		p.freshness.notePolled(n.poll.start, now)
 	}
 	n.poll.finish(seq, err, now)
 	if err != nil {
 		if n.poll.failures == 1 {
-			wait.Wake(p.replan)
+			p.registry.requestPlan()
 		}
-		p.noteOutage(n, now)
+		p.history.noteOutage(n, now)
 		p.cfg.Metrics.pollFailures.Inc()
 		return wait.Backoff(n.poll.failures, p.cfg.PollInterval, max(p.cfg.PollInterval, maxPollBackoff))
 	}
@@ -200,31 +208,23 @@ func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.T
 	}
 	n.movedID = ""
 	if p.updateFacts(n, seq, f, now) || !wasUp {
-		p.changeCount++
-		wait.Wake(p.replan)
+		p.registry.noteChange()
 	}
 	return p.cfg.PollInterval
 }
 
-// allPolled reports whether every member has been polled at least once, successfully or not.
-func (p *Pool) allPolled() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.poll.finishedOnce() })
-}
-
 // updateFacts stores f, the result of a poll of member n, and resolves the member's steps in progress. It reports
-// whether the next plan may differ from the previous plan. The caller holds mu.
-func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool {
+// whether the next plan may differ from the previous plan. The caller holds Registry.mu.
+func (p *Poller) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool {
 	old := n.facts
 	if old != nil && old.ID != f.ID {
 		p.cfg.Logger.Warn("indexer has a new identity", "indexer", f.ID, "was", old.ID, "url", n.Admin)
-		if p.requests().Drained(old.ID) {
+		if p.cfg.Requests.Current().Drained(old.ID) {
 			p.cfg.Logger.Warn("the drain of the old identity does not apply to the new one; to retire the indexer, drain it again",
 				"indexer", f.ID, "was", old.ID, "url", n.Admin)
 		}
 		n.forget()
-		p.addLostMember(old, now)
+		p.lost.add(old, now)
 		old = nil
 	}
 	known := new(roleSet)
@@ -235,7 +235,7 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 		if f.Role(id) != nil && (n.fromMap || !n.has(id)) {
 			// Send n the publisher's stored announce. Do this even if the pool map already showed that n has the
 			// publisher, because an announce that arrived before the map was read has not been sent to n.
-			p.notifyAssigned(n, id)
+			p.registry.notifyAssigned(n, id)
 		}
 	}
 	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)
@@ -246,26 +246,19 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	}
 	n.facts, n.fromMap = f, false
 	if restarted {
-		p.trackRestoreLoss(n, old, f, now)
+		p.lost.trackRestoreLoss(n, old, f, now)
 	}
 	n.writeOutage.observe(f.Node.Unwritable, now)
 	n.growth.add(now, f.Node.StoredBytes)
-	resolved := p.resolveSteps(n, seq)
+	resolved := p.executor.resolveSteps(n, seq)
 	return resolved || old == nil || !old.Same(f)
-}
-
-// notifyAssigned calls Config.OnAssigned, unless member n has left the pool.
-func (p *Pool) notifyAssigned(n *Member, publisher peer.ID) {
-	if n.membership.Err() == nil {
-		p.cfg.OnAssigned(n, publisher)
-	}
 }
 
 // claimID ensures that no two members have the same peer ID, after a poll of member n returned f. If another member has
 // the ID and is up, claimID returns errDuplicate. If the other member is down, the indexer has moved to a new URL, and
 // n takes over the ID.
-func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
-	for _, other := range p.members {
+func (p *Poller) claimID(n *Member, f *Facts, now time.Time) error {
+	for _, other := range p.registry.members {
 		if other == n || other.facts == nil || other.facts.ID != f.ID {
 			continue
 		}
@@ -273,10 +266,10 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 			return fmt.Errorf("indexer %s is already in the pool, at %s: %w", f.ID, other.Admin, errDuplicate)
 		}
 		if !other.fromMap {
-			p.trackRestoreLoss(other, other.facts, f, now)
+			p.lost.trackRestoreLoss(other, other.facts, f, now)
 		}
 		if other.lostDisk { // the indexer was not lost after all; it has a new address
-			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
+			p.registry.remove(other)
 			continue
 		}
 		other.forget()

@@ -34,10 +34,10 @@ func TestPoolDoesNotWaitForOldAddress(t *testing.T) {
 	now := time.Now()
 	old, at := newMember(now), newMember(now)
 	p := newPool()
-	p.members = []*Member{old, at}
+	p.Registry.members = []*Member{old, at}
 	id := peer.ID("moved")
 	old.facts, old.poll.err = &Facts{ID: id}, errors.New("connection refused")
-	if err := p.claimID(at, &Facts{ID: id}, time.Now()); err != nil {
+	if err := p.Poller.claimID(at, &Facts{ID: id}, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if old.facts != nil || old.awaited(now, p.cfg.Grace) {
@@ -53,9 +53,9 @@ func TestFindIgnoresURLScheme(t *testing.T) {
 	p := newPool()
 	m := newMember(time.Now())
 	m.Admin = "https://ams-1:3002"
-	p.members = []*Member{m}
+	p.Registry.members = []*Member{m}
 	for url, want := range map[string]bool{"https://ams-1:3002": true, "http://ams-1:3002": true, "http://ams-1:3003": false, "": false} {
-		if _, found := p.Find(url, ""); found != want {
+		if _, found := p.Registry.Find(url, ""); found != want {
 			t.Errorf("%q: found %v, want %v", url, found, want)
 		}
 	}
@@ -65,21 +65,20 @@ func TestFindIgnoresURLScheme(t *testing.T) {
 // number of lost indexers. If it forgets one, it must report itself as incomplete, so that frontends do not report that indexer's
 // content as absent.
 func TestPoolReportsForgottenLostIndexers(t *testing.T) {
-	const many = 200
+	const many = maxLostRoles / (lostMemberCost + 1)
 	p := newPool()
-	p.lostRoleLimit = many * (lostMemberCost + 1)
 	lose := func(i int) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
+		p.Registry.mu.Lock()
+		defer p.Registry.mu.Unlock()
 		f := &Facts{ID: peer.ID(fmt.Sprint("indexer ", i))}
 		f.SetRoles([]admin.PublisherRole{{Publisher: peer.ID(fmt.Sprint("publisher ", i)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
-		p.addLostMember(f, time.Now())
+		p.Lost.add(f, time.Now())
 	}
 	for i := range many {
 		lose(i)
 	}
-	p.noteNoIntentStore(p.members[0]) // simulates a successful poll, which Complete requires
-	if n := len(p.Members(time.Now())); n != many || !p.Complete() {
+	p.Replicator.NoteNoIntentStore(p.Registry.members[0]) // simulates a successful poll, which Complete requires
+	if n := len(p.Registry.Members(time.Now())); n != many || !p.Complete() {
 		t.Errorf("%d of %d are missed, complete: %v", n, many, p.Complete())
 	}
 	if lose(many); p.Complete() {
@@ -92,12 +91,12 @@ func TestPollThatEndsAfterARemovalDoesNotDropTheLostMember(t *testing.T) {
 	p.SetMembers([]Connected{{PoolMember: admin.PoolMember{Admin: "http://a"}}}, now)
 	f := &Facts{ID: "indexer"}
 	f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
-	p.Learn("http://a", f, nil, now)
-	n := p.At("http://a")
-	seq, _, _, _ := p.startPoll(n, now)
+	recordPoll(p, "http://a", f, nil, now)
+	n := p.Registry.At("http://a")
+	seq, _, _, _ := p.Poller.StartPoll(n, now)
 	p.SetMembers(nil, now)
-	p.finishPoll(n, seq, f, nil, now)
-	if m, _ := p.Find("", f.ID); !m.LostDisk {
+	p.Poller.FinishPoll(n, seq, f, nil, now)
+	if m, _ := p.Registry.Find("", f.ID); !m.LostDisk {
 		t.Error("the pool has forgotten content that no member has")
 	}
 }

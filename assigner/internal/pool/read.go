@@ -33,25 +33,30 @@ const refreshPerPublisher = 2 * time.Millisecond
 // could add roles with each delta.
 const maxAccumulatedRoles = 1 << 18
 
+// factsReader makes the calls that fetch an indexer's Facts. It has no state, and does not use the pool's lock.
+type factsReader struct {
+	cfg *Config
+}
+
 // read fetches an indexer's state, with one call timeout for all requests. It reuses data that is still current from
 // the previous poll's result, which may be nil. Errors are wrapped by WithCause.
-func (p *Pool) read(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
+func (rd *factsReader) read(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
+	ctx, cancel := context.WithTimeout(ctx, rd.cfg.CallTimeout)
 	defer cancel()
-	f, err := p.readFacts(ctx, ix, old)
+	f, err := rd.readFacts(ctx, ix, old)
 	if errors.Is(err, admin.ErrNotAllowed) || errors.Is(err, admin.ErrForbidden) {
 		err = fmt.Errorf("%w: %w", admin.ErrUnauthorized, err) // the indexer rejected the assigner's access, not a publisher
 	}
 	return f, WithCause(err)
 }
 
-func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
+func (rd *factsReader) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	f := new(Facts)
 	began := time.Now()
 	node, err := ix.Node(ctx)
 	switch {
 	case isUnsupported(err):
-		return p.readPlain(ctx, ix, old)
+		return rd.readPlain(ctx, ix, old)
 	case err != nil:
 		return nil, fmt.Errorf("read status: %w", err)
 	}
@@ -67,10 +72,10 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	if old != nil && old.ID != f.ID {
 		old = nil
 	}
-	err = p.readRoles(ctx, ix, old, f)
+	err = rd.readRoles(ctx, ix, old, f)
 	switch {
 	case isUnsupported(err):
-		return p.readPlain(ctx, ix, old)
+		return rd.readPlain(ctx, ix, old)
 	case err != nil:
 		return nil, fmt.Errorf("read roles: %w", err)
 	}
@@ -78,7 +83,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 }
 
 // readRoles sets the roles in f, and what belongs to them. old is the result of the previous poll of the same indexer, or nil.
-func (p *Pool) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
+func (rd *factsReader) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
 	roles, err := requestRoles(ctx, ix, old, f)
 	switch {
 	case err != nil:
@@ -98,7 +103,7 @@ func (p *Pool) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
 	if roles.Since != "" && f.version == old.version && f.Frozen == old.Frozen && !old.preferredStale {
 		f.Preferred = old.Preferred
 	} else {
-		p.readPreferred(ctx, ix, f)
+		rd.readPreferred(ctx, ix, f)
 	}
 	return nil
 }
@@ -126,7 +131,7 @@ func requestRoles(ctx context.Context, ix Client, old, f *Facts) (*admin.Roles, 
 }
 
 // readPlain fetches the state of an indexer without the roles API.
-func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
+func (rd *factsReader) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	st, err := ix.Status(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read status: %w", err)
@@ -143,11 +148,11 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	}
 	f := PlainFacts(st, assigned)
 	if old == nil || old.ID != f.ID || time.Since(old.checkpointsAt) >= checkpointsPauseFactor*old.checkpointsTook {
-		p.readCheckpoints(ctx, ix, f)
+		rd.readCheckpoints(ctx, ix, f)
 	} else {
 		f.keepCheckpoints(old)
 	}
-	p.readPreferred(ctx, ix, f)
+	rd.readPreferred(ctx, ix, f)
 	return f, nil
 }
 
@@ -163,12 +168,12 @@ func (f *Facts) keepCheckpoints(old *Facts) {
 
 // readCheckpoints fetches the progress of each publisher from an indexer without the roles API. If the request fails,
 // the progress remains unknown.
-func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
+func (rd *factsReader) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 	began := time.Now()
 	infos, err := ix.Providers(ctx)
 	f.checkpointsAt, f.checkpointsTook = began, time.Since(began)
 	if err != nil {
-		p.cfg.Logger.Debug("cannot read an indexer's providers; drains wait until the providers can be read", "indexer", f.ID, "err", err)
+		rd.cfg.Logger.Debug("cannot read an indexer's providers; drains wait until the providers can be read", "indexer", f.ID, "err", err)
 		return
 	}
 	for n := range f.Roles {
@@ -203,15 +208,15 @@ func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 
 // readPreferred fetches the publishers for which the indexer already has content. The planner uses them only as a
 // preference, so a failure does not fail the poll.
-func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
+func (rd *factsReader) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	if f.Frozen {
 		return
 	}
 	preferred, err := ix.Preferred(ctx)
 	if err != nil {
 		f.preferredStale = true
-		p.cfg.Metrics.preferredFailures.Inc()
-		p.cfg.Logger.Debug("cannot read an indexer's preferred publishers", "indexer", f.ID, "err", err)
+		rd.cfg.Metrics.preferredFailures.Inc()
+		rd.cfg.Logger.Debug("cannot read an indexer's preferred publishers", "indexer", f.ID, "err", err)
 	}
 	f.Preferred = slices.Sorted(slices.Values(preferred))
 }

@@ -76,7 +76,7 @@ func TestRefusalNamesItsCause(t *testing.T) {
 		if strings.Contains(want, "viewer rights") {
 			err = WithCause(ix.Freeze(t.Context()))
 		} else {
-			_, err = newPool().read(t.Context(), ix, nil)
+			_, err = newPool().Poller.reader.read(t.Context(), ix, nil)
 		}
 		if err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("got %v, want %s", err, want)
@@ -102,7 +102,7 @@ func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 	}
 	infos := []find.ProviderInfo{info("a", "p", "2"), info("b", "p", "1"), info("c", "behind", "1"), info("d", "failed", "1"), info("e", "elsewhere", "1")}
 	infos[2].Lag, infos[3].LastError = 3, "no entries"
-	newPool().readCheckpoints(t.Context(), listing{infos: infos}, f)
+	newPool().Poller.reader.readCheckpoints(t.Context(), listing{infos: infos}, f)
 	for _, h := range f.Held(time.Now()) {
 		if h.Current != (h.Publisher == "p") || h.Unsure == (h.Publisher == "empty") {
 			t.Errorf("%s: %+v", string(h.Publisher), h)

@@ -34,11 +34,11 @@ func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, require
 // isLastReportSufficient reports whether the other members have all confirmed content that a departed indexer's last report omits. A
 // replicated pool confirms such content only once a second indexer has it (see holdings.Confirmed), so that is the case unless a second
 // indexer is absent too. An entry of a pool map is older, and suffices under the conditions in unreplicated.go.
-func (p *Pool) isLastReportSufficient(others []Seen, departed *Facts) bool {
+func (l *LostMembers) isLastReportSufficient(others []Seen, departed *Facts) bool {
 	if slices.ContainsFunc(others, func(m Seen) bool { return !m.Up }) {
 		return false
 	}
-	return canWatch(departed) || departed.mappedReplicas > 1 && p.cfg.Requests.Value(unreplicatedKey(departed.ID)) == ""
+	return canWatch(departed) || departed.mappedReplicas > 1 && l.cfg.Requests.Value(unreplicatedKey(departed.ID)) == ""
 }
 
 // onlyRangesOfHolder omits the progress of a holder, and returns other roles unchanged. The checkpoint of a holder passes advertisements at

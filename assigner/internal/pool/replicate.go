@@ -2,18 +2,15 @@ package pool
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
-
-// This file replicates the operator settings (intents) between assigners, by storing a copy at each member. On every
-// poll, an assigner merges the member's copy into its own, and sends the member the entries that the member is missing.
-// Passive assigners do this too. An operator's command triggers the same exchange with all members, before and after it
-// changes the settings.
 
 // stragglerWait is how long Replicate waits for the remaining members after the first member has responded.
 const stragglerWait = time.Second
@@ -23,6 +20,28 @@ var (
 	errForeignIntents = errors.New("the indexer stores the operators' requests (intents) of another pool: " +
 		"remove it from one of the two pools")
 )
+
+// Replicator replicates the operator settings (intents) between assigners, by storing a copy at each member. On every
+// poll, an assigner merges the member's copy into its own, and sends the member the entries that the member is missing.
+// Passive assigners do this too. An operator's command triggers the same exchange with all members, before and after it
+// changes the settings.
+type Replicator struct {
+	cfg       *Config
+	registry  *Registry
+	mapReader *MapReader
+	// name identifies this process to the members.
+	name string
+	// identified ensures that the pool's identity is created at most once.
+	identified sync.Once
+
+	// Registry.mu guards the fields below.
+	departed   []*Member // the members that left most recently
+	departedAt time.Time
+}
+
+func newReplicator(cfg *Config, registry *Registry, mapReader *MapReader) *Replicator {
+	return &Replicator{cfg: cfg, registry: registry, mapReader: mapReader, name: rand.Text()}
+}
 
 // intentsReplica is what the pool knows about a member's copy of the operator settings.
 type intentsReplica struct {
@@ -34,23 +53,23 @@ type intentsReplica struct {
 
 // exchange synchronizes the operator settings with member n, by merging in both directions. It returns nil if n has
 // stored all settings.
-func (p *Pool) exchange(ctx context.Context, n *Member) error {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
+func (rep *Replicator) exchange(ctx context.Context, n *Member) error {
+	ctx, cancel := context.WithTimeout(ctx, rep.cfg.CallTimeout)
 	defer cancel()
-	p.mu.Lock()
+	rep.registry.mu.Lock()
 	r := n.intents
 	keeper, ok := n.indexer.(poolstate.Keeper)
-	p.mu.Unlock()
+	rep.registry.mu.Unlock()
 	if ok {
-		r.err = p.exchangeWith(ctx, n, keeper, &r)
+		r.err = rep.exchangeWith(ctx, n, keeper, &r)
 	} else {
 		r.readAt, r.err = time.Now(), errNoIntentStore
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return r.err // the caller canceled, so do not record a failure of the member
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	rep.registry.mu.Lock()
+	defer rep.registry.mu.Unlock()
 	if !r.readAt.Before(n.intents.readAt) {
 		n.intents = r
 	}
@@ -60,23 +79,23 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 		n.intentsFailure.note(r.err)
 	}
 	if n.intentsFailure.err != nil {
-		p.cfg.Metrics.mapFailures.Inc()
+		rep.cfg.Metrics.mapFailures.Inc()
 	}
 	return r.err
 }
 
-// noteNoIntentStore records a successful poll of a member that cannot store operator settings.
-func (p *Pool) noteNoIntentStore(n *Member) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// NoteNoIntentStore records a successful poll of a member that cannot store operator settings.
+func (rep *Replicator) NoteNoIntentStore(n *Member) {
+	rep.registry.mu.Lock()
+	defer rep.registry.mu.Unlock()
 	n.intents = intentsReplica{readAt: time.Now(), err: errNoIntentStore}
 }
 
-// exchangeWith makes the network calls for Pool.exchange, and records their results in r.
-func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Keeper, r *intentsReplica) error {
+// exchangeWith makes the network calls for Replicator.exchange, and records their results in r.
+func (rep *Replicator) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Keeper, r *intentsReplica) error {
 	began := time.Now()
-	own, digest := p.cfg.Requests.Entries()
-	stored, err := keeper.PollState(ctx, poolstate.Poll{Assigner: p.name, Have: []string{digest, r.digest}})
+	own, digest := rep.cfg.Requests.Entries()
+	stored, err := keeper.PollState(ctx, poolstate.Poll{Assigner: rep.name, Have: []string{digest, r.digest}})
 	if isUnsupported(err) {
 		*r = intentsReplica{readAt: began}
 		return errNoIntentStore
@@ -90,24 +109,24 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 		r.entries, r.digest = own, digest
 	case r.digest:
 	default:
-		accept, err := p.shouldMerge(n, stored)
+		accept, err := rep.shouldMerge(n, stored)
 		if err != nil {
 			return err
 		}
 		if !accept {
-			p.cfg.Logger.Warn("indexer comes from another pool; replacing the operators' requests that it stores with those "+
+			rep.cfg.Logger.Warn("indexer comes from another pool; replacing the operators' requests that it stores with those "+
 				"of this pool", "url", n.url)
-			p.ignoreMap(n)
+			rep.mapReader.ignoreMap(n)
 			update.Replace, stored.Entries, stored.Digest = stored.Digest, nil, ""
 		}
-		if err := p.cfg.Requests.Merge(stored.Entries); err != nil {
+		if err := rep.cfg.Requests.Merge(stored.Entries); err != nil {
 			return err
 		}
 		r.entries, r.digest = stored.Entries, stored.Digest
 	}
 	r.readAt = began
 
-	own, digest = p.cfg.Requests.Entries()
+	own, digest = rep.cfg.Requests.Entries()
 	if digest == r.digest {
 		return nil
 	}
@@ -128,27 +147,34 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 // There is one exception, because the two assigners of one pool can end up with different identities. An assigner
 // creates a new identity if it has lost its disk and finds only empty indexers. Settings with a different identity are
 // therefore merged if another assigner is still using them, and n has been a member since this assigner started.
-func (p *Pool) shouldMerge(n *Member, stored poolstate.Copy) (bool, error) {
-	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
+func (rep *Replicator) shouldMerge(n *Member, stored poolstate.Copy) (bool, error) {
+	if own, _ := rep.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
 	}
-	inUse := stored.UnusedSeconds != nil && *stored.UnusedSeconds < p.staleAfter().Seconds()
+	inUse := stored.UnusedSeconds != nil && *stored.UnusedSeconds < rep.cfg.staleAfter().Seconds()
 	if inUse && n.initial && *stored.UnusedSeconds < time.Since(n.since).Seconds() {
 		return true, nil
 	}
-	if active, _ := p.cfg.Active(); inUse || !active {
+	if active, _ := rep.cfg.Active(); inUse || !active {
 		return false, errForeignIntents
 	}
 	return false, nil
 }
 
+// noteDeparted records the members that have just left the pool, if there are any. The caller holds Registry.mu.
+func (rep *Replicator) noteDeparted(members []*Member, now time.Time) {
+	if len(members) > 0 {
+		rep.departed, rep.departedAt = members, now
+	}
+}
+
 // Replicate exchanges the operator settings with all members that may respond, and returns how many members have stored
 // all settings. It includes members that have just left the pool, so that their copies record the removal.
-func (p *Pool) Replicate(ctx context.Context) (stored int) {
-	p.mu.Lock()
-	members := slices.Clone(p.members)
-	if time.Since(p.departedAt) < p.cfg.CallTimeout {
-		members = append(members, p.departed...)
+func (rep *Replicator) Replicate(ctx context.Context) (stored int) {
+	rep.registry.mu.Lock()
+	members := slices.Clone(rep.registry.members)
+	if time.Since(rep.departedAt) < rep.cfg.CallTimeout {
+		members = append(members, rep.departed...)
 	}
 	members = slices.DeleteFunc(members, func(n *Member) bool {
 		_, ok := n.indexer.(poolstate.Keeper)
@@ -162,7 +188,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 			awaited[n] = true
 		}
 	}
-	p.mu.Unlock()
+	rep.registry.mu.Unlock()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -172,7 +198,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 	}
 	results := make(chan result, len(members))
 	for _, n := range members {
-		go func() { results <- result{n, p.exchange(ctx, n)} }()
+		go func() { results <- result{n, rep.exchange(ctx, n)} }()
 	}
 	var giveUp <-chan time.Time
 	for range members {
@@ -197,18 +223,20 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 
 // CanReplicate reports whether any member supports storing operator settings. A member that has not responded yet is
 // assumed to support it.
-func (p *Pool) CanReplicate() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.lostDisk && !errors.Is(n.intents.err, errNoIntentStore) })
+func (rep *Replicator) CanReplicate() bool {
+	rep.registry.mu.Lock()
+	defer rep.registry.mu.Unlock()
+	return slices.ContainsFunc(rep.registry.members, func(n *Member) bool {
+		return !n.lostDisk && !errors.Is(n.intents.err, errNoIntentStore)
+	})
 }
 
 // NeedsMap reports whether the pool has a Signpost indexer that is too old to store operator settings. Such an indexer
 // stores only the added members and the drains, as part of the pool map.
-func (p *Pool) NeedsMap() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool {
+func (rep *Replicator) NeedsMap() bool {
+	rep.registry.mu.Lock()
+	defer rep.registry.mu.Unlock()
+	return slices.ContainsFunc(rep.registry.members, func(n *Member) bool {
 		return n.up() && !n.facts.Plain && errors.Is(n.intents.err, errNoIntentStore)
 	})
 }
@@ -216,22 +244,23 @@ func (p *Pool) NeedsMap() bool {
 // identify creates the pool's random identity, once it is certain that no member already stores one. Saving the
 // identity also creates the intents file if it is missing. Without that file, the assigner would conclude at its next
 // start that the file was lost.
-func (p *Pool) identify(now time.Time) {
-	p.mu.Lock()
+func (rep *Replicator) identify(now time.Time) {
+	rep.registry.mu.Lock()
 	unread := func(n *Member) bool {
-		if p.cfg.Requests.Lost() && n.poolMap.oldUnread && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
+		if rep.cfg.Requests.Lost() && n.mapRead.oldUnread && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
 			return true
 		}
 		return n.intents.readAt.IsZero() && (n.up() || !n.poll.finishedOnce())
 	}
-	ready := p.unmergedMap == nil && !p.lastContact().IsZero() && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, unread)
-	p.mu.Unlock()
+	ready := !rep.mapReader.hasUnmerged() && !rep.registry.lastContact().IsZero() && rep.cfg.Absent(now) == 0 &&
+		!slices.ContainsFunc(rep.registry.members, unread)
+	rep.registry.mu.Unlock()
 	if !ready {
 		return
 	}
-	p.identified.Do(func() {
-		if err := p.cfg.Requests.Identify(); err != nil {
-			p.cfg.Logger.Warn("cannot write the intents file", "err", err)
+	rep.identified.Do(func() {
+		if err := rep.cfg.Requests.Identify(); err != nil {
+			rep.cfg.Logger.Warn("cannot write the intents file", "err", err)
 		}
 	})
 }

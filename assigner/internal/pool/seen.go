@@ -7,9 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -108,60 +106,6 @@ func (s Seen) Trouble() string {
 	return msg
 }
 
-// Members returns a snapshot of all members, in configuration order.
-func (p *Pool) Members(now time.Time) []Seen {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.snapshots(now)
-}
-
-// snapshots is like Members, but the caller must hold mu.
-func (p *Pool) snapshots(now time.Time) []Seen {
-	all := make([]Seen, len(p.members))
-	for i, n := range p.members {
-		all[i] = p.snapshot(n, now)
-	}
-	return all
-}
-
-// snapshot returns a snapshot of n. The caller holds mu.
-func (p *Pool) snapshot(n *Member, now time.Time) Seen {
-	s := Seen{
-		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), FromMap: n.fromMap,
-		Joining: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.poll.failingSince, ReadAt: n.poll.lastSuccess,
-		Steps: len(n.steps.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
-	}
-	s.New = p.discoveryLeft(n, now) > 0
-	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
-	if s.Facts != nil {
-		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
-		pinsHere := func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }
-		s.HasPinned = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, pinsHere))
-	}
-	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now) || n.unwritable())
-	switch {
-	case n.poll.err != nil:
-		s.Error = n.poll.err.Error()
-	case n.unwritable() && s.State != StateCrashing:
-		s.Error = unwritableText
-	case s.State == StateCrashing || s.State == StateLost:
-		s.Error = n.crashes.Text()
-	}
-	return s
-}
-
-// Find returns the member with this admin URL or this peer ID. It does not compare the URL's scheme.
-func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
-		if text.Host(n.listed().Admin) == text.Host(adminURL) || id != "" && n.facts != nil && n.facts.ID == id {
-			return p.snapshot(n, time.Now()), true
-		}
-	}
-	return Seen{}, false
-}
-
 // Host returns the member's display name: the host and port of its admin URL, or the peer ID of a lost member.
 func (s Seen) Host() string {
 	if s.LostDisk {
@@ -176,18 +120,4 @@ func HostOf(members []Seen, id peer.ID) string {
 		return members[i].Host()
 	}
 	return id.String()
-}
-
-// Awaits reports whether the member with this find URL keeps a publisher, and must process an advertisement at that height; see
-// holdings.MustProcess. It is the argument of adstatus.Pool.Awaiting.
-func (p *Pool) Awaits(find string, publisher peer.ID, height uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool {
-		if n.Find != find || n.facts == nil || n.facts.Plain || n.unwritable() {
-			return false
-		}
-		role := n.facts.Role(publisher)
-		return role != nil && holdings.MustProcess(role.Ranges, role.Height, height)
-	})
 }

@@ -21,7 +21,7 @@ func replanAfter(publishers int) time.Duration {
 type planInputs struct {
 	planned time.Time
 	empty   bool   // the plan had nothing to do, and nothing to wait for
-	version uint64 // Pool.Version
+	version uint64 // Registry.Version
 	outline plan.View
 	members []Seen // advances when their changes have been examined
 }
@@ -43,22 +43,22 @@ func outlineOf(v plan.View) plan.View {
 }
 
 // isSettled reports whether a new plan would be empty, like the last one. It assumes that no new publisher has been announced.
-func (p *Pool) isSettled(now time.Time) bool {
+func (p *Planner) isSettled(now time.Time) bool {
 	v, ok := p.changedView(now)
 	return ok && isEmpty(v, plan.Decide(v))
 }
 
 // changedView returns the planner's input for the publishers that have changed since the last call or plan. It reports false if a
 // complete plan is required.
-func (p *Pool) changedView(now time.Time) (v plan.View, ok bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *Planner) changedView(now time.Time) (v plan.View, ok bool) {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
 	last := &p.inputs
 	due := now.Sub(last.planned) >= replanAfter(p.last.Publishers)
-	if due || !last.empty || last.version != p.currentVersion() || p.cleaning.Load() {
+	if due || !last.empty || last.version != p.registry.currentVersion() || p.cleaning.Load() {
 		return v, false
 	}
-	members := p.snapshots(now)
+	members := p.registry.snapshots(now)
 	changed, all := Changed(last.members, members)
 	if all || 2*len(changed) > p.last.Publishers {
 		return v, false

@@ -27,15 +27,15 @@ func TestStaleRoleIgnoresClockSkew(t *testing.T) {
 			start := time.Now()
 			p, n := newPool(), newMember(start)
 			n.Admin = "http://indexer.example"
-			p.members = []*Member{n}
+			p.Registry.members = []*Member{n}
 			if test.seenBefore {
-				p.Learn(n.Admin, &Facts{ID: "indexer"}, nil, start)
+				recordPoll(p, n.Admin, &Facts{ID: "indexer"}, nil, start)
 			}
 			for _, elapsed := range []time.Duration{0, test.staleAt - time.Second, test.staleAt + time.Second} {
 				now := start.Add(elapsed)
 				f := &Facts{ID: "indexer"}
 				f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Since: start.Add(test.offset).UTC()}})
-				p.Learn(n.Admin, f, nil, now)
+				recordPoll(p, n.Admin, f, nil, now)
 				if got, want := f.Held(now)[0].Stale, elapsed > test.staleAt; got != want {
 					t.Errorf("after %v: stale is %v, want %v", elapsed, got, want)
 				}

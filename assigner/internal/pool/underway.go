@@ -95,11 +95,11 @@ func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 //
 // A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
 // still show that indexer as an owner.
-func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
+func (ex *Executor) resolveSteps(n *Member, seq uint64) bool {
 	resolved := false
 	for publisher, u := range n.steps.underway {
 		owned := n.facts.owns(publisher)
-		if owned && u.State != StepRunning && p.sourceUnread(u) {
+		if owned && u.State != StepRunning && ex.sourceUnread(u) {
 			continue
 		}
 		switch {
@@ -109,7 +109,7 @@ func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 			// execute it later, which is harmless.
 		case u.State == StepDone && seq > u.lastPoll:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
-				p.noteSpentHandoff(u.Step)
+				ex.noteSpentHandoff(u.Step)
 			}
 		default:
 			continue
@@ -122,31 +122,31 @@ func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 
 // sourceUnread reports whether the step u is a handoff that must wait for a new poll of the previous owner. That is the
 // case if the previous owner is up, but has not been polled since the handoff call returned.
-func (p *Pool) sourceUnread(u *Underway) bool {
+func (ex *Executor) sourceUnread(u *Underway) bool {
 	if u.Kind != plan.Handoff {
 		return false
 	}
-	n := p.byID(u.From)
+	n := ex.registry.byID(u.From)
 	return n != nil && n.up() && !n.facts.Plain && n.poll.lastSuccessSeq <= u.source
 }
 
 // noteSpentHandoff records that a handoff had no effect. This happens if the previous owner has no content for the
 // publisher, and so lists no provider for it. A storetheindex indexer then accepts the handoff, but does nothing. The
 // next plan uses an ordinary assignment instead, and the chain is ingested from the start.
-func (p *Pool) noteSpentHandoff(s plan.Step) {
-	p.cfg.Metrics.spentHandoffs.Inc()
-	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
+func (ex *Executor) noteSpentHandoff(s plan.Step) {
+	ex.cfg.Metrics.spentHandoffs.Inc()
+	ex.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
 		"publisher", s.Publisher, "indexer", s.Indexer, "frozen", s.From)
-	if from := p.byID(s.From); from != nil {
+	if from := ex.registry.byID(s.From); from != nil {
 		from.steps.spent[s.Publisher] = struct{}{}
 	}
 }
 
 // Steps returns the steps in progress.
-func (p *Pool) Steps() (steps []Underway) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (ex *Executor) Steps() (steps []Underway) {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
+	for _, n := range ex.registry.members {
 		for _, u := range n.steps.underway {
 			steps = append(steps, *u)
 		}
@@ -154,11 +154,19 @@ func (p *Pool) Steps() (steps []Underway) {
 	return steps
 }
 
+// Refusal records that an indexer rejected a step for a publisher. The assigner sends that indexer no further step for
+// the publisher before the time Until.
+type Refusal struct {
+	Indexer peer.ID
+	Until   time.Time
+	Why     string
+}
+
 // Refusals returns the recent rejections of steps for the publisher, if their backoff has not ended yet.
-func (p *Pool) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (ex *Executor) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
+	for _, n := range ex.registry.members {
 		if r := n.steps.refused[publisher]; r != nil && n.facts != nil && now.Before(r.until) {
 			found = append(found, Refusal{Indexer: n.facts.ID, Until: r.until, Why: r.why})
 		}

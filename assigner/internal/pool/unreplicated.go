@@ -37,36 +37,43 @@ const (
 	maxWatchedRoles = int(holdings.UnreplicatedAfter / refreshPerPublisher)
 )
 
+// ReplicationMarks sets, deletes and interprets the marks of indexers with unreplicated content. Config.Requests stores them.
+type ReplicationMarks struct {
+	cfg       *Config
+	registry  *Registry
+	mapReader *MapReader
+}
+
 func unreplicatedKey(id peer.ID) string { return unreplicatedPrefix + id.String() }
 
 // MappedReplicas returns the value of admin.Coverage.Replicas for an indexer that is known only from a pool map. It returns 0 if
 // the pool may have reported content that only this indexer has, and for all other indexers.
-func (p *Pool) MappedReplicas(id peer.ID, now time.Time) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	n := p.byID(id)
-	if n == nil || !n.fromMap || p.unmergedMap != nil || p.cfg.Pending() || p.cfg.Absent(now) > 0 {
+func (rm *ReplicationMarks) MappedReplicas(id peer.ID, now time.Time) int {
+	rm.registry.mu.Lock()
+	defer rm.registry.mu.Unlock()
+	n := rm.registry.byID(id)
+	if n == nil || !n.fromMap || rm.mapReader.hasUnmerged() || rm.cfg.Pending() || rm.cfg.Absent(now) > 0 {
 		return 0
 	}
 	domains := make(map[holdings.Domain]bool)
-	for _, other := range p.members {
+	for _, other := range rm.registry.members {
 		failedTogether := other.fromMap && other.facts.Domain() == n.facts.Domain()
-		if !failedTogether && (!other.up() || other.poolMap.oldUnread || other.intents.err != nil) {
+		if !failedTogether && (!other.up() || other.mapRead.oldUnread || other.intents.err != nil) {
 			return 0 // it may have the only copy of the mark, or a newer map
 		}
 		domains[other.facts.Domain()] = true
 	}
 	// With two domains, the other one may have been down, so that only the intents file had the mark.
-	markLost := p.cfg.Requests.Lost() && len(domains) <= 2
-	if markLost || p.cfg.Requests.Value(unreplicatedKey(id)) != "" {
+	markLost := rm.cfg.Requests.Lost() && len(domains) <= 2
+	if markLost || rm.cfg.Requests.Value(unreplicatedKey(id)) != "" {
 		return 0
 	}
 	return n.facts.mappedReplicas
 }
 
-// recordUnreplicated keeps the marks up to date until ctx is canceled.
-func (p *Pool) recordUnreplicated(ctx context.Context) {
-	if p.cfg.Replication < 2 {
+// run keeps the marks up to date until ctx is canceled.
+func (rm *ReplicationMarks) run(ctx context.Context) {
+	if rm.cfg.Replication < 2 {
 		return
 	}
 	var watches map[peer.ID]*replicationWatch
@@ -74,18 +81,18 @@ func (p *Pool) recordUnreplicated(ctx context.Context) {
 	var failures wait.Streak
 	for range wait.Ticks(ctx, holdings.UnreplicatedEvery) {
 		now := time.Now()
-		members := p.Members(now)
+		members := rm.registry.Members(now)
 		watches = watchReplication(watches, compared, members, now)
 		compared = members
-		if active, _ := p.cfg.Active(); !active {
+		if active, _ := rm.cfg.Active(); !active {
 			continue
 		}
-		err := p.cfg.Requests.ChangeValues(unreplicatedPrefix, func(marks map[string]string) error {
+		err := rm.cfg.Requests.ChangeValues(unreplicatedPrefix, func(marks map[string]string) error {
 			updateMarks(marks, watches, members, now)
 			return nil
 		})
 		if err != nil {
-			p.cfg.Logger.Log(ctx, failures.Fail(slog.LevelWarn), "cannot record which indexers have unreplicated content", "err", err)
+			rm.cfg.Logger.Log(ctx, failures.Fail(slog.LevelWarn), "cannot record which indexers have unreplicated content", "err", err)
 		} else {
 			failures.End()
 		}

@@ -9,52 +9,49 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // plannerInput returns the input for the next plan, including the number of rebalancing moves that are allowed now. It
 // first calls Member.expire for each member, to discard unconfirmed steps and rejections that have timed out.
-func (p *Pool) plannerInput(now time.Time) plan.View {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (p *Planner) plannerInput(now time.Time) plan.View {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
+	for _, n := range p.registry.members {
 		n.steps.expire(now)
 	}
-	if p.firstPlanned.IsZero() {
-		p.firstPlanned = now
-	}
-	version := p.currentVersion()
+	p.registry.notePlanned(now)
+	version := p.registry.currentVersion()
 	v := p.viewNow(now)
 	v.Moves = p.allowedMoves(v, now)
-	p.inputs = planInputs{planned: now, version: version, outline: outlineOf(v), members: p.snapshots(now)}
+	p.inputs = planInputs{planned: now, version: version, outline: outlineOf(v), members: p.registry.snapshots(now)}
 	return v
 }
 
 // Rebalances reports whether the assigner moves publishers to balance load and to spread replicas over the zones.
-func (p *Pool) Rebalances() bool { return p.cfg.Moves > 0 && !p.requests().NoRebalance }
+func (p *Planner) Rebalances() bool { return p.cfg.Moves > 0 && !p.cfg.Requests.Current().NoRebalance }
 
-// allowedMoves returns the value of plan.View.Moves. The caller holds mu.
-func (p *Pool) allowedMoves(v plan.View, now time.Time) int {
+// allowedMoves returns the value of plan.View.Moves. The caller holds Registry.mu.
+func (p *Planner) allowedMoves(v plan.View, now time.Time) int {
 	if !p.Rebalances() || len(v.Busy) > 0 {
 		return 0
 	}
 	return int(p.moves.TokensAt(now))
 }
 
-// viewNow returns the planner's input with no rebalancing moves allowed. The caller holds mu.
-func (p *Pool) viewNow(now time.Time) plan.View {
+// viewNow returns the planner's input with no rebalancing moves allowed. The caller holds Registry.mu.
+func (p *Planner) viewNow(now time.Time) plan.View {
 	return p.viewOf(now, p.cfg.Announced(), func(f *Facts) *Facts { return f })
 }
 
 // viewOf is like viewNow, but has only the given announced publishers, and the roles that narrow keeps.
-func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
-	requests := p.requests()
+func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
+	requests := p.cfg.Requests.Current()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false
 	policy, outdated := p.cfg.Requests.Policy(), make(map[peer.ID]bool)
-	for _, n := range p.members {
+	for _, n := range p.registry.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
 			if n.awaited(now, p.cfg.Grace) { // false if n duplicates another member, or its grace period has ended
@@ -88,8 +85,6 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 	addPolicy(&v, policy, outdated)
 	return v
 }
-
-func (p *Pool) requests() intents.Requests { return p.cfg.Requests.Current() }
 
 // addPublisherRequests adds the operator settings for publishers to the view v: replica counts and pins.
 func addPublisherRequests(v *plan.View, in intents.Requests) {
@@ -146,45 +141,12 @@ const maxUnproven = 10_000
 
 // Peek returns the planner's input without changing the pool. The view allows any number of rebalancing moves, unless
 // rebalancing is disabled.
-func (p *Pool) Peek(now time.Time) plan.View {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *Planner) Peek(now time.Time) plan.View {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
 	v := p.viewNow(now)
-	if !p.requests().NoRebalance {
+	if !p.cfg.Requests.Current().NoRebalance {
 		v.Moves = -1
 	}
 	return v
-}
-
-// Clean makes subsequent plans delete surplus replicas until none remain.
-func (p *Pool) Clean() {
-	p.cleaning.Store(true)
-	wait.Wake(p.replan)
-}
-
-// addSurplus adds steps that delete surplus replicas to the plan d, if Clean was called.
-func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
-	if !p.cleaning.Load() {
-		return
-	}
-	busy := make(map[peer.ID]bool, len(d.Steps))
-	for _, s := range d.Steps {
-		busy[s.Publisher] = true
-	}
-	for _, s := range plan.VerifiedSurplus(v) {
-		if !busy[s.Publisher] {
-			d.Steps = append(d.Steps, s)
-		}
-	}
-	if len(d.Steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
-		p.cleaning.Store(false)
-	}
-}
-
-// Refusal records that an indexer rejected a step for a publisher. The assigner sends that indexer no further step for
-// the publisher before the time Until.
-type Refusal struct {
-	Indexer peer.ID
-	Until   time.Time
-	Why     string
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file has the methods that package announces calls on the pool and its members.
@@ -17,12 +16,17 @@ import (
 // ErrNotHere is returned by Announce if the publisher is not assigned to the member.
 var ErrNotHere = errors.New("the indexer does not have the publisher")
 
+// Router tells package announces which members have a publisher. It has no state of its own.
+type Router struct {
+	registry *Registry
+}
+
 // Having returns the members that should receive the publisher's announces: its owners, and the former owners that
 // still store its content.
-func (p *Pool) Having(publisher peer.ID) (found []*Member) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (rt *Router) Having(publisher peer.ID) (found []*Member) {
+	rt.registry.mu.Lock()
+	defer rt.registry.mu.Unlock()
+	for _, n := range rt.registry.members {
 		if n.has(publisher) {
 			found = append(found, n)
 		}
@@ -31,13 +35,13 @@ func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 }
 
 // Want triggers a new plan, because a publisher needs an owner.
-func (p *Pool) Want() { wait.Wake(p.replan) }
+func (rt *Router) Want() { rt.registry.requestPlan() }
 
 // OwnerURL returns the ingest URL of an owner, preferably of one that is up.
-func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
+func (rt *Router) OwnerURL(publisher peer.ID) (url string, up bool) {
+	rt.registry.mu.Lock()
+	defer rt.registry.mu.Unlock()
+	for _, n := range rt.registry.members {
 		if n.isOwner(publisher) && !up {
 			url, up = n.listed().Ingest, n.up()
 		}
@@ -47,11 +51,11 @@ func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
 
 // Unfetched returns the publishers whose owner has not fetched anything from them yet. It maps each publisher to one of
 // its addresses, or to nil if none is known. The address may come from any member, even a lost one.
-func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (rt *Router) Unfetched() map[peer.ID]multiaddr.Multiaddr {
+	rt.registry.mu.Lock()
+	defer rt.registry.mu.Unlock()
 	publishers := make(map[peer.ID]multiaddr.Multiaddr)
-	for _, n := range p.members {
+	for _, n := range rt.registry.members {
 		if !n.up() {
 			continue
 		}
@@ -62,7 +66,7 @@ func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 			}
 		}
 	}
-	for _, n := range p.members {
+	for _, n := range rt.registry.members {
 		for id := range publishers {
 			if n.facts == nil || n.facts.Role(id) == nil {
 				continue
@@ -82,15 +86,15 @@ func (n *Member) Name() string { return n.url }
 // n will ingest the announced advertisements.
 func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool, err error) {
 	publisher := an.Publisher.ID
-	n.pool.mu.Lock()
+	n.mu.Lock()
 	url, has := n.Ingest, n.has(publisher)
-	n.pool.mu.Unlock()
+	n.mu.Unlock()
 	if !has {
 		return false, ErrNotHere
 	}
-	err = WithCause(n.pool.cfg.Announce(ctx, url, an))
-	n.pool.mu.Lock()
-	defer n.pool.mu.Unlock()
+	err = WithCause(n.send(ctx, url, an))
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if errors.Is(err, message.ErrNotAllowed) {
 		n.pollSoon() // the member may no longer have the publisher
 	}
@@ -100,8 +104,8 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 // Owned returns the publishers that member n owns. The second result is false until n has been polled successfully, and while
 // it is frozen.
 func (n *Member) Owned() (publishers []peer.ID, read bool) {
-	n.pool.mu.Lock()
-	defer n.pool.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if n.facts == nil || n.fromMap || n.facts.Frozen {
 		return nil, false
 	}
@@ -116,8 +120,8 @@ func (n *Member) Owned() (publishers []peer.ID, read bool) {
 // Stuck returns the publishers whose last fetch failed and that member n will not retry. This happens only at indexers
 // without the roles API; other indexers retry automatically.
 func (n *Member) Stuck() (publishers []peer.ID) {
-	n.pool.mu.Lock()
-	defer n.pool.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if !n.up() || !n.facts.Plain || n.facts.Frozen {
 		return nil
 	}
@@ -131,9 +135,9 @@ func (n *Member) Stuck() (publishers []peer.ID) {
 
 // Poll tells n to fetch the publisher's head. If n no longer owns the publisher, Poll does nothing and returns false.
 func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) (owned bool, err error) {
-	n.pool.mu.Lock()
+	n.mu.Lock()
 	ix, owned := n.indexer, n.isOwner(publisher)
-	n.pool.mu.Unlock()
+	n.mu.Unlock()
 	if !owned {
 		return false, nil
 	}

@@ -36,7 +36,7 @@ func TestStepFailureAtSourceDoesNotImplicateTarget(t *testing.T) {
 			p := newPool()
 			source, target := newMember(now), newMember(now)
 			source.facts, target.facts = &Facts{ID: "source"}, &Facts{ID: "target"}
-			p.members = []*Member{source, target}
+			p.Registry.members = []*Member{source, target}
 			s := plan.Step{Kind: plan.Handoff, Publisher: "publisher", Indexer: "target", From: "source"}
 			target.steps.underway[s.Publisher] = &Underway{Step: s}
 			task := call{Kind: plan.Handoff, Steps: []plan.Step{s}, From: brokenSource{err: fmt.Errorf("call: %w", broken)}, Handoff: admin.Handoff{FrozenID: "source"}}
@@ -44,7 +44,7 @@ func TestStepFailureAtSourceDoesNotImplicateTarget(t *testing.T) {
 			if !errors.Is(err, broken) {
 				t.Fatalf("call: %v, want %v", err, broken)
 			}
-			p.finishCall(target, task, out, err, now)
+			p.Executor.finishCall(target, task, out, err, now)
 			if u := target.steps.underway[s.Publisher]; u != nil {
 				t.Errorf("the step is still waited for: %+v", u)
 			}

@@ -19,24 +19,24 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		p.cfg.PollInterval = 2 * time.Second
 		p.cfg.Shared = func() bool { return true }
 		p.SetMembers([]Connected{{PoolMember: admin.PoolMember{Admin: "http://a"}}}, time.Now())
-		member := p.At("http://a")
-		respond := func() { p.Learn("http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
+		member := p.Registry.At("http://a")
+		respond := func() { recordPoll(p, "http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
 		respond()
 		select {
 		case <-member.poll.wake: // discard any wake-up signal left over from the setup
 		default:
 		}
 
-		poll, _, _, _ := p.startPoll(member, time.Now())
+		poll, _, _, _ := p.Poller.StartPoll(member, time.Now())
 		time.Sleep(6 * time.Second) // the suspension
-		backoff := p.finishPoll(member, poll, nil, context.DeadlineExceeded, time.Now())
+		backoff := p.Poller.FinishPoll(member, poll, nil, context.DeadlineExceeded, time.Now())
 		go func() {
 			wait.Or(t.Context(), backoff, member.poll.wake)
 			respond()
 		}()
 
 		p.AwaitCurrent(t.Context())
-		if p.CutOff(time.Now()) {
+		if p.Freshness.CutOff(time.Now()) {
 			t.Errorf("AwaitCurrent returned before the member was read again; Complete reports %v", p.Complete())
 		}
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -14,13 +15,23 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Dispatch queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
+// Executor executes the steps of plans on the members. It batches the steps into calls (call.go), delays those that are not safe yet
+// (release.go), and tracks each step until a poll shows its outcome (underway.go). Its state for each member is Member.steps.
+type Executor struct {
+	cfg       *Config
+	registry  *Registry
+	mapWriter *MapWriter
+
+	// releases records when each Release step in the last plan was first planned. Registry.mu guards it.
+	releases map[plan.Step]time.Time
+}
+
+// enqueue queues the steps of a plan at their indexers. Steps that exceed a queue's limits are dropped, and a later
 // plan includes them again. Steps with the same kind and source are batched into one call if the indexers support that.
-func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	byID := make(map[peer.ID]*Member, len(p.members))
-	for _, n := range p.members {
+// It returns the number of rebalancing moves that it has queued. The caller holds Registry.mu.
+func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
+	byID := make(map[peer.ID]*Member, len(ex.registry.members))
+	for _, n := range ex.registry.members {
 		if n.facts != nil {
 			byID[n.facts.ID] = n
 		}
@@ -34,7 +45,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	// dispatched maps each publisher to the kind of step that this call has queued for it. A publisher gets only one
 	// step per plan, except that it can get several assignments and handoffs.
 	dispatched := make(map[peer.ID]plan.Kind)
-	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
+	for _, s := range ex.dropUnsafeReleases(steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
 		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.steps.underway) >= maxUnderway {
 			continue
@@ -58,13 +69,13 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 		dispatched[s.Publisher] = s.Kind
 		n.steps.underway[s.Publisher] = &Underway{Step: s}
 		if plan.IsMove(s.Why) {
-			p.moves.AllowN(now, 1)
+			moves++
 		}
 	}
 	for _, t := range calls {
 		byID[t.Steps[0].Indexer].steps.calls <- *t // never blocks: the channel holds at most n.steps.queued calls
 	}
-	p.noteOutcome(d, now)
+	return moves
 }
 
 // newCall returns an empty batch for steps of the same kind as s. previousOwner is used only for a handoff.
@@ -79,12 +90,61 @@ func newCall(s plan.Step, previousOwner *Member) *call {
 	return c
 }
 
+// executeCalls executes calls from n's queue until ctx is canceled.
+func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case t := <-n.steps.calls:
+			if !wait.For(ctx, ex.untilDiscovered(n, t.Steps, time.Now())) {
+				return
+			}
+			active, _ := ex.cfg.Active()
+			ix, steps := ex.startCall(n, t, active, time.Now())
+			if len(steps) == 0 {
+				continue
+			}
+			t.Steps = steps
+			if t.Kind == plan.Assign && ex.mapWriter.hasUnmappedOffChain() {
+				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedOffChain)
+			}
+			call, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
+			outcomes, err := t.Do(call, ix)
+			cancel()
+			err = WithCause(err)
+			if ctx.Err() != nil {
+				return
+			}
+			ex.finishCall(n, t, outcomes, err, time.Now())
+		}
+	}
+}
+
+// untilDiscovered returns how much longer steps at member n must be delayed, so that frontends can discover the members
+// that the steps involve. A frontend that does not query a member yet would respond "not found" for that member's content.
+//
+// The steps also involve each responding member that has one of their publishers, because n may continue from that
+// member's progress, and report it.
+func (ex *Executor) untilDiscovered(n *Member, steps []plan.Step, now time.Time) (delay time.Duration) {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
+	for _, m := range ex.registry.members {
+		left := ex.registry.discoveryLeft(m, now)
+		hasPublisher := func(s plan.Step) bool { return m.up() && m.facts.Role(s.Publisher) != nil }
+		if left > delay && (m == n || slices.ContainsFunc(steps, hasPublisher)) {
+			delay = left
+		}
+	}
+	return delay
+}
+
 // startCall returns the steps of a queued call that should still be executed. It drops the other steps, which a later
 // plan can repeat. It drops all steps if the indexer has failed since the call was queued, or if the assigner has
 // become passive.
-func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Client, steps []plan.Step) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (ex *Executor) startCall(n *Member, t call, active bool, now time.Time) (ix Client, steps []plan.Step) {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
 	good := active && n.up() && !now.Before(n.steps.backoffUntil)
 	for _, s := range t.Steps {
 		u := n.steps.underway[s.Publisher]
@@ -99,23 +159,23 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 	}
 	if len(steps) == 0 {
 		n.steps.queued--
-		wait.Wake(p.replan)
+		ex.registry.requestPlan()
 	}
 	return n.indexer, steps
 }
 
 // finishCall records the result of a call.
-func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (ex *Executor) finishCall(n *Member, t call, out []error, err error, now time.Time) {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
 	n.steps.queued--
-	wait.Wake(p.replan)
+	ex.registry.requestPlan()
 	failed := err != nil
 	var fromSource *sourceError
 	switch result := resultOf(err); {
 	case errors.As(err, &fromSource): // the handoff failed at the previous owner, so member n was not called
 	case result == notSent, result == noAnswer && t.Kind != plan.Handoff:
-		p.suspendSteps(n, err, now)
+		ex.suspendSteps(n, err, now)
 	case result != noAnswer:
 		n.steps.failures, n.steps.backoffUntil = 0, time.Time{}
 	}
@@ -125,69 +185,69 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 			serr = out[i]
 		}
 		failed = failed || serr != nil
-		p.finishStep(n, s, serr, now)
+		ex.finishStep(n, s, serr, now)
 	}
 	if n.steps.queued == 0 || failed {
 		n.pollSoon()
-		if from := p.byID(t.Handoff.FrozenID); from != nil {
+		if from := ex.registry.byID(t.Handoff.FrozenID); from != nil {
 			from.pollSoon()
 		}
 	}
 }
 
-// finishStep records the result of one step. The caller holds mu.
-func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
+// finishStep records the result of one step. The caller holds Registry.mu.
+func (ex *Executor) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	result := resultOf(err)
-	p.cfg.Metrics.step(s.Kind, result)
+	ex.cfg.Metrics.step(s.Kind, result)
 	u := n.steps.underway[s.Publisher]
 	if u == nil || u.Step != s {
 		return // the member was reset during the call, or is now a different indexer
 	}
 	u.lastPoll = n.poll.count
-	if from := p.byID(s.From); from != nil {
+	if from := ex.registry.byID(s.From); from != nil {
 		u.source = from.poll.count
 	}
 	switch result {
 	case accepted, already:
 		u.State = StepDone
 		delete(n.steps.refused, s.Publisher)
-		p.notifyAssigned(n, s.Publisher)
-		p.noteStep(s, nil)
+		ex.registry.notifyAssigned(n, s.Publisher)
+		ex.noteStep(s, nil)
 	case noAnswer:
-		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*p.cfg.CallTimeout)
+		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*ex.cfg.CallTimeout)
 		if s.Kind == plan.Handoff {
 			// The new owner may be healthy, and may only have been waiting for an unresponsive previous owner. Back off
 			// for this publisher only, not for all of the new owner's steps.
-			p.refuse(n, s, err, now)
+			ex.refuse(n, s, err, now)
 		}
-		p.noteStep(s, err)
+		ex.noteStep(s, err)
 	case notSent:
 		delete(n.steps.underway, s.Publisher)
 	case refused:
 		delete(n.steps.underway, s.Publisher)
-		p.refuse(n, s, err, now)
-		p.noteStep(s, err)
+		ex.refuse(n, s, err, now)
+		ex.noteStep(s, err)
 	}
 }
 
-func (p *Pool) noteStep(s plan.Step, err error) {
+func (ex *Executor) noteStep(s plan.Step, err error) {
 	e := events.Event{Kind: s.Kind.String(), Publisher: s.Publisher, Indexer: s.Indexer, From: s.From, Text: string(s.Why)}
 	if err != nil {
 		e.Error = err.Error()
 	}
-	p.note(e)
+	ex.cfg.Events.Add(e)
 }
 
 // refuse starts a backoff period after step s has failed. During that period, member n gets no steps for the same
 // publisher. There are two exceptions for handoffs. If the previous owner failed, the backoff applies to the previous
 // owner instead. If the previous owner had nothing to hand off, there is no backoff.
-func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
+func (ex *Executor) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if s.Kind == plan.Handoff && errors.Is(err, admin.ErrNotFound) {
-		p.noteSpentHandoff(s)
+		ex.noteSpentHandoff(s)
 		return
 	}
 	var fromSource *sourceError
-	if from := p.byID(s.From); from != nil && errors.As(err, &fromSource) {
+	if from := ex.registry.byID(s.From); from != nil && errors.As(err, &fromSource) {
 		n = from
 	}
 	r := n.steps.refused[s.Publisher]
@@ -197,20 +257,20 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	}
 	r.times++
 	r.why = err.Error()
-	r.until = now.Add(wait.Backoff(r.times, p.cfg.PollInterval, maxRefusal))
+	r.until = now.Add(wait.Backoff(r.times, ex.cfg.PollInterval, maxRefusal))
 }
 
 // suspendSteps suspends all steps for an unresponsive indexer for a backoff period. Concurrent failures increase the
 // backoff only once.
-func (p *Pool) suspendSteps(n *Member, err error, now time.Time) {
+func (ex *Executor) suspendSteps(n *Member, err error, now time.Time) {
 	if now.Before(n.steps.backoffUntil) {
 		return
 	}
 	n.steps.failures++
-	n.steps.backoffUntil = now.Add(wait.Backoff(n.steps.failures, p.cfg.PollInterval, maxStepBackoff))
+	n.steps.backoffUntil = now.Add(wait.Backoff(n.steps.failures, ex.cfg.PollInterval, maxStepBackoff))
 	level := slog.LevelDebug
 	if n.steps.failures == 1 {
 		level = slog.LevelWarn
 	}
-	p.cfg.Logger.Log(context.Background(), level, "indexer is not responding", "url", n.Admin, "err", err)
+	ex.cfg.Logger.Log(context.Background(), level, "indexer is not responding", "url", n.Admin, "err", err)
 }

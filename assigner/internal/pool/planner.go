@@ -1,0 +1,107 @@
+package pool
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+)
+
+// Planner connects the pure functions of package plan to the pool. It builds their input from the members (view.go), passes the
+// steps to the Executor, and keeps the last plan. It also tracks the progress of drains (leaving.go), and detects when no new plan is
+// needed (settled.go).
+type Planner struct {
+	cfg      *Config
+	registry *Registry
+	executor *Executor
+	// cleaning is true while plans should delete surplus replicas. Clean sets it.
+	cleaning atomic.Bool
+
+	// Registry.mu guards the fields below.
+	moves  *rate.Limiter // limits rebalancing moves
+	last   plan.Decision // the last plan
+	inputs planInputs    // of the last plan
+}
+
+func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {
+	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
+	return &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves}
+}
+
+// Plan computes a plan and dispatches its steps.
+func (p *Planner) Plan(now time.Time) {
+	v := p.plannerInput(now)
+	d := plan.Decide(v)
+	p.addSurplus(v, &d)
+	p.Dispatch(d, now)
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
+	p.inputs.empty = isEmpty(v, d)
+}
+
+// Dispatch passes the steps of a plan to the Executor, and records the plan as the most recent one.
+func (p *Planner) Dispatch(d plan.Decision, now time.Time) {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
+	moves := p.executor.enqueue(d.Steps, now)
+	for range moves {
+		p.moves.AllowN(now, 1)
+	}
+	p.noteOutcome(d, now)
+}
+
+// noteOutcome records a plan for the pool page and the metrics. The caller holds Registry.mu.
+func (p *Planner) noteOutcome(d plan.Decision, now time.Time) {
+	for id := range d.Stuck {
+		if p.last.Stuck[id] == 0 {
+			p.cfg.Events.Add(events.Event{
+				Kind:    EventStuck,
+				Indexer: id,
+				Text:    "the drain cannot finish: it waits for " + DescribeWait(d.Waits[id], p.registry.snapshots(now)),
+			})
+		}
+	}
+	p.last = d
+	p.noteLeaving(d, now)
+	states := make(map[State]int, len(p.registry.members))
+	for _, n := range p.registry.members {
+		states[p.registry.state(n, now)]++
+	}
+	p.cfg.Metrics.setPool(states, d.Publishers, d.Unplaced)
+}
+
+// Outcome returns the most recent plan.
+func (p *Planner) Outcome() plan.Decision {
+	p.registry.mu.Lock()
+	defer p.registry.mu.Unlock()
+	return p.last
+}
+
+// Clean makes subsequent plans delete surplus replicas until none remain.
+func (p *Planner) Clean() {
+	p.cleaning.Store(true)
+	p.registry.requestPlan()
+}
+
+// addSurplus adds steps that delete surplus replicas to the plan d, if Clean was called.
+func (p *Planner) addSurplus(v plan.View, d *plan.Decision) {
+	if !p.cleaning.Load() {
+		return
+	}
+	busy := make(map[peer.ID]bool, len(d.Steps))
+	for _, s := range d.Steps {
+		busy[s.Publisher] = true
+	}
+	for _, s := range plan.VerifiedSurplus(v) {
+		if !busy[s.Publisher] {
+			d.Steps = append(d.Steps, s)
+		}
+	}
+	if len(d.Steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
+		p.cleaning.Store(false)
+	}
+}
