@@ -187,12 +187,17 @@ overlapping-histories: ## test HISTORIES histories with overlapping faults, star
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .
 
+# Signpost may use its own implementation details, which are deprecated only for other programs. staticcheck has no setting for that, so
+# grep removes those reports. Any other output, including the use of any other deprecated name, is a failure.
+STATICCHECK = ! { '$(CURDIR)/bin/staticcheck' -fail all,-SA1019 ./... || echo 'staticcheck failed'; } | \
+	grep -vF 'is deprecated: this is an implementation detail of Signpost.'
+
 # staticcheck is a tool of the e2e module, so that importers of the root module do not inherit its requirements.
 lint: ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	cd e2e && $(GO) build -o ../bin/ honnef.co/go/tools/cmd/staticcheck
-	$(GO) vet ./... && bin/staticcheck ./...
-	cd e2e && $(GO) vet ./... && ../bin/staticcheck ./...
+	$(GO) vet ./... && $(STATICCHECK)
+	cd e2e && $(GO) vet ./... && $(STATICCHECK)
 
 tidy: ## update go.mod and go.sum of both modules after a change of dependencies
 	$(GO) mod tidy

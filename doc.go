@@ -28,16 +28,16 @@
 //   - [github.com/signpost-index/signpost/indexer] runs an indexer in your program.
 //   - [github.com/signpost-index/signpost/api/frontend] serves lookups for a pool of indexers.
 //   - [github.com/signpost-index/signpost/api/admin] controls an indexer, in the same process or over HTTP.
+//   - [github.com/signpost-index/signpost/api/health] asks a daemon for its health conditions.
+//   - [github.com/signpost-index/signpost/api/find/deny] reads a denylist for a daemon.
+//   - [github.com/signpost-index/signpost/api] has the settings that the daemons share: TLS, rate limits and cache lifetimes.
 //
 // The manual has [examples] of these tasks.
 //
-// # Other packages
+// # Implementation details
 //
-// The exported API of every package outside an internal directory stays compatible in later releases. However, the
-// packages that are not listed above are components of the daemons, such as the store, the view models of web pages and
-// the pool simulator. They are supported, but not recommended for new use, because they are designed for the daemons
-// and not for other programs. Where a package above refers to one of their types, for example in a Config field, use
-// that type freely.
+// The other packages, and some names in the packages above, exist for Signpost's own components. They are marked as
+// deprecated. They keep working in later releases, but new programs should not use them.
 //
 // [examples]: https://github.com/signpost-index/signpost/blob/main/doc/reference/go.md
 package signpost

@@ -2,8 +2,8 @@
 // libp2p transport). It depends on all of libp2p, so programs that do not need gossip should import package message
 // instead.
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/announce/message] and
+// [github.com/signpost-index/signpost/announce/gossip].
 package announce
 
 import (

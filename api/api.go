@@ -1,9 +1,5 @@
-// Package api contains the code that all HTTP servers and clients in Signpost share. For servers, it provides error and
-// JSON responses, method and Accept header checks, rate limits, TLS, protection of loopback listeners from web pages,
-// and graceful shutdown. For clients, it provides connection pools and an error type for unsuccessful responses.
-//
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Package api has the HTTP settings that Signpost's daemons share ([TLS], [LimitConfig] and [CachePolicy]), and the
+// connection pool and the error type of its clients. Its deprecated names are helpers for Signpost's own servers.
 //
 // The package guarantees that:
 //
@@ -28,6 +24,8 @@ import (
 
 // Media types of IPNI responses. MediaJSON is the form used in Accept headers. JSON responses add a charset, as in the
 // reference implementation.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	MediaJSON   = "application/json"
 	MediaNDJSON = "application/x-ndjson"
@@ -41,6 +39,8 @@ var typeJSON = []string{contentTypeJSON}
 // Error writes a text/plain response with the given status, whose body is text and a newline. It sets the header that
 // disables content sniffing in browsers. If text is empty, the body is a single newline, as in the reference
 // implementation.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Error(w http.ResponseWriter, status int, text string) {
 	// This is a cheaper version of http.Error. The cost matters because most lookups are misses, and every miss is
 	// answered by this function.
@@ -62,6 +62,8 @@ var (
 
 // JSON writes v as the complete response. Like the reference implementation, it adds no trailing newline. If v cannot
 // be marshaled, JSON responds with 500 and sends no part of v.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func JSON(w http.ResponseWriter, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -73,6 +75,8 @@ func JSON(w http.ResponseWriter, status int, v any) {
 
 // JSONBytes writes body, which is already encoded as JSON, as the complete response. With status 204, it omits the
 // body.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 	w.Header()["Content-Type"] = typeJSON
 	w.WriteHeader(status)
@@ -86,6 +90,8 @@ func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 // Below returns a handler that sends requests for the given path to pathHandler, and all other requests to the fallback
 // handler. A path that ends in a slash also matches everything below it. Both handlers usually have their own ServeMux,
 // so Below saves each lookup the cost of a second, outer ServeMux.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Below(path string, pathHandler, fallback http.Handler) http.Handler {
 	tree := strings.HasSuffix(path, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -102,6 +108,8 @@ func Below(path string, pathHandler, fallback http.Handler) http.Handler {
 //
 // HEAD is allowed wherever GET is: the handler responds as it would to GET, and the server omits the body. A handler
 // that serves several methods must therefore test for the methods that modify state, not for GET.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 	method := r.Method
 	if method == http.MethodHead {
@@ -127,6 +135,8 @@ func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 // are ignored, because the reference implementation ignores them and clients rely on that.
 //
 // If an element is not a media type, ParseAccept returns the error from package mime.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 	if values := r.Header["Accept"]; len(values) == 1 {
 		switch values[0] { // fast path for the values that nearly all clients send

@@ -28,6 +28,8 @@ const (
 	readTimeout       = 30 * time.Second // for requests with a body
 	// WriteTimeout is the time allowed for a response, measured from the end of the request header. A streaming handler
 	// extends it before each write with [http.ResponseController.SetWriteDeadline].
+	//
+	// Deprecated: this is an implementation detail of Signpost.
 	WriteTimeout    = 30 * time.Second
 	idleTimeout     = 2 * time.Minute
 	maxHeaderBytes  = 64 << 10
@@ -47,6 +49,8 @@ const (
 // At most 8000 connections are served concurrently; further ones wait in the kernel's accept queue. A panic in a
 // handler closes only that handler's connection. Serve returns nil if it stopped because ctx was done, and the
 // listener's error otherwise.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	return ServeDraining(ctx, nil, ln, h, log)
 }
@@ -54,6 +58,8 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 // ServeDraining is like [Serve], but encourages clients to move to another server before it stops. Closing the draining
 // channel starts that phase. Requests are still served until ctx is done, but responses carry "Connection: close" and
 // [Draining] returns true for their contexts. If the channel is nil, the server never drains.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if shared, ok := ln.(mount.Listener); ok {
@@ -231,6 +237,8 @@ type drainKey struct{}
 
 // Draining reports whether the server is about to stop, so that clients should switch to another server. ctx must be a
 // request's context. Health checks use it.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Draining(ctx context.Context) bool {
 	draining, _ := ctx.Value(drainKey{}).(<-chan struct{})
 	return closed(draining)
@@ -241,6 +249,8 @@ type stopKey struct{}
 // Stopping returns a channel that is closed when the server starts to shut down. A handler that waits for an event must
 // then respond, or its connection is closed five seconds later. ctx must be a request's context. The channel is nil if
 // the request was not received by [Serve] or [ServeDraining].
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Stopping(ctx context.Context) <-chan struct{} {
 	stopping, _ := ctx.Value(stopKey{}).(<-chan struct{})
 	return stopping
@@ -277,6 +287,8 @@ func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 //     port is another origin: an IPFS gateway serves anyone's pages there. A link from such a page is allowed.
 //
 // GuardLocal is not authentication: it admits any local process.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {

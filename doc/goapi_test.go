@@ -28,9 +28,9 @@ func packageComment(t *testing.T, dir string) string {
 }
 
 // TestPublicPackagesSayWhetherToUseThem checks that each package with a public API tells readers whether to use it. Either the root
-// package's comment lists the package, or the package's own comment says that it is not recommended.
+// package's comment lists the package, or the package's own comment says that it is deprecated.
 func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
-	const notice = "This package is supported, but not recommended for new use."
+	const notice = "Deprecated: this is an implementation detail of Signpost."
 	root := packageComment(t, "..")
 	public := make(map[string]bool)
 	for _, m := range regexp.MustCompile(`(?m)^pkg (\S+),`).FindAllStringSubmatch(read(t, "surface/go.txt"), -1) {
@@ -41,8 +41,8 @@ func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
 	}
 	for name := range public {
 		listed := strings.Contains(root, "["+module+"/"+name+"]")
-		discouraged := strings.Contains(packageComment(t, filepath.Join("..", name)), notice)
-		if listed == discouraged {
+		deprecated := strings.Contains(packageComment(t, filepath.Join("..", name)), notice)
+		if listed == deprecated {
 			t.Errorf("package %s: either list it in the root doc.go, or add %q to its package comment", name, notice)
 		}
 	}

@@ -47,6 +47,10 @@ const (
 //	                               └── RemoveAfter ──────► removed: its content is gone
 type PollConfig = liveness.PollConfig
 
+// Allowance is the ingest quota of each publisher. Its fields AdsAnHour and BytesAnHour limit the new ads and the fetched bytes per hour.
+// Zero means no limit.
+type Allowance = ingest.Allowance
+
 // Config configures an indexer. DataDir and Key are required. An API whose listener is nil is not served.
 type Config struct {
 	DataDir             string
@@ -91,7 +95,7 @@ type Config struct {
 	// means ipnihttp.DefaultMaxTimeout.
 	FetchTimeout time.Duration
 	// PublisherAllowance is the ingest quota of each publisher.
-	PublisherAllowance ingest.Allowance
+	PublisherAllowance Allowance
 	// MirrorTo is the mirror to which applied ads are written as CAR files. MirrorFrom is the mirror that is checked
 	// for a block before the block is fetched from its publisher. Each is a URL in a format that package mirror
 	// accepts, or empty to disable the feature.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/publish"
 )
 
@@ -73,7 +73,7 @@ func publishFile(dir string) (publisher peer.ID, at multiaddr.Multiaddr, file ci
 	srv := httptest.NewUnstartedServer(nil)
 	u, err := url.Parse("http://" + srv.Listener.Addr().String())
 	check(err)
-	at, err = ipnisync.FromURL(u)
+	at, err = ipnihttp.FromURL(u)
 	check(err)
 	p, err := publish.Open(publish.Config{Dir: filepath.Join(dir, "publisher"), Key: newKey(), Addrs: []multiaddr.Multiaddr{at}})
 	check(err)

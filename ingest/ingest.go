@@ -1,7 +1,6 @@
 // Package ingest fetches the advertisement chains of publishers and applies their advertisements (ads) to the store.
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
 //
 // # Pipeline
 //

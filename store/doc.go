@@ -2,8 +2,7 @@
 // providers and publishers, tracks how much of each publisher's chain is applied, and records which publishers
 // the indexer owns and whether it is frozen. It does no networking and does not decode advertisements (ads).
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
 //
 // # Finding a method
 //

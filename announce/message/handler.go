@@ -52,6 +52,8 @@ func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 // NewProbingHandler is like [NewHandler], but also supports the query parameter probe=true. For such a request, the
 // handler calls the function probe after fn has accepted the announce. It responds with 200 and the probe's result as
 // JSON, or with 503 if the probe fails.
+//
+// Deprecated: this is an implementation detail of Signpost. Use [NewHandler].
 func NewProbingHandler(
 	fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error),
 ) http.Handler {

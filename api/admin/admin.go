@@ -10,13 +10,12 @@
 //   - [Operator] maintains the store: size, garbage, compaction, checks and the removal of providers.
 //   - [Registry] manages the policy, the publishers and their polling.
 //   - [Node] reports load and disk usage, and unfreezes the indexer.
-//   - [RoleKeeper] lets the assigner read which publishers the indexer has, and move them between indexers.
 //   - [Snapshotter] leases checkpoints of the store.
 //
 // A listener accepts either authenticated callers or, on a loopback address, all callers except web pages. See
-// [HandlerConfig] and [CheckListen].
+// [Access].
 //
-// [ReadPoolLines] reads the pool file, which assigners and frontends use.
+// The deprecated names are the server side, the pool file, and the API through which the assigner moves publishers.
 //
 // Callers may test for these sentinel errors: ErrNotAssigner, ErrAlreadyAssigned, ErrNotAssigned, ErrNotAllowed,
 // ErrFrozen, ErrFreezeDisabled, ErrDiskFull, ErrHeld, ErrSyncRunning, ErrBusy, ErrNotFound, ErrBadRequest,

@@ -10,6 +10,8 @@ import (
 )
 
 // HeaderError is the response header that names the kind of an error.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const HeaderError = "X-Signpost-Error"
 
 // Sentinel errors. Their texts match those of storetheindex where it has an equivalent.
@@ -80,6 +82,8 @@ var errorKinds = []struct {
 // WriteError writes the response for err. If err matches a sentinel, the response has the text of err and the
 // sentinel's status and kind. An exceeded deadline gets 504. Any other error gets 500 without details, which belong in
 // the server's log. WriteError returns false only in that last case.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func WriteError(w http.ResponseWriter, err error) (known bool) {
 	for _, k := range errorKinds {
 		if errors.Is(err, k.err) {
@@ -115,6 +119,8 @@ func (e *remoteError) Unwrap() []error {
 
 // ReadError returns the error for an unsuccessful response. It wraps an *api.StatusError and the sentinel that the
 // response corresponds to, if any.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func ReadError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
 	name := resp.Header.Get(HeaderError)

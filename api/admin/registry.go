@@ -10,6 +10,8 @@ import (
 )
 
 // Paths of the Registry interface that are Signpost extensions.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	PolicyPath     = "/signpost/v1/policy"
 	PublishersPath = "/signpost/v1/publishers" // optionally followed by a slash and a peer ID

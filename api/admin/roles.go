@@ -9,8 +9,11 @@ import (
 )
 
 // Role is an indexer's role for a publisher.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Role string
 
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	// RoleOwner ingests new ads. A frozen indexer keeps the role but ingests no content.
 	RoleOwner Role = "owner"
@@ -21,6 +24,8 @@ const (
 
 // MaxBatch is the maximum number of publishers in one RoleKeeper call. MaxOfferedAds is the maximum number of ads
 // listed in an Offer.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	MaxBatch      = 256
 	MaxOfferedAds = 1024
@@ -29,6 +34,8 @@ const (
 // Range is the part of a publisher's chain from the ad From (exclusive) to the ad To (inclusive), both given as CID
 // strings. If From is empty, the range starts at the first ad of the chain. If To is empty, the range is open and grows
 // with the chain.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Range struct {
 	From string `json:",omitempty"`
 	To   string `json:",omitempty"`
@@ -36,6 +43,8 @@ type Range struct {
 
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
 // stores.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
@@ -131,6 +140,8 @@ type PublisherRole struct {
 }
 
 // Roles is the response to GET /signpost/v1/roles.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Roles struct {
 	// Version changes whenever a role or a range changes. Progress alone does not change it.
 	Version    string
@@ -146,10 +157,14 @@ type Roles struct {
 }
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const MaxUnassigned = 100
 
 // Unassigned describes content that an indexer serves in lookups, but that the pool cannot move to another indexer. An
 // indexer that reports such content never finishes draining, and cannot be removed from the pool while it runs.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Unassigned struct {
 	// Publishers lists publishers that have records in the store although the indexer has no role for them.
 	Publishers []peer.ID `json:",omitempty"`
@@ -160,6 +175,8 @@ type Unassigned struct {
 }
 
 // Offer is the state that an indexer hands over when it gives up a publisher. It tells the next owner where to resume.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Offer struct {
 	Publisher peer.ID
 	Addrs     []string `json:",omitempty"` // the publisher's addresses
@@ -184,12 +201,16 @@ type Offer struct {
 }
 
 // TakeOver tells an indexer to continue ingesting publishers from where another indexer, named in From, stopped.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type TakeOver struct {
 	From   peer.ID
 	Offers []Offer // at most MaxBatch
 }
 
 // Outcome is the result for one publisher in a batch. Error is empty on success.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Outcome struct {
 	Publisher peer.ID
 	Error     string `json:",omitempty"`
@@ -198,6 +219,8 @@ type Outcome struct {
 // PoolMap records which indexers had which publishers when the assigner last polled them. The assigner stores it on the
 // indexers. After a restart, the assigner uses the map to distinguish a new publisher from a publisher whose indexer is
 // down.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type PoolMap struct {
 	Version  uint64 // increases monotonically
 	Time     time.Time
@@ -215,6 +238,8 @@ type PoolMap struct {
 }
 
 // MappedMember is one indexer of a PoolMap.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type MappedMember struct {
 	ID         peer.ID
 	Admin      string // base URL of its admin API
@@ -235,6 +260,8 @@ type MappedMember struct {
 }
 
 // MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type MemberSummary struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  `json:",omitempty"`
@@ -242,6 +269,8 @@ type MemberSummary struct {
 }
 
 // MappedPublisher records an indexer's role and ranges for one publisher.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type MappedPublisher struct {
 	Publisher peer.ID
 	Role      Role
@@ -260,6 +289,8 @@ type MappedPublisher struct {
 
 // Coverage is the response to GET /signpost/v1/coverage. It describes the parts of publishers' chains that an indexer
 // stored at the time given in AsOf.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Coverage struct {
 	ID      peer.ID
 	Version string // as in Roles
@@ -304,6 +335,8 @@ type Coverage struct {
 }
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
@@ -363,6 +396,8 @@ type CoveredPublisher struct {
 }
 
 // Lack lists ads whose content is stored on another indexer.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Lack struct {
 	Indexer peer.ID
 	Ads     []string
@@ -373,6 +408,8 @@ type Lack struct {
 //
 // A batch has at most MaxBatch publishers, and its results are in the same order. A returned error applies to the whole
 // batch.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type RoleKeeper interface {
 	// Roles returns the indexer's roles. It returns nil if the given version is still current.
 	Roles(ctx context.Context, version string) (*Roles, error)
@@ -406,12 +443,16 @@ type RoleKeeper interface {
 // The cursor is from an earlier response of the same kind. The result is a complete report if the cursor is empty, unknown or too
 // old, or if the indexer runs an older release. The indexer may return only the first page of the result (see Coverage.More).
 // Client fetches all pages. If it fails, its next call with the same cursor continues where it stopped.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type DeltaReporter interface {
 	RolesSince(ctx context.Context, cursor string) (Roles, error)
 	CoverageSince(ctx context.Context, cursor string) (Coverage, error)
 }
 
 // PoolMapPatcher is a RoleKeeper that can update its pool map without receiving all of it. Both the indexer and Client implement it.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type PoolMapPatcher interface {
 	// PatchPoolMap applies a patch to the map with the version base, and discards earlier patches. The map gets the Version, Time and
 	// Assigner of the patch. The patch's members, and the publishers that they list, replace those with the same IDs. It cannot add or
@@ -421,6 +462,8 @@ type PoolMapPatcher interface {
 
 // Paths of the RoleKeeper interface, which are Signpost extensions. An indexer also serves CoveragePath on its find
 // listener.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	RolesPath    = "/signpost/v1/roles"
 	CoveragePath = "/signpost/v1/coverage"
@@ -442,6 +485,8 @@ const (
 	// maxTakeOver limits the body of a takeover request. A full batch with the maximum number of ads needs 17 MB.
 	maxTakeOver = 32 << 20
 	// MaxPoolMapBytes is the maximum size of a JSON-encoded PoolMap.
+	//
+	// Deprecated: this is an implementation detail of Signpost.
 	MaxPoolMapBytes = 64 << 20
 	// maxVersionText limits the length of the version in a request.
 	maxVersionText = 256

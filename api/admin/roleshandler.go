@@ -9,6 +9,8 @@ import (
 
 // NewCoverageHandler serves CoveragePath without authentication. It logs failures to
 // the Logger of cfg.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
 	h := newHandler(nil, cfg)
 	return h.serve(methods{http.MethodGet: coverage(k)})

@@ -10,6 +10,8 @@ import (
 )
 
 // Paths of the Operator interface. All but /removeprovider/ are Signpost extensions.
+//
+// Deprecated: this is an implementation detail of Signpost.
 const (
 	StorePath      = "/signpost/v1/store"
 	StoreJobPath   = "/signpost/v1/store/" // followed by the JobKind

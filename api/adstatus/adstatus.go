@@ -1,8 +1,7 @@
 // Package adstatus implements the IPNI API under /sync/status, which tells publishers whether their advertisements are
 // indexed. Curio calls it at the base URL of the find API, so frontends, indexers and the assigner all serve it.
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // [NewHandler] serves a [Source], which is either an indexer's own store or a [Pool] that merges the responses of all
 // indexers.

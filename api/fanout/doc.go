@@ -6,8 +6,8 @@
 //	Find(mh) ──┼─► backend b ─┼─► streamed results ─► *find.PartialError
 //	           └─► backend c ─┘                       if a backend did not respond
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. To serve lookups for a pool, use
+// [github.com/signpost-index/signpost/api/frontend].
 //
 // It guarantees the following:
 //

@@ -21,7 +21,9 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	return c.SelectBatch(ctx, keys, selection.Query{})
 }
 
-// SelectBatch is like FindBatch, but sends a query that applies to each key. Signpost's own components use it.
+// SelectBatch is like FindBatch, but sends a query that applies to each key.
+//
+// Deprecated: this is an implementation detail of Signpost. Use [Client.FindBatch].
 func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
 	if c.noBatches.Load() {
 		return selectIndividually(ctx, c, keys, q)

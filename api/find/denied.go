@@ -48,6 +48,8 @@ func (e *DeniedError) Error() string {
 func (e *DeniedError) Whole() bool { return e.Kind != DenyProvider && e.Kind != DenyContext }
 
 // Answer writes the 410 response for e. It may be cached for a minute, unless the caller has set Cache-Control.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func (e *DeniedError) Answer(w http.ResponseWriter) {
 	header := w.Header()
 	if e.Kind != "" {
@@ -59,6 +61,8 @@ func (e *DeniedError) Answer(w http.ResponseWriter) {
 }
 
 // Trailer returns the value of the HeaderDenied trailer: the kind and the reason, in printable ASCII.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func (e *DeniedError) Trailer() string {
 	return strings.TrimSpace(printable(string(cmp.Or(e.Kind, DenyMultihash)) + " " + e.Reason))
 }

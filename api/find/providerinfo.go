@@ -42,6 +42,8 @@ type ProviderInfo struct {
 	// Replica describes the progress of the responding indexer's replica of the chain. It is set only by an indexer that
 	// ingests the publisher, if other members of its pool may keep the publisher too. It is a Signpost extension, and is
 	// absent from the answers of frontends and assigners.
+	//
+	// Deprecated: this is an implementation detail of Signpost.
 	Replica *ReplicaProgress `json:",omitempty"`
 	// ReadHeight is the number of the chain's advertisements whose removals the responding indexer has applied. It is set
 	// like Replica, but by an indexer that no longer stores the publisher's new content.

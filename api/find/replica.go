@@ -10,6 +10,8 @@ import (
 // ReplicaProgress describes how far one indexer has applied a chain in a replicated pool. Frontends and assigners
 // combine the progress of all replicas to choose the LastAdvertisement that the pool reports. They choose an
 // advertisement that stays indexed if any one indexer crashes.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type ReplicaProgress struct {
 	Indexer peer.ID
 	Zone    string `json:",omitempty"` // the indexer's zone
@@ -26,6 +28,8 @@ type ReplicaProgress struct {
 }
 
 // Checkpoint is an advertisement that an indexer has applied, together with all older ones.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Checkpoint struct {
 	Ad cid.Cid
 	// Height is the number of advertisements in the chain up to and including Ad.

@@ -1,12 +1,11 @@
 // Package health reports the problems of a daemon as conditions. Each condition has a stable code, a severity and a
-// remedy. A [Board] evaluates the conditions periodically, and exposes them as JSON, as a metric and in the log:
+// remedy. [Ask] fetches the conditions of a daemon.
+//
+// Inside a daemon, a Board evaluates the conditions periodically, and exposes them as JSON, as a metric and in the log:
 //
 //	checks of a role ──► Board ──► GET /signpost/v1/health
 //	                       │  └──► signpost_health_condition{code, severity}
 //	                       └─────► log, when a condition starts or ends
-//
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
 //
 // Each daemon decides when a condition is present. [Definitions] and doc/reference/health.md give the meaning and
 // remedy of each code.
@@ -45,6 +44,8 @@ const (
 
 // Check evaluates one condition. Look returns the details, such as the affected publisher, or "" if the condition is
 // not present. Look must not do I/O, and is never called concurrently.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Check struct {
 	Code Code
 	Look func(now time.Time) string
@@ -64,6 +65,8 @@ type Condition struct {
 }
 
 // Since returns a Condition with the code c and the start time t.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func (c Code) Since(t time.Time) Condition {
 	d, _ := Of(c)
 	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
@@ -82,6 +85,8 @@ type Report struct {
 }
 
 // Config configures a Board. Logger and Registerer may be nil.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Config struct {
 	Checks []Check
 	// Served, if not nil, returns the Report that the HTTP handler sends instead of the Board's own Report.
@@ -93,6 +98,8 @@ type Config struct {
 }
 
 // Board tracks the current conditions of a daemon. It is safe for concurrent use.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Board struct {
 	cfg      Config
 	setup    advice.Setup
@@ -105,10 +112,14 @@ type Board struct {
 }
 
 // New returns a Board. It panics if a check has an undefined or duplicate code.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func New(cfg Config) *Board { return NewOn(advice.Setup{}, nil, cfg) }
 
 // NewOn is like New, for a daemon with the given setup. While a condition is present, its function in remedies is called after each
 // check, and a result other than "" replaces the remedy of the code. NewOn is internal to Signpost, and may change.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func NewOn(setup advice.Setup, remedies map[Code]func() string, cfg Config) *Board {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	b := &Board{cfg: cfg, setup: setup, remedies: remedies, now: time.Now, present: make(map[Code]Condition)}
@@ -144,6 +155,8 @@ func (b *Board) Report() Report {
 }
 
 // ReportOf sorts conditions in place, the most severe first, and returns them as a Report.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func ReportOf(conditions []Condition) Report {
 	slices.SortStableFunc(conditions, worseFirst)
 	r := Report{Conditions: conditions}
@@ -273,6 +286,8 @@ func (b *Board) Collect(ch chan<- prometheus.Metric) {
 }
 
 // Alone returns the detail of the GossipAlone condition, or "" if any gossip peer is connected.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func Alone(peers int) string {
 	if peers > 0 {
 		return ""

@@ -4,8 +4,8 @@
 //	GET /routing/v1/providers/{cid}
 //	GET /routing/v1/peers/{peer ID}
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. To serve lookups for a pool, use
+// [github.com/signpost-index/signpost/api/frontend].
 //
 // It is a thin layer over a [find.Finder]. A Finder returns one result per provider and context ID, which this
 // package groups into "peer" records:

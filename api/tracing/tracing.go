@@ -1,8 +1,7 @@
 // Package tracing creates OpenTelemetry spans for incoming and outgoing HTTP requests, and exports them with OTLP over
 // HTTP.
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. Set a daemon's Config.Tracers to any OpenTelemetry provider.
 //
 // Tracing is disabled unless the operator configures a collector. Traces are propagated in the traceparent header. A
 // frontend ignores that header in incoming requests and starts a new trace for each, because public clients must not

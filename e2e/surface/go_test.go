@@ -54,12 +54,12 @@ func readGo(dir string) (*goSource, error) {
 	return src, nil
 }
 
-// readDoc records the doc comments of the names that n declares. A group's comment applies to each of its names that has no
-// comment of its own.
+// readDoc records the doc comments of the names that n declares. A group's comment applies to each of its names,
+// after their own comments.
 func (s *goSource) readDoc(n ast.Node) bool {
 	note := func(doc *ast.CommentGroup, names ...*ast.Ident) {
 		for _, name := range names {
-			s.docs[name.Pos()] = doc.Text()
+			s.docs[name.Pos()] += doc.Text()
 		}
 	}
 	switch n := n.(type) {
@@ -71,9 +71,11 @@ func (s *goSource) readDoc(n ast.Node) bool {
 		for _, spec := range n.Specs {
 			switch spec := spec.(type) {
 			case *ast.TypeSpec:
-				note(cmp.Or(spec.Doc, n.Doc), spec.Name)
+				note(spec.Doc, spec.Name)
+				note(n.Doc, spec.Name)
 			case *ast.ValueSpec:
-				note(cmp.Or(spec.Doc, n.Doc), spec.Names...)
+				note(spec.Doc, spec.Names...)
+				note(n.Doc, spec.Names...)
 			}
 		}
 	}
@@ -114,15 +116,15 @@ type goSurface struct {
 	now   []surfacetest.Promise
 }
 
-func (s *goSurface) ours(p *types.Package) bool {
+func (s *goSource) ours(p *types.Package) bool {
 	return p != nil && strings.HasPrefix(p.Path()+"/", s.module+"/")
 }
 
-func (s *goSurface) public(p *types.Package) bool {
+func (s *goSource) public(p *types.Package) bool {
 	return s.ours(p) && p.Name() != "main" && !slices.Contains(strings.Split(p.Path(), "/"), "internal")
 }
 
-func (s *goSurface) relative(p *types.Package) string {
+func (s *goSource) relative(p *types.Package) string {
 	return cmp.Or(strings.TrimPrefix(strings.TrimPrefix(p.Path(), s.module), "/"), ".")
 }
 

@@ -1,8 +1,8 @@
 // Package ipnisync re-exports its subpackages ipnihttp (the publisher protocol over HTTP) and streams (its libp2p
 // transport). It depends on all of libp2p, so programs that do not need streams should import package ipnihttp instead.
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp] and
+// [github.com/signpost-index/signpost/ingest/ipnisync/streams].
 package ipnisync
 
 import (

@@ -14,8 +14,8 @@
 //	                             Ad(ad CID)      only the first block
 //	                             Entries(ad CID) the remaining blocks, in order
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. Set Config.MirrorTo or Config.MirrorFrom in
+// [github.com/signpost-index/signpost/indexer].
 //
 // The layout is compatible in both directions with the reference implementation (carstore and filestore in
 // storetheindex). See "CAR mirror" in doc/reference/wire.md.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/publish"
 )
 
@@ -75,7 +75,7 @@ func provider(ix *indexer.Indexer, mh multihash.Multihash) peer.ID {
 }
 
 func addrOf(ln net.Listener) multiaddr.Multiaddr {
-	a, err := ipnisync.FromURL(&url.URL{Scheme: "http", Host: ln.Addr().String()})
+	a, err := ipnihttp.FromURL(&url.URL{Scheme: "http", Host: ln.Addr().String()})
 	check(err)
 	return a
 }

@@ -4,8 +4,7 @@
 //	store.Checkpoint ──► directory of links ──Take──► place ──Restore──► data directory
 //	 (in the node)        (point in time)                                 (of a new node)
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
+// Deprecated: this is an implementation detail of Signpost. Use the command "signpost snapshot".
 //
 // A place holds content-addressed files and one manifest per snapshot:
 //

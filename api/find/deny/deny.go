@@ -7,9 +7,6 @@
 //	provider    12D3KooW... spam             all results of a provider
 //	context     12D3KooW... YmFn malware     a provider's results for a context ID (base64)
 //
-// This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
-// recommended packages.
-//
 // A file may also contain rules in IPFS's compact denylist format, alone or mixed with such entries. If several compact
 // rules match a key, the last one wins, so an exception overrides the rules above it. An exception never overrides an
 // entry in the native format shown above. Rules that an index cannot apply, such as those for paths, are counted (see
@@ -247,6 +244,8 @@ func (l *List) logOnce(err error) {
 }
 
 // Digest returns the SHA-256 of the file that is in effect, in hexadecimal. It returns "" if l is nil.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func (l *List) Digest() string {
 	if l == nil {
 		return ""
@@ -256,6 +255,8 @@ func (l *List) Digest() string {
 
 // DeniesProvider reports whether the list denies all content of a provider. It neither counts nor logs a denial. It
 // returns false if l is nil.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func (l *List) DeniesProvider(id peer.ID) bool {
 	return l != nil && l.now.Load().matchProvider(id) != nil
 }

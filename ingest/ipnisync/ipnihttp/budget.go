@@ -34,6 +34,8 @@ const freeBytes = 64 << 10
 // A fetched block may occupy the overflow slot until the block is released. A caller can therefore deadlock if it keeps
 // some blocks while it waits for another block that it must process first. This is safe only if the caller knows that
 // none of the kept blocks occupies the slot.
+//
+// Deprecated: this is an implementation detail of Signpost.
 type Budget struct {
 	*budgetState // a pointer, because Budget must stay comparable
 }
@@ -53,6 +55,8 @@ const usualStep = 1 << 20
 // NewBudget returns a budget of the given size in bytes. It sets aside schema.MaxBlockBytes of the size, so that one
 // fetch at a time can always complete (see [Budget]). All fetches share the rest. If nothing is left to share, only one
 // body at a time can grow beyond its first 64 KiB, which are not counted.
+//
+// Deprecated: this is an implementation detail of Signpost.
 func NewBudget(bytes int64) *Budget {
 	common := max(bytes-schema.MaxBlockBytes, 0)
 	return &Budget{&budgetState{common: common, free: common}}

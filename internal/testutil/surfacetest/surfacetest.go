@@ -24,13 +24,15 @@ const (
 	deprecatedMark = " //deprecated"
 	// OptionalMark ends the line of a field that a response may omit.
 	OptionalMark = " optional"
+	// DetailNotice deprecates a Go name that Signpost itself still uses. It needs no replacement.
+	DetailNotice = "Deprecated: this is an implementation detail of Signpost."
 )
 
 // Promise is one thing that programs may rely on. It is one line of a file in doc/surface.
 type Promise struct {
 	Line       string
 	Deprecated bool
-	Text       string // the description that users read; if Deprecated is true, it must name the replacement
+	Text       string // the description that users read; if Deprecated is true, it names the replacement or starts with DetailNotice
 	Name       string // the name that the docs use; empty if it is too short to search for
 }
 
@@ -157,7 +159,7 @@ var replacement = regexp.MustCompile(`Deprecated: use \[?([^\s\]]*[^\s\].,;:])`)
 
 // misleading returns a message for each place that mentions a deprecated name without its replacement.
 func misleading(p Promise, pages map[string]string) (problems []string) {
-	if !p.Deprecated {
+	if !p.Deprecated || strings.HasPrefix(p.Text, DetailNotice) {
 		return nil
 	}
 	instead := replacement.FindStringSubmatch(p.Text)
