@@ -2,7 +2,9 @@ package sim
 
 import (
 	"cmp"
+	"math/rand/v2"
 	"slices"
+	"strings"
 )
 
 // This file has the advertisements that do not simply add a new context for the publisher's own provider. The model has one record for
@@ -51,6 +53,31 @@ func (w *world) inContextOf(r *record) (records []*record) {
 		}
 	}
 	return records
+}
+
+// withVariedContexts returns a generated history in which publishers also extend and reuse contexts, next to their other advertisements.
+// In one history in three, they also share providers. It has its own random numbers, so it does not change the faults of a seed.
+func (s script) withVariedContexts() script {
+	rng := rand.New(rand.NewPCG(s.shape.seed, 5))
+	additions := []string{"extend P {0,1,3,7}", "reuse P {0,1}; extend P {0,2}"}
+	if rng.IntN(3) == 0 {
+		additions = append(additions, "share P p1", "share P {p1,p2,p3}")
+	}
+	varied := script{shape: s.shape}
+	for _, step := range s.steps {
+		words := strings.Fields(step)
+		if !slices.Contains([]string{"publish", "withdraw", "fork"}, words[0]) || rng.IntN(2) == 0 {
+			varied.steps = append(varied.steps, step)
+			continue
+		}
+		addition := additions[rng.IntN(len(additions))]
+		if words[0] == "withdraw" {
+			addition = "reuse P 0"
+		}
+		addition = strings.ReplaceAll(choose(rng, addition), "P", words[1])
+		varied.steps = append(append(varied.steps, step), splitSteps(addition)...)
+	}
+	return varied
 }
 
 // noteRejections is called before each step. While a provider is blocked, indexers reject what other publishers advertise for it, and
