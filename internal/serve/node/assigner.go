@@ -123,16 +123,33 @@ func (r *assignerRole) performAll(ctx context.Context) error {
 		case current.url != "":
 			err = r.perform(ctx, current)
 		default:
-			select {
-			case <-ctx.Done():
-			case <-d.Replaced():
-			}
+			r.idle(ctx, d)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// idle waits until ctx ends or the directory changes. In the meantime, it passes on the announces that this machine acknowledged before
+// it lost the role.
+func (r *assignerRole) idle(ctx context.Context, d *membership.Directory) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	if primary, ok := d.Machine(d.Assigners.Primary); ok {
+		wg.Go(func() {
+			if err := assigner.ForwardJournalOn(ctx, r.member.Host(), r.template, primary.URL(membership.Assigner)); err != nil {
+				r.log.Warn("cannot forward the announces in the journal of this machine's former assigner", "err", err)
+			}
+		})
+	}
+	select {
+	case <-ctx.Done():
+	case <-d.Replaced():
+	}
 }
 
 // perform runs an assigner until ctx ends or the duty changes.
