@@ -359,6 +359,9 @@ type CoveredPublisher struct {
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
+	// GapOffsets has an element for each of the first Gaps: the number of ads that the indexer has read after Mark, up to and including
+	// that one. It is 0 for a missing section. Older releases omit the list.
+	GapOffsets []uint64 `json:",omitempty"`
 	// Above, AboveHeight, BeyondGap and Unsure are the same as in PublisherRole.
 	Above       uint64 `json:",omitzero"`
 	AboveHeight uint64 `json:",omitzero"`

@@ -192,4 +192,24 @@ func (k *Keeper) gaps(p *admin.CoveredPublisher, skipped []store.AdRef) {
 	for _, ad := range slices.SortedFunc(slices.Values(slices.Concat(skipped, progress.Holes)), byPosition) {
 		add(apiform.CID(ad.Ad))
 	}
+	if len(skipped) == 0 && progress.AppliedCount > 0 && apiform.CID(progress.Mark.Ad) == p.Mark {
+		offsets := gapOffsets(progress)
+		p.GapOffsets = offsets[:min(len(offsets), len(p.Gaps))]
+	}
+}
+
+// gapOffsets returns the value of admin.CoveredPublisher.GapOffsets. It ends where the list of applied ads is truncated.
+func gapOffsets(progress store.Progress) []uint64 {
+	offsets := make([]uint64, len(progress.Scans), len(progress.Scans)+len(progress.Holes))
+	applied := 0
+	for i, hole := range progress.Holes {
+		for applied < len(progress.Applied) && progress.Applied[applied].Pos < hole.Pos {
+			applied++
+		}
+		if applied == len(progress.Applied) && applied < progress.AppliedCount {
+			break
+		}
+		offsets = append(offsets, uint64(applied+i+1))
+	}
+	return offsets
 }

@@ -170,10 +170,18 @@ func TestCompareDetectsDifferentAdsBeyondTheCheckpoint(t *testing.T) {
 		return owner(admin.CoveredPublisher{Height: 5, Above: 2, Ahead: 3, Gaps: []string{"7", pending}, BeyondGap: newestApplied})
 	}
 	withoutEntries := owner(admin.CoveredPublisher{Height: 5, Above: 2, AboveHeight: 8, Ahead: 3, Gaps: []string{"6"}})
+	// alsoLacks returns a replica that has read two more advertisements than withoutEntries, and lacks the entries of a second one.
+	alsoLacks := func(height uint64) Replica {
+		return owner(admin.CoveredPublisher{
+			Height: 5, Above: 3, AboveHeight: 10, Ahead: 5, Gaps: []string{"6", fmt.Sprint(height)}, GapOffsets: []uint64{1, height - 5},
+		})
+	}
 	for name, tc := range map[string]struct {
 		needed, other Replica
 		want          bool
 	}{
+		"it is ahead, but lacks an older ad":     {withoutEntries, alsoLacks(8), false},
+		"it is ahead, and lacks a newer ad":      {withoutEntries, alsoLacks(9), true},
 		"both lack the same entries":             {withoutEntries, withoutEntries, true},
 		"it has the entries, and the newest ad":  {withoutEntries, owner(admin.CoveredPublisher{Height: 8}), true},
 		"it has the entries, but not the newest": {withoutEntries, owner(admin.CoveredPublisher{Height: 7}), false},

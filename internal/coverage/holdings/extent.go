@@ -68,6 +68,8 @@ type tail struct {
 	// pending are those two parts. The lists are incomplete if truncated is true.
 	missing, unread, pending []string
 	truncated                bool
+	// offsets says, for the first few of missing, how far beyond the checkpoint they are. Unread advertisements do not count.
+	offsets []uint64
 }
 
 // lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/peersync.
@@ -130,7 +132,7 @@ func tailOf(r *Replica) tail {
 	return tail{
 		applied: r.Above, waiting: r.PendingAds, uncounted: r.Unsure, top: r.Top, newestHeight: r.AboveHeight,
 		overtaken: len(r.Also) > 0, unreported: r.FromAssigner,
-		missing: r.Gaps, unread: r.Gaps[:sections], pending: r.Gaps[sections:], truncated: r.More,
+		missing: r.Gaps, unread: r.Gaps[:sections], pending: r.Gaps[sections:], truncated: r.More, offsets: r.GapOffsets,
 	}
 }
 

@@ -100,18 +100,27 @@ func (c *comparison) missesListedAd(r *extent) bool {
 	for _, ad := range n.tail.pending {
 		shared[ad] = true
 	}
-	newer := r.read() - min(n.read(), r.read())
-	unshared := uint64(0)
-	for i, ad := range r.tail.pending {
-		if !shared[ad] {
-			unshared++
-		}
-		// Without unread sections, the first one directly follows r's checkpoint, which is below needed's newest advertisement.
-		if unshared > newer || unshared > 0 && (i == 0 && len(n.tail.unread) == 0 || shared[ad]) {
+	wasRead := false
+	for i, ad := range slices.Backward(r.tail.pending) {
+		wasRead = wasRead || shared[ad] || c.rank(r, i) <= n.read()
+		if wasRead && !shared[ad] {
 			return true
 		}
 	}
 	return false
+}
+
+// rank returns the number of advertisements that r has read up to and including a pending one. If r has not reported that, the result is
+// an upper bound.
+func (c *comparison) rank(r *extent, pending int) uint64 {
+	t := &r.tail
+	switch i := len(t.unread) + pending; {
+	case i < len(t.offsets) && t.offsets[i] > 0:
+		return c.height(r) + t.offsets[i]
+	case pending == 0 && len(c.needed.tail.unread) == 0:
+		return c.height(r) + 1 // the checkpoint has stopped before it
+	}
+	return r.read() - uint64(len(t.pending)-1-pending)
 }
 
 // isStuckAtNewerGap reports whether r cannot reach the content between two of needed's unread sections.
