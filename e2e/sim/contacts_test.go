@@ -116,7 +116,7 @@ func (f *machine) mustKnowOf(a *ad, t time.Time) bool {
 	for _, x := range a.witnesses {
 		isListed := x.machine.isInitial() // only an assigner tells frontends of the other indexers
 		for _, relay := range f.w.machines {
-			if !relay.runs(assignerKind) {
+			if !relay.runs(assignerKind) || !relay.mustKnowMember(x.machine, t) {
 				continue
 			}
 			for _, memory := range append([]time.Time{epoch}, relay.disksLost...) {
@@ -133,6 +133,25 @@ func (f *machine) mustKnowOf(a *ad, t time.Time) bool {
 		}
 	}
 	return false
+}
+
+// mustKnowMember reports whether an assigner must have heard of an indexer by time t. It hears of one that the other assigner has added
+// only from the indexers that it already knows.
+func (a *machine) mustKnowMember(indexer *machine, t time.Time) bool {
+	addition := indexer.addition
+	if indexer.isInitial() || addition.machine == nil || addition.machine == a {
+		return true
+	}
+	return slices.ContainsFunc(a.w.machines, func(m *machine) bool {
+		isOlder := m.isInitial() || m.addition.machine != nil && m.addition.since.Before(addition.since)
+		if !isOlder || !a.mustKnowMember(m, t) {
+			return false
+		}
+		// The contact in which an assigner polls an indexer also carries its intents to that indexer.
+		stored, wasStored := addition.machine.learnsFrom(witness{m, addition.since}, epoch)
+		read, wasRead := a.learnsFrom(witness{m, stored}, epoch)
+		return wasStored && wasRead && !read.After(t)
+	})
 }
 
 // isInitial reports whether the pool was created with this indexer.

@@ -90,6 +90,7 @@ type machine struct {
 	impaired time.Time // when it was last seen unable to apply changes
 
 	started      time.Time   // when its daemon last started
+	addition     witness     // the assigner that added it to the pool, if a step did that
 	disksLost    []time.Time // when its disk was replaced, oldest first
 	damagedFiles []string    // the tables that the script has damaged
 	content      []*record   // what its indexer had at the last call of noteContent

@@ -24,7 +24,8 @@ func (w *world) logResult(result any, err error) bool {
 
 // operatorStep sends a command to an assigner, which may refuse it. The step does nothing if the assigner does not respond. It returns
 // false if the command is unknown.
-func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
+func (w *world) operatorStep(at *machine, command string, args []string) bool {
+	c := at.operator()
 	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 	defer cancel()
 	if _, err := c.Intents(ctx); err != nil {
@@ -34,8 +35,10 @@ func (w *world) operatorStep(c *assigner.Client, command string, args []string) 
 	switch command {
 	case "add", "clone":
 		w.addIndexer(c, args[0], w.existing(args[1]))
+		w.machine(args[0]).noteAddition(at)
 	case "join":
 		w.joinWithContent(c, args[0], w.publisher(args[1]), args[2] == "frozen")
+		w.machine(args[0]).noteAddition(at)
 	case "upgrade":
 		w.upgrade(c)
 	case "clean":
@@ -85,6 +88,15 @@ func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
 	} else {
 		m.crash()
 	}
+}
+
+// noteAddition records which assigner has added an indexer to the pool.
+func (m *machine) noteAddition(by *machine) {
+	m.w.locked(func() {
+		if m.member && m.addition.machine == nil {
+			m.addition = witness{by, time.Now()}
+		}
+	})
 }
 
 // remove removes a member, and reports whether the command is in effect. It is even after an error, if no indexer could store it.

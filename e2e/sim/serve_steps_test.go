@@ -64,7 +64,7 @@ func (w *world) serveStep(verb string, m *machine, args []string) bool {
 	case "garble":
 		m.garble(args[0])
 	case "at":
-		return w.operatorStep(m.operator(), args[0], args[1:])
+		return w.operatorStep(m, args[0], args[1:])
 	default:
 		return w.machineStep(verb, m, args)
 	}

@@ -86,7 +86,7 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		return w.groupStep(verb, w.onHost(subject), args)
 	case w.existing(subject) == nil:
 	case verb == "at":
-		return w.operatorStep(w.machine(subject).operator(), args[0], args[1:])
+		return w.operatorStep(w.machine(subject), args[0], args[1:])
 	default:
 		return w.machineStep(verb, w.machine(subject), args)
 	}
