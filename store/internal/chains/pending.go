@@ -48,6 +48,20 @@ func QueuePending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return nil
 }
 
+// Requeue replaces the pending or done ad at a position above the mark by a pending one at a higher position. The caller must update the
+// ledger.
+func Requeue(t *state.Tx, pub peer.ID, from rows.Position, to rows.AdRef) error {
+	for _, prefix := range []byte{rows.PrefixPending, rows.PrefixAbove} {
+		if _, err := deleteRow(t, prefix, pub, from); err != nil {
+			return err
+		}
+	}
+	if _, err := DropCursor(t, pub, from); err != nil {
+		return err
+	}
+	return putPending(t, pub, to, false)
+}
+
 // putPending writes the rows of a pending ad. rowExists is true if there already is a pending row at the ad's position.
 func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, rowExists bool) error {
 	// An ad must not be both pending and queued for reprocessing, so remove it from the reprocessing queue.

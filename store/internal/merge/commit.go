@@ -42,6 +42,9 @@ func (m *merge) Commit(ctx context.Context, after []bulk.ChainSummary) error {
 }
 
 func (m *merge) commit(p *plan) error {
+	if len(p.moved) > 0 {
+		return m.makeRoom(p)
+	}
 	gaps := make(map[string]rows.Position) // the target's gaps, by ledger key
 	for _, row := range p.layout.tail {
 		if row.gap {

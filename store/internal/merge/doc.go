@@ -10,7 +10,7 @@
 // The two parts of a chain need different methods.
 //
 // Above its mark, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are merged one
-// by one, at positions that fit between the target's own (place.go). Both stores can merge from each other, and then are equal.
+// by one, at positions that fit between the target's own (place.go, room.go). Both stores can merge from each other, and then are equal.
 //
 // Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It
 // loads the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark.

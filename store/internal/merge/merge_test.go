@@ -187,6 +187,54 @@ func TestMergeLeavesDifferentBranchesAlone(t *testing.T) {
 	}
 }
 
+// The chain forks after an ad that nobody can read. The source has both branches, and the target has read only the new one.
+func TestMergeInsertsAnAbandonedBranch(t *testing.T) {
+	const lost = 1
+	for seed := range uint64(40) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 1))
+			shared, abandoned, added := lost+1+rng.IntN(4), 1+rng.IntN(4), 1+rng.IntN(6)
+			all := randomChain(rng, shared+abandoned+added)
+			older, newer := all[:shared+abandoned], slices.Concat(all[:shared], all[shared+abandoned:])
+			read := func(r *replica, chain []testAd, head int, applies func() bool) {
+				r.chain = chain
+				r.walk(head, head-lost)
+				r.chain = all
+				r.applyPending(applies)
+			}
+			always, sometimes := func() bool { return true }, func() bool { return rng.IntN(3) > 0 }
+			source, target := newReplica(t, all), newReplica(t, all)
+			source.syncTo(0)
+			read(source, older, len(older)-1, always)
+			read(source, newer, len(newer)-1, always)
+			target.syncTo(0)
+			read(target, newer, lost+1+rng.IntN(len(newer)-lost-1), sometimes)
+			read(target, newer, len(newer)-1, sometimes)
+
+			before := target.content()
+			if target.tryMerge(source, true).Err != nil && !maps.Equal(target.content(), before) {
+				t.Errorf("making room has changed the content from %v to %v", before, target.content())
+			}
+			target.verify()
+			target.applyPending(sometimes)
+			if result := target.merge(source, true); result.Obstacle != "" {
+				t.Fatalf("got %+v, want no obstacle", result)
+			}
+			target.check(source.applied())
+
+			for _, r := range []*replica{source, target} { // the publisher serves the lost ad again
+				r.resumeWalks(func() int { return 1 })
+				r.applyPending(always)
+				r.check(r.applied())
+				r.verify()
+			}
+			if own, other := target.summary(), source.summary(); own != other || own.Mark != all[len(all)-1].cid {
+				t.Errorf("got %+v and %+v, want equal replicas with the mark at the head", own, other)
+			}
+		})
+	}
+}
+
 func TestMergeRespectsThePolicy(t *testing.T) {
 	chain := newChain(change{add, 0}, change{add, 1})
 	source, target := newReplica(t, chain), newReplica(t, chain)

@@ -45,7 +45,7 @@ func (l layout) above(pos rows.Position) []tailRow {
 //
 //  1. It ends where one of the target's walks resumes.
 //  2. It directly follows a known ad, after which the target has a gap or nothing.
-//  3. It is in a gap of the target, and the source knows the ads on both sides of that gap.
+//  3. The source knows the target's ads on both sides of it. The piece is then in a gap of the target, or is an abandoned branch.
 func (l layout) place(steps []step, base rows.Position) (complete bool) {
 	shared := make(map[rows.Position]bool)
 	gapsLeft := rows.Position(0)
@@ -121,7 +121,7 @@ func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.P
 		return true
 	}
 	if !newer[0].gap {
-		return false
+		return shared[newer[0].Pos]
 	}
 	next := slices.IndexFunc(newer, func(row tailRow) bool { return !row.gap })
 	return !afterGap || next < 0 || shared[newer[next].Pos]

@@ -54,6 +54,7 @@ type plan struct {
 
 	tail   []step   // the source's ads above checkpoint, or else above its mark
 	wanted []uint64 // the source's positions of those whose content the target needs
+	moved  []step   // the target's ads that must first make room, newest first; see room.go
 
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
@@ -87,7 +88,7 @@ func (c Store) Begin(
 			continue
 		}
 		p.result.Err = m.makePlan(p)
-		if p.result.Err == nil && (p.checkpoint != nil || slices.ContainsFunc(p.tail, p.changes)) {
+		if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
 			m.active[chain.Publisher] = p
 		}
 	}
@@ -319,8 +320,11 @@ func (p *plan) placeTail(tail []step) {
 	}
 	if !l.place(tail, base) {
 		p.result.Obstacle = cmp.Or(p.result.Obstacle, unknownOrder)
+		p.planRoom(tail, base)
 	}
-	p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
+	if len(p.moved) == 0 {
+		p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
+	}
 }
 
 // whyBehind returns the obstacle for a target whose mark stays below that of the source, which is at the given position, or at 0

@@ -213,6 +213,13 @@ func (r *replica) summary() bulk.ChainSummary {
 
 // merge merges another replica into r. If finish is false, it copies the postings but does not commit the merge.
 func (r *replica) merge(source *replica, finish bool) bulk.MergeResult {
+	result := r.tryMerge(source, finish)
+	r.must(result.Err)
+	return result
+}
+
+// tryMerge is like merge, but allows a result that asks for another attempt.
+func (r *replica) tryMerge(source *replica, finish bool) bulk.MergeResult {
 	ctx, noPause := r.t.Context(), func() error { return nil }
 	described, err := bulk.MergerOf(source.Store).Describe(ctx, []bulk.ChainSummary{r.summary()}, noPause)
 	r.must(err)
@@ -237,9 +244,7 @@ func (r *replica) merge(source *replica, finish bool) bulk.MergeResult {
 	if finish {
 		r.must(m.Commit(ctx, []bulk.ChainSummary{source.summary()}))
 	}
-	result := m.Results()[0]
-	r.must(result.Err)
-	return result
+	return m.Results()[0]
 }
 
 // applied returns the indexes of the ads that have taken effect.
