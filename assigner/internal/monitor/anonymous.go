@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/http"
-	"reflect"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,23 +21,23 @@ func (mon *Monitor) AnonymousHandler() http.Handler {
 	return page.Handler(page.Config{
 		Access:    page.ReadOnly,
 		Pool:      func() *page.Pool { return mon.anonymousView().pool },
-		Publisher: func(id peer.ID) *page.Detail { return redact(mon.anonymousView(), mon.publisher(id, false)) },
+		Publisher: func(id peer.ID) *page.Detail { return anonymousCopy(mon.anonymousView(), mon.publisher(id, false)) },
 		Find: func(query string) ([]page.Publisher, bool) {
 			v := mon.anonymousView()
 			found, more := mon.find(cmp.Or(v.hosts[query], query), false)
-			return redact(v, found), more
+			return anonymousCopy(v, found), more
 		},
 		Events: func(about string) []page.Event {
 			v := mon.anonymousView()
-			return redact(v, mon.events(cmp.Or(v.hosts[about], about), false))
+			return anonymousCopy(v, mon.events(cmp.Or(v.hosts[about], about), false))
 		},
 		Chart: func(name string) page.Chart {
 			if n := strings.LastIndexByte(name, ' '); n >= 0 { // the chart of an indexer
 				name = mon.anonymousView().adminURLs[name[:n]] + name[n:]
 			}
-			return mon.Charts.Of(name)
+			return mon.chart(name, false)
 		},
-		History: func(id peer.ID) []page.Turn { return redact(mon.anonymousView(), mon.history(id, false)) },
+		History: func(id peer.ID) []page.Turn { return anonymousCopy(mon.anonymousView(), mon.history(id, false)) },
 	})
 }
 
@@ -66,7 +64,7 @@ func newAnonymousView(p *page.Pool) *anonymousView {
 		v.hosts[alias] = node.Name
 		v.adminURLs[alias] = node.Admin
 	}
-	v.pool = redact(v, p)
+	v.pool = anonymousCopy(v, p)
 	for n := range v.pool.Assigners {
 		v.pool.Assigners[n].Name = fmt.Sprint("assigner ", n+1)
 	}
@@ -76,45 +74,9 @@ func newAnonymousView(p *page.Pool) *anonymousView {
 	return v
 }
 
-// publisherFields lists the fields whose texts describe a publisher's server. Their addresses are the publisher's own.
-var publisherFields = []string{"LastError", "Standing"}
-
-// redact returns a deep copy of value in which anonymousView.redactText has been applied to every string.
-func redact[T any](v *anonymousView, value T) T {
-	var redacted T
-	v.copyRedacted(reflect.ValueOf(&redacted).Elem(), reflect.ValueOf(value), false)
-	return redacted
-}
-
-func (v *anonymousView) copyRedacted(to, from reflect.Value, ofPublisher bool) {
-	switch {
-	case from.IsZero():
-	case from.Type() == reflect.TypeFor[string]():
-		to.SetString(v.redactText(from.String(), ofPublisher))
-	case from.Kind() == reflect.Pointer:
-		to.Set(reflect.New(from.Type().Elem()))
-		v.copyRedacted(to.Elem(), from.Elem(), ofPublisher)
-	case from.Kind() == reflect.Struct && strings.Contains(from.Type().PkgPath(), "signpost"):
-		for n := range from.NumField() {
-			if field := from.Type().Field(n); field.IsExported() {
-				v.copyRedacted(to.Field(n), from.Field(n), ofPublisher || slices.Contains(publisherFields, field.Name))
-			}
-		}
-	case from.Kind() == reflect.Slice:
-		to.Set(reflect.MakeSlice(from.Type(), from.Len(), from.Len()))
-		for n := range from.Len() {
-			v.copyRedacted(to.Index(n), from.Index(n), ofPublisher)
-		}
-	case from.Kind() == reflect.Map:
-		to.Set(reflect.MakeMap(from.Type()))
-		for key, value := range from.Seq2() {
-			redacted := reflect.New(value.Type()).Elem()
-			v.copyRedacted(redacted, value, ofPublisher)
-			to.SetMapIndex(key, redacted)
-		}
-	default:
-		to.Set(from)
-	}
+// anonymousCopy is like publicCopy, but also applies anonymousView.redactText to every string.
+func anonymousCopy[T any](v *anonymousView, value T) T {
+	return redact(redactor{allowed: public, rewrite: v.redactText}, value)
 }
 
 var (

@@ -24,12 +24,12 @@ func TestAnonymousTextsHaveNoAddressesOrCommands(t *testing.T) {
 		"not a member: restart it with --assigned-only":       "not a member",
 		"1.5 GiB are free at 3 MiB/s":                         "1.5 GiB are free at 3 MiB/s",
 	} {
-		if got := redact(v, page.Event{Text: in}).Text; got != want {
+		if got := anonymousCopy(v, page.Event{Text: in}).Text; got != want {
 			t.Errorf("%q: got %q, want %q", in, got, want)
 		}
 	}
 	const ofPublisher = "http://publisher.example:3104/ipni/v1/ad/head: 404"
-	if got := redact(v, page.Publisher{LastError: ofPublisher}).LastError; got != ofPublisher {
+	if got := anonymousCopy(v, page.Publisher{LastError: ofPublisher}).LastError; got != ofPublisher {
 		t.Errorf("got the publisher's error %q, want %q", got, ofPublisher)
 	}
 }

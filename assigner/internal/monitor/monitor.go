@@ -1,5 +1,7 @@
-// Package monitor builds the data that the API and the pool page show. Operators see all of the data. Other clients see
-// only the fields that are listed in public.go. The page of the public listener also hides addresses (anonymous.go).
+// Package monitor derives a pool's health report, its metrics, and the data that the API and the pool page show.
+//
+// Operators see all of the page's data. Other clients see only the fields that are listed in public.go, which redact.go copies for
+// them. The page of the public listener also hides addresses (anonymous.go).
 package monitor
 
 import (
@@ -90,7 +92,7 @@ func (mon *Monitor) Handler(access page.Access) http.Handler {
 		Publisher: func(id peer.ID) *page.Detail { return mon.publisher(id, operate) },
 		Find:      func(text string) ([]page.Publisher, bool) { return mon.find(text, operate) },
 		Events:    func(about string) []page.Event { return mon.events(about, operate) },
-		Chart:     mon.Charts.Of,
+		Chart:     func(name string) page.Chart { return mon.chart(name, operate) },
 		History:   func(id peer.ID) []page.Turn { return mon.history(id, operate) },
 	})
 }
@@ -154,6 +156,9 @@ func (mon *Monitor) find(text string, operate bool) (found []page.Publisher, mor
 	s := summarizePublishers(mon.Pool.Registry.Members(time.Now()), mon.Admission, func(id peer.ID, indexer string) bool {
 		return has(indexer) || has(id.String()) || strings.Contains(strings.ToLower(called[id]), strings.ToLower(text))
 	})
+	if !operate {
+		s.Worst = publicCopy(s.Worst)
+	}
 	return s.Worst, len(s.Worst) == WorstShown
 }
 
@@ -176,9 +181,10 @@ func (mon *Monitor) events(about string, operate bool) (shown []page.Event) {
 			shown = append(shown, eventOf(e))
 		}
 	}
-	if operate {
-		mon.completeEvents(shown)
+	if !operate {
+		return publicCopy(shown)
 	}
+	mon.completeEvents(shown)
 	return shown
 }
 
@@ -199,11 +205,7 @@ func (mon *Monitor) publisher(id peer.ID, operate bool) *page.Detail {
 	}
 	x := mon.Look(id)
 	x.Events = slices.DeleteFunc(x.Events, func(e events.Event) bool { return private(e.Kind) })
-	d := detailOf(x)
-	if d != nil {
-		*d = publicCopy(*d)
-	}
-	return d
+	return publicCopy(detailOf(x))
 }
 
 func detailOf(x control.Explanation) *page.Detail {
@@ -234,6 +236,14 @@ func stepsOf(steps []control.PlannedStep) (out []page.Steps) {
 		out = append(out, page.Steps{Kind: s.Kind, Why: s.Why, On: s.Indexer, From: s.From, Total: 1})
 	}
 	return out
+}
+
+// chart returns the named chart.
+func (mon *Monitor) chart(name string, operate bool) page.Chart {
+	if !operate {
+		return publicCopy(mon.Charts.Of(name))
+	}
+	return mon.Charts.Of(name)
 }
 
 // historyShown limits the length of an indexer's state history on the pool page.

@@ -79,12 +79,14 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	p.Following = mon.following()
 	p.Actions = mon.poolActions(requests.NoRebalance)
 	p.Proposals = Proposals(requests.Proposals)
+
+	// Problems is a public field, so the operators' version must be set after the copy.
+	p.Problems = mon.problems(now, known, summary.Missing, false)
+	open = publicCopy(p)
+	open.Events = slices.DeleteFunc(open.Events, func(e page.Event) bool { return private(e.Kind) })
 	p.Problems = mon.problems(now, known, summary.Missing, true)
-	seen := publicCopy(*p)
-	seen.Events = slices.DeleteFunc(seen.Events, func(e page.Event) bool { return private(e.Kind) })
-	seen.Problems = mon.problems(now, known, summary.Missing, false)
 	mon.completePool(p)
-	return p, &seen
+	return p, open
 }
 
 // task returns the active task, if there is one.

@@ -2,16 +2,15 @@ package monitor
 
 import (
 	"reflect"
-	"strings"
 
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
-// public lists the fields of the pool page that anyone may see. All other fields are visible only to operators.
-var public = map[reflect.Type]string{
+// public lists the fields of the pool page that anyone may see. All other fields and types are visible only to operators.
+var public = newAllowlist(map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
-		"Broken MoreSteps Vitals Worst Events Actions Names Assigners",
+		"Broken MoreSteps Vitals Worst Events Actions Names Assigners Problems",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
 		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
@@ -30,27 +29,12 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Detail]():     "ID Places Standing Waiting Events",
 	reflect.TypeFor[page.Place]():      "Node State Role Continued Since Height Lag Filling Rate LastError",
 	reflect.TypeFor[page.Turn]():       "Since Until State Why",
-}
+	reflect.TypeFor[page.Chart]():      "Over Values",
 
-// publicCopy returns a copy of v with only the public fields, recursively.
-func publicCopy[T any](v T) T {
-	var seen T
-	copyPublic(reflect.ValueOf(&seen).Elem(), reflect.ValueOf(v))
-	return seen
-}
+	// Monitor.problems writes separate texts for the public.
+	reflect.TypeFor[page.Problem](): "Severity Code Text Remedy Since Places More Effects",
+	reflect.TypeFor[page.Trouble](): "Name Text Missing Moves Actions",
+})
 
-func copyPublic(to, from reflect.Value) {
-	switch {
-	case from.Kind() == reflect.Struct && strings.Contains(from.Type().PkgPath(), "signpost"):
-		for name := range strings.FieldsSeq(public[from.Type()]) {
-			copyPublic(to.FieldByName(name), from.FieldByName(name))
-		}
-	case from.Kind() == reflect.Slice && !from.IsNil():
-		to.Set(reflect.MakeSlice(from.Type(), from.Len(), from.Len()))
-		for n := range from.Len() {
-			copyPublic(to.Index(n), from.Index(n))
-		}
-	default:
-		to.Set(from)
-	}
-}
+// publicCopy returns a deep copy of value with only the public fields.
+func publicCopy[T any](value T) T { return redact(redactor{allowed: public}, value) }

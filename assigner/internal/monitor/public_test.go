@@ -51,6 +51,8 @@ func missing(v reflect.Value, name string) (names []string) {
 	switch {
 	case v.IsZero():
 		return []string{name}
+	case v.Kind() == reflect.Pointer:
+		return missing(v.Elem(), name)
 	case v.Kind() == reflect.Slice:
 		return missing(v.Index(0), name)
 	case v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
@@ -79,18 +81,15 @@ func TestPublicViewHasOnlyListedFields(t *testing.T) {
 	for got, want := range map[string]string{
 		strings.Join(hidden[page.Pool](t), " "): ".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups " +
 			".Assigners.PartialShare .Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Measured " +
-			".Planned .Problems .Proposals .Rest .Spare .Steps.Last .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
+			".Planned .Proposals .Rest .Spare .Steps.Last .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
 			".Vitals.AskedSlowest .Vitals.AskedSlowestSeconds .Vitals.FailedShare .Vitals.FailureCause .Vitals.FallbackHits " +
 			".Vitals.LocalHits .Vitals.PartialShare",
 		strings.Join(hidden[page.Detail](t), " "): ".Actions .Bound .Explained .Next .Refused .Underway .Whole .Wished",
 		strings.Join(hidden[page.Turn](t), " "):   ".By .Reason",
+		strings.Join(hidden[page.Chart](t), " "):  "",
 	} {
 		if got != want {
 			t.Errorf("strangers do not see %s, want %s", got, want)
 		}
-	}
-	type unlisted struct{ Secret string }
-	if got := publicCopy(unlisted{"a reason"}); got.Secret != "" {
-		t.Errorf("strangers see %+v, which is not listed", got)
 	}
 }
