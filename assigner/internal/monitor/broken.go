@@ -20,13 +20,9 @@ import (
 // This file separates the faults of publishers from those of the pool. Dead and broken publishers are normal, and the
 // operator cannot fix them. They are listed, but affect neither the pool's health nor its indexing delay.
 
-const (
-	// stalledAfter is how long the owners of a reachable publisher must have failed without progress before the publisher
-	// counts as broken. An error alone is not enough, because an indexer keeps it until it has worked off its backlog.
-	stalledAfter = 30 * time.Second
-	// laggingAfter is the delay at which an indexer reports health.PublisherLagging.
-	laggingAfter = 30 * time.Minute
-)
+// stalledAfter is how long the owners of a reachable publisher must have failed without progress before the publisher
+// counts as broken. An error alone is not enough, because an indexer keeps it until it has worked off its backlog.
+const stalledAfter = 30 * time.Second
 
 // isBroken reports whether a publisher is dead, or serves content that no owner can fetch or use. It returns false while any
 // owner reaches the publisher, and has all of the content or is still fetching it.
@@ -48,7 +44,7 @@ var publisherRemedy = "no action is needed, because the publishers are at fault;
 
 // relayed returns the health conditions of a responding member. A condition that only dead and broken publishers cause gets
 // the severity Info. An indexer cannot tell that by itself, because it does not know whether its replicas fare better.
-func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen) (all []health.Condition) {
+func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen, waiting backlog) (all []health.Condition) {
 	onlyBroken := func(affected func(*admin.PublisherRole) bool) bool {
 		for _, r := range m.Facts.Roles {
 			if r.Role == admin.RoleOwner && affected(r) {
@@ -66,7 +62,7 @@ func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen) (all []health.Cond
 		case health.PublisherGap:
 			excused = onlyBroken(hasGap)
 		case health.PublisherLagging:
-			excused = onlyBroken(isLagging)
+			excused = onlyBroken(waiting.isLagging)
 		case health.PublishersUnreachable:
 			excused = mon.networks.works(m.Facts, c.Since) && onlyBroken(isUnreachable)
 		}
@@ -83,12 +79,6 @@ func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen) (all []health.Cond
 }
 
 func hasGap(r *admin.PublisherRole) bool { return r.Gaps > 0 }
-
-func isLagging(r *admin.PublisherRole) bool {
-	waits := r.Pending > 0 || r.Gaps > 0 || r.Awaited || r.Obstacles.Walking
-	readsLongChain := r.Obstacles.Walking && r.Gaps == 0 && r.LastError == ""
-	return waits && !readsLongChain && r.IndexSeconds >= laggingAfter.Seconds()
-}
 
 func isUnreachable(r *admin.PublisherRole) bool { return r.Obstacles.Unreachable }
 

@@ -51,6 +51,7 @@ type Monitor struct {
 	anonymous  memo.Last[*page.Pool, *anonymousView] // its key is the public view in dataCache
 	next       memo.Last[struct{}, preview]
 	networks   networkWatch
+	progress   progressWatch
 	publishers publisherWatch
 }
 

@@ -68,6 +68,7 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 	}
 	cards = make(map[health.Condition]card)
 	mon.networks.keepOnly(known)
+	backlogs := mon.progress.observe(known)
 	for _, k := range known {
 		if k.State == pool.StateRefusing && mon.Setup.Joined() { // the poll's error is about the tokens in a pool file
 			k.Error = "it does not know the assigner's machine as a member: check that it reaches the other machines"
@@ -76,7 +77,7 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 			k.TokenFile = "" // keep the path out of suggested commands
 		}
 		if k.Up {
-			for _, c := range mon.relayed(k, known) {
+			for _, c := range mon.relayed(k, known, backlogs[k.ID()]) {
 				if c.Code != health.Frozen {
 					all = append(all, c)
 				}
