@@ -8,7 +8,7 @@ COUNT   ?= 1
 # The first seed and the number of histories of each kind.
 SEED      ?= $(shell date +%s)
 HISTORIES ?= 500
-KUBO    ?= v0.42.0
+KUBO    ?= v0.43.0
 # npm installs the newest versions of Helia 7 and its dependencies as of this date.
 HELIA   ?= 2026-12-20
 HELM    ?= v4.3.2
@@ -199,9 +199,19 @@ lint: ## run gofmt, vet and staticcheck
 	$(GO) vet ./... && $(STATICCHECK)
 	cd e2e && $(GO) vet ./... && $(STATICCHECK)
 
-tidy: ## update go.mod and go.sum of both modules after a change of dependencies
-	$(GO) mod tidy
-	cd e2e && $(GO) mod tidy
+# Prints a flag of go mod edit for each requirement of go.mod that has another version in e2e/go.mod.
+E2E_VERSIONS = awk '{ sub(/^require /, "") } $$2 !~ /^v[0-9]/ { next } NR == FNR { root[$$1] = $$2; next } \
+  ($$1 in root) && root[$$1] != $$2 { print "-require=" $$1 "@" $$2 }' go.mod e2e/go.mod
+
+# Tidying e2e raises its requirements to those of the root module, so any version that still differs is newer in e2e.
+tidy: ## tidy the root and e2e modules, and give each library that they share the newer of its two versions
+	@set -e; while :; do \
+	  $(GO) mod tidy; \
+	  $(GO) mod tidy -C e2e; \
+	  newer=$$($(E2E_VERSIONS)); \
+	  test -n "$$newer" || break; \
+	  $(GO) mod edit $$newer; \
+	done
 
 fuzz: ## run each fuzz test for FUZZTIME
 	@for pkg in $$($(GO) list ./...); do \
@@ -330,7 +340,7 @@ vuln: ## check dependencies and the release toolchain for known vulnerabilities;
 	  at() { printf '%s' "$$info" | sed -n "s/^.*\"$$1\": \"\(.*\)\".*$$/\1/p"; }; \
 	  dir=bin/vulndb-$$(at Version); db=file://$(CURDIR)/$$dir; \
 	  test -d "$$dir" || { rm -rf "$$dir.tmp"; $(GO) run golang.org/x/vulndb/cmd/indexdb@$$(at Version) -vulns "$$(at Dir)/data/osv" -out "$$dir.tmp"; mv "$$dir.tmp" "$$dir"; }; \
-	}; echo "known holes by $$db, with $(TOOLCHAIN)"; \
+	}; echo "checking for the vulnerabilities in $$db, with $(TOOLCHAIN)"; \
 	GOTOOLCHAIN=$(TOOLCHAIN) $(GO) run golang.org/x/vuln/cmd/govulncheck@$(VULN) -db "$$db" -format json ./... >bin/vuln.json
 	$(GO) test -count 1 -run '^TestKnownHoles' ./doc -vuln $(CURDIR)/bin/vuln.json
 

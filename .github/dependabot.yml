@@ -1,7 +1,7 @@
 version: 2
 updates:
   # These two modules must require the same version of each library that they share, so one pull request updates both.
-  # If TestModulesRequireTheSameVersions fails on it, use the newer version in both modules and run make tidy.
+  # workflows/tidy.yml then updates their indirect requirements.
   - package-ecosystem: gomod
     directories: ["/", "/e2e"]
     schedule:

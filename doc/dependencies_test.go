@@ -2,10 +2,13 @@ package doc
 
 import (
 	"encoding/json"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 // goMod is the part of a go.mod file that these tests check.
@@ -82,7 +85,7 @@ func TestModulesRequireTheSameVersions(t *testing.T) {
 	}
 	for _, r := range readGoMod(t, "../e2e/go.mod").Require {
 		if want, ok := versions[r.Path]; ok && r.Version != want {
-			t.Errorf("e2e/go.mod requires %s %s, and go.mod requires %s; use the newer version in both, and run make tidy", r.Path, r.Version, want)
+			t.Errorf("e2e/go.mod requires %s %s, and go.mod requires %s; run make tidy", r.Path, r.Version, want)
 		}
 	}
 }
@@ -94,5 +97,50 @@ func TestRootModuleHasNoReplacementsOrTools(t *testing.T) {
 	}
 	if len(mod.Tool) > 0 {
 		t.Errorf("go.mod lists the tools %v, whose requirements importers would inherit; list them in e2e/go.mod", mod.Tool)
+	}
+}
+
+// TestTidyAlignsTheModules checks that make tidy completes an update of a shared library in only one module, such as Dependabot proposes.
+func TestTidyAlignsTheModules(t *testing.T) {
+	if _, err := exec.LookPath("make"); err != nil {
+		t.Skip(err)
+	}
+	for _, updated := range []string{"go.mod", "e2e/go.mod"} {
+		t.Run(updated, func(t *testing.T) {
+			dir := t.TempDir()
+			err := os.CopyFS(dir, fstest.MapFS{
+				"Makefile":   {Data: []byte(read(t, "../Makefile"))},
+				"lib/go.mod": {Data: []byte("module example.com/lib\ngo 1.26\n")},
+				"lib/lib.go": {Data: []byte("package lib")},
+				"root.go":    {Data: []byte(`package root; import _ "example.com/lib"`)},
+				"e2e/e2e.go": {Data: []byte(`package e2e; import _ "example.com/root"`)},
+				"go.mod": {Data: []byte(`module example.com/root
+					go 1.26
+					require example.com/lib v1.0.0
+					replace example.com/lib => ./lib`)},
+				"e2e/go.mod": {Data: []byte(`module example.com/root/e2e
+					go 1.26
+					require example.com/root v0.0.0
+					require example.com/lib v1.0.0 // indirect
+					replace example.com/root => ../
+					replace example.com/lib => ../lib`)},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, command := range []string{"go mod edit -require example.com/lib@v1.1.0 " + updated, "make tidy", "go list -C e2e -deps"} {
+				cmd := exec.Command("sh", "-c", command)
+				cmd.Dir = dir
+				cmd.Env = append(cmd.Environ(), "GOPROXY=off", "GOWORK=off")
+				if out, err := cmd.CombinedOutput(); err != nil {
+					t.Fatalf("%s: %v\n%s", command, err, out)
+				}
+			}
+			for _, file := range []string{"go.mod", "e2e/go.mod"} {
+				if got := read(t, filepath.Join(dir, file)); !strings.Contains(got, "example.com/lib v1.1.0") {
+					t.Errorf("got this %s, want it to require example.com/lib v1.1.0:\n%s", file, got)
+				}
+			}
+		})
 	}
 }

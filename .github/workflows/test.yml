@@ -4,6 +4,7 @@ on:
   pull_request:
   push:
     branches: [main]
+  workflow_dispatch: # tidy.yml starts the tests of its commits.
 
 permissions:
   contents: read
