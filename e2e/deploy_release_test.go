@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
@@ -78,7 +79,7 @@ func TestReleaseIsStaticAndRuns(t *testing.T) {
 		if !bytes.Contains(binary, []byte(shippedVersion)) {
 			t.Errorf("%s has no stamp", name)
 		}
-		deb, image := "signpost_"+debVersion+"_"+arch+".deb", "signpost-image-"+shippedVersion+"-"+arch+".tar"
+		deb, image := "signpost_1.2.3-rc4_"+arch+".deb", "signpost-image-"+shippedVersion+"-"+arch+".tar"
 		mustBePackage(t, filepath.Join(dist, deb), arch, binary)
 		mustBeImage(t, filepath.Join(dist, image), binary)
 		files = append(files, name, deb, image)
@@ -88,6 +89,7 @@ func TestReleaseIsStaticAndRuns(t *testing.T) {
 		mustBeMacOSArchive(t, filepath.Join(dist, name), arch)
 		files = append(files, name)
 	}
+	mustHaveNamesThatGitHubKeeps(t, dist)
 	check := exec.Command("sha256sum", "--check", "SHA256SUMS")
 	check.Dir = dist
 	out, err := check.CombinedOutput()
@@ -112,6 +114,16 @@ func TestReleaseIsStaticAndRuns(t *testing.T) {
 		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
 			t.Errorf("signpost %s: %v, no %q in:\n%s", strings.Join(args, " "), err, want, out)
 		}
+	}
+}
+
+// mustHaveNamesThatGitHubKeeps checks the names of the files in dir. GitHub renames release files with special characters, and SHA256SUMS
+// would then list files that cannot be downloaded.
+func mustHaveNamesThatGitHubKeeps(t *testing.T, dir string) {
+	t.Helper()
+	renamed, err := fs.Glob(os.DirFS(dir), `*[^A-Za-z0-9._\-]*`)
+	if err != nil || len(renamed) > 0 {
+		t.Errorf("got the file names %q and the error %v, want only letters, digits, dots, hyphens and underscores", renamed, err)
 	}
 }
 
@@ -195,7 +207,7 @@ func mustBePackage(t *testing.T, file, arch string, binary []byte) {
 	if p := data["./usr/bin/signpost"]; p.mode != 0o755 || !bytes.Equal(p.body, binary) {
 		t.Errorf("%s: the program has mode %o and %d bytes, want %d", file, p.mode, len(p.body), len(binary))
 	}
-	for _, path := range []string{"copyright", "README.md", "manual/pool.md", "reference/commands.md", "reference/alerts.yml", "reference/dashboard.json"} {
+	for _, path := range []string{"copyright", "README.md", "CHANGELOG.md", "manual/pool.md", "reference/commands.md", "reference/alerts.yml", "reference/dashboard.json"} {
 		if p := data["./usr/share/doc/signpost/"+path]; p.mode != 0o644 || len(p.body) == 0 {
 			t.Errorf("%s: %s has mode %o and %d bytes", file, path, p.mode, len(p.body))
 		}

@@ -24,7 +24,7 @@ put 644 "$here/signpost.1" usr/share/man/man1/signpost.1
 gzip -9n "$root/usr/share/man/man1/signpost.1"
 put 644 "$here/copyright" usr/share/doc/signpost/copyright
 cat "$top/LICENSE" >>"$root/usr/share/doc/signpost/copyright"
-for file in "$top"/doc/manual/* "$top"/doc/reference/*; do
+for file in "$top"/doc/CHANGELOG.md "$top"/doc/manual/* "$top"/doc/reference/*; do
 	put 644 "$file" "usr/share/doc/signpost/${file#"$top"/doc/}"
 done
 sed 's#](doc/#](#g' "$top/README.md" >"$root/usr/share/doc/signpost/README.md"
@@ -38,4 +38,6 @@ sed -e "s/@VERSION@/$version/; s/@ARCH@/$arch/; s/@SIZE@/$size/" "$here/control"
 chmod 644 "$root/DEBIAN/md5sums" "$root/DEBIAN/control"
 find "$root" -type d -exec chmod 755 {} +
 mkdir -p "$out"
-dpkg-deb --root-owner-group -Zgzip --build "$root" "$out/signpost_${version}_$arch.deb"
+# GitHub replaces "~" in the names of release files, which would then differ from the names in SHA256SUMS.
+name=$(printf %s "signpost_${version}_$arch.deb" | tr '~' -)
+dpkg-deb --root-owner-group -Zgzip --build "$root" "$out/$name"
