@@ -31,7 +31,7 @@ const (
 // while the failure lasts, and must never return a wrong answer. The health report must identify the failed component. After the repair,
 // everything that was published must be indexed. The load includes removals, and three faulty publishers.
 //
-// Each row of the matrix is one failure. A soak run (SIGNPOST_SOAK=1) tests all rows, and prints the table for
+// Each row of the matrix is one failure. A soak run (SIGNPOST_SOAK=1) tests all rows, and prints the figures for
 // doc/engineers/failure-matrix.md. In a soak run, lookups may fail only during the first outageLimit of a failure. A normal run tests only
 // shortRows, and has no such time limit because it shares the CPUs with other tests.
 func TestFailureMatrix(t *testing.T) {
