@@ -2,7 +2,9 @@
 GO      ?= go
 # The commit's tag, or else its hash. A binary from plain go build reports the same version.
 VERSION ?= $(shell git describe --tags --exact-match --dirty 2>/dev/null || git describe --always --exclude '*' --abbrev=12 --dirty 2>/dev/null || echo dev)
-LDFLAGS := -s -w -X main.version=$(VERSION)
+# This is expanded only where it is used. git describe changes the modification time of .git, which would
+# invalidate the cached results of all tests that read the repository's root directory.
+LDFLAGS  = -s -w -X main.version=$(VERSION)
 FUZZTIME ?= 5s
 COUNT   ?= 1
 # The first seed and the number of histories of each kind.
