@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/control"
 	"github.com/signpost-index/signpost/indexer/internal/maintenance"
+	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
@@ -13,7 +13,7 @@ import (
 
 // local implements the interfaces of package admin for an Indexer, by combining the packages that serve them.
 type local struct {
-	*control.Keeper
+	*poolapi.Keeper
 	*maintenance.Operator
 	*registry.Registry
 }

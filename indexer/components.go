@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
-	"github.com/signpost-index/signpost/indexer/internal/control"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/maintenance"
+	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
@@ -250,8 +250,8 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 	})
 }
 
-func (ix *Indexer) newRoleKeeper() *control.Keeper {
-	return control.New(control.Config{
+func (ix *Indexer) newRoleKeeper() *poolapi.Keeper {
+	return poolapi.New(poolapi.Config{
 		Self:         ix.id,
 		Started:      ix.since,
 		AssignedOnly: ix.cfg.AssignedOnly,

@@ -16,7 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/control"
+	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -61,7 +61,7 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	n := startNode(t, pooled)
-	control.SetCoverageAge(n.ix.admin.Keeper, 0)
+	poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
 	succeed(t, n.ix.Roles().SetPoolMap(t.Context(), admin.PoolMap{Version: 1, Replicas: 2}))
 	authors := make([]*author, 8)
 	for i := range authors {
@@ -81,7 +81,7 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 		for matches := 0; matches < 3; <-time.After(5 * time.Millisecond) {
 			var want reportCopies
 			got.poll(t, n.ix.admin.Keeper)
-			want.poll(t, control.WithoutReports(n.ix.admin.Keeper))
+			want.poll(t, poolapi.WithoutReports(n.ix.admin.Keeper))
 			diff := cmp.Diff(want, got, ignored)
 			if diff == "" {
 				matches++
@@ -151,7 +151,7 @@ func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	t.Parallel()
 	pollBytes := func(unchanged int) (total int) {
 		n, a := startNode(t, pooled), newAuthor(t)
-		control.SetCoverageAge(n.ix.admin.Keeper, 0)
+		poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
 		ids := []peer.ID{a.info.ID}
 		for range unchanged {
 			ids = append(ids, newPeer(t))
@@ -199,7 +199,7 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)
-	control.SetCoverageAge(n.ix.admin.Keeper, 0)
+	poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
 	var ids []peer.ID
 	for range 4500 {
 		ids = append(ids, newPeer(t))

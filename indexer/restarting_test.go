@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/control"
+	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/store"
 )
@@ -101,7 +101,7 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 	}
 	commit(2, store.Effect{Kind: store.EffectNone, Verdict: store.SkippedFrozen})
 
-	control.SetCoverageAge(n.ix.admin.Keeper, time.Hour)
+	poolapi.SetCoverageAge(n.ix.admin.Keeper, time.Hour)
 	if _, err := n.ix.admin.Coverage(t.Context()); err != nil {
 		t.Fatal(err)
 	}

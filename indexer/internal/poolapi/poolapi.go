@@ -1,6 +1,6 @@
-// Package control implements the parts of the admin API through which an assigner controls an indexer: the indexer's
+// Package poolapi implements the parts of the admin API through which an assigner controls an indexer: the indexer's
 // roles, its coverage, the pool map, and the calls that storetheindex also has.
-package control
+package poolapi
 
 import (
 	"context"
