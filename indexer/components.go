@@ -23,10 +23,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -62,10 +61,10 @@ func (ix *Indexer) openReconciler() *reconcile.Reconciler {
 
 func (ix *Indexer) newLagWatch() *lag.Watch {
 	return lag.New(lag.Config{
-		Changes:    changelog.Of(ix.store),
+		Changes:    storeapi.Of(ix.store).Changes,
 		Publishers: ix.store.Publishers,
 		Count: func() int {
-			publishers, _ := bulk.InventoryOf(ix.store).Counts()
+			publishers, _ := storeapi.Of(ix.store).Inventory.Counts()
 			return publishers
 		},
 		Progress:   ix.store.ProgressSummary,

@@ -30,8 +30,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -365,7 +365,7 @@ func TestCopyUnfinishedDoesNotBlockLaterCopy(t *testing.T) {
 		wantAll(t, out, err)
 	}
 	a.index(nodes...)
-	if _, err := bulk.Of(nodes[1].ix.store).Loader("copy"); err != nil {
+	if _, err := storeapi.Of(nodes[1].ix.store).Bulk.Loader("copy"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := nodes[1].ix.store.RemoveProvider(a.info.ID); err != nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -39,7 +39,7 @@ func (s *followSite) Progress() func(peer.ID) follow.Progress { return s.progres
 func (s *followSite) progress(publisher peer.ID) follow.Progress {
 	st := s.store
 	addrs := st.PublisherAddrs(publisher)
-	mark, height, _ := bulk.InventoryOf(st).EstimatedHeight(publisher)
+	mark, height, _ := storeapi.Of(st).Inventory.EstimatedHeight(publisher)
 	if len(addrs) == 0 && !mark.Defined() {
 		return follow.Progress{} // return early, to avoid store reads for many dead publishers
 	}

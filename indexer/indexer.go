@@ -60,8 +60,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
@@ -75,6 +73,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -222,7 +221,7 @@ func (ix *Indexer) open() error {
 	ix.recent = ix.openRecent()
 	ix.disk, err = diskwatch.Open(diskwatch.Config{
 		Store:         st,
-		Inventory:     bulk.InventoryOf(st),
+		Inventory:     storeapi.Of(st).Inventory,
 		CacheDirs:     ix.cacheDirs(),
 		DataDir:       ix.cfg.DataDir,
 		MirrorDir:     mirror.Dir(ix.cfg.MirrorTo),
@@ -397,7 +396,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		return runPeriodically(ctx, growth.SampleInterval, func() {
-			changelog.Of(ix.store).Note(ix.rates.Update(time.Now(), ix.store.PutCounts())...)
+			storeapi.Of(ix.store).Changes.Note(ix.rates.Update(time.Now(), ix.store.PutCounts())...)
 		})
 	})
 	if ix.gossip != nil {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // openPolicy loads the indexer's own policy and the pool's.
@@ -74,7 +74,7 @@ func (ix *Indexer) rules() *admin.Rules {
 // policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
 // unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
-	changelog.Of(ix.store).NoteAll()
+	storeapi.Of(ix.store).Changes.NoteAll()
 	ix.reconciler.AdoptSoon()
 	ix.copier.Wake() // the replicas of a denied publisher may have stopped at different advertisements
 	known := maps.Keys(ix.liveness.Snapshot())

@@ -14,9 +14,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/store"
 )
@@ -190,7 +190,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 		r.height = uint64(c.last.Pos)
 		model.records = append(model.records, r)
 	}
-	for range bulk.MaxFew + 50 {
+	for range storeapi.MaxFew + 50 {
 		add(chains[rng.IntN(2)*rng.IntN(len(chains))])
 	}
 

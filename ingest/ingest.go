@@ -37,10 +37,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -102,8 +101,8 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
-	inventory bulk.Inventory
-	diskQuota bulk.Quota
+	inventory storeapi.Inventory
+	diskQuota storeapi.Quota
 
 	slots *slots // session slots for publishers that have served a valid head
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
@@ -165,7 +164,7 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
-	inventory := bulk.InventoryOf(cfg.Store)
+	inventory := storeapi.Of(cfg.Store).Inventory
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
@@ -190,7 +189,7 @@ func Open(cfg Config) (*Ingester, error) {
 		ctx:     ctx,
 		cancel:  cancel,
 		workers: make(map[peer.ID]*worker), unverified: make(map[peer.ID]*worker),
-		status: newStatusBook(changelog.Of(cfg.Store)),
+		status: newStatusBook(storeapi.Of(cfg.Store).Changes),
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
 		tryUnverifiedFor: tryUnverifiedFor, headLagTimeout: headLagTimeout, handoffLagTimeout: handoffLagTimeout,

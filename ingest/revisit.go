@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -122,7 +123,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 
 // countReadmitted returns an upper bound of the publisher's ads that the policy had rejected and now allows.
 func (s *session) countReadmitted() int {
-	if ads, exact := rejected.Of(s.i.cfg.Store).Lifted(s.publisher, s.i.cfg.MayPublish); exact {
+	if ads, exact := storeapi.Of(s.i.cfg.Store).Rejections.Lifted(s.publisher, s.i.cfg.MayPublish); exact {
 		return ads
 	}
 	return maxRevisitAds

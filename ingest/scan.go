@@ -11,7 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -95,7 +95,7 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 	}
 	if len(walks) > 0 {
 		s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
-		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, bulk.ErrQuotaFull) {
+		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, storeapi.ErrQuotaFull) {
 			return true, err
 		}
 		return true, nil

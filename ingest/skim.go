@@ -17,7 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -183,7 +183,7 @@ func (sec *section) apply(s *session, ad *schema.Advertisement) error {
 	if err != nil {
 		return err
 	}
-	change := bulk.UnrecordedAd{
+	change := storeapi.UnrecordedAd{
 		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Remove: held && ad.IsRm,
 	}
 	if !sec.overtaken && len(sec.contexts)+len(sec.providers) < maxSkimUpdates {

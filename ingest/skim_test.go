@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
@@ -23,7 +23,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 	if err := n.store.Freeze(timeNow()); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(bulk.QuotaLimits{Total: 1 << 30})
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
 
 	var newest []byte
 	wantNewest := func() {
@@ -53,7 +53,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 	if err := n.store.Unfreeze(); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(bulk.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
 	n.until("the chain is read without another announce", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
 	n.wantGone(removed)
 	n.wantGone(replaced)

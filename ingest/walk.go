@@ -12,7 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -57,7 +57,7 @@ func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t s
 		newAds = min(newAds, len(t.notices))
 	}
 	w.expressAbove = w.at.Pos - store.Position(newAds)
-	if err := w.run(ctx); !errors.Is(err, bulk.ErrQuotaFull) || s.repair != nil {
+	if err := w.run(ctx); !errors.Is(err, storeapi.ErrQuotaFull) || s.repair != nil {
 		return err
 	}
 	return s.skimFromHead(head.Head, t.depth)
@@ -124,7 +124,7 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 
 // run performs the walk. It stops early at a gap in the chain, which is an ad that is missing or cannot be decoded. It
 // also stops early when the time slice ends or a new sync request is due. In all these cases, run returns nil and the
-// walk resumes later. If the store has no room to record the ads, run returns bulk.ErrQuotaFull.
+// walk resumes later. If the store has no room to record the ads, run returns storeapi.ErrQuotaFull.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	loading, interrupt := context.WithCancel(ctx)
@@ -145,7 +145,7 @@ func (w *walk) run(ctx context.Context) error {
 			}
 			return w.flush(ctx, true)
 		case s.i.diskQuota.Full():
-			return bulk.ErrQuotaFull
+			return storeapi.ErrQuotaFull
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
 		case n >= minWalkAds && s.shouldYield():

@@ -76,8 +76,10 @@
 // # Layers
 //
 // This package defines the public API. The implementation is in internal/, where each layer calls only the
-// layers below it. The methods of Store delegate to those layers.
+// layers below it. The methods of Store delegate to those layers. Signpost's own components reach further operations
+// through the handle that a Store wraps; see the module's package internal/storeapi.
 //
+//	merge      adding what another replica has of a chain
 //	load       bulk import and export
 //	inventory  reconciliation of records with roles
 //	integrity  checks, quarantine and repair

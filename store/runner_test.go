@@ -15,7 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -267,15 +267,15 @@ func (r *runner) load(pub int) error {
 
 func (r *runner) bring(a *modelAd) error {
 	// Use a new name. Resuming an interrupted load would not restore anything that was removed since that load began.
-	l, err := bulk.Of(r.s).Loader(fmt.Sprint("model ", len(r.loads)))
+	l, err := storeapi.Of(r.s).Bulk.Loader(fmt.Sprint("model ", len(r.loads)))
 	if err != nil {
 		return err
 	}
-	record := bulk.LoadRecord{Publisher: a.Publisher, Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
+	record := storeapi.LoadRecord{Publisher: a.Publisher, Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
 	if r.rng.IntN(2) == 0 {
 		record.Multihashes = uint64(len(a.mhs))
 	}
-	ids, err := l.Add([]bulk.LoadRecord{record})
+	ids, err := l.Add([]storeapi.LoadRecord{record})
 	if err != nil {
 		return err
 	}

@@ -3,9 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
@@ -21,6 +19,7 @@ import (
 // Store is an open data directory. It is safe for concurrent use. The package documentation lists its methods by
 // subject.
 type Store struct {
+	wrapper
 	state *state.State
 
 	// The layers that implement most methods. They all share s.state.
@@ -29,6 +28,9 @@ type Store struct {
 	chains  chains.Store
 	roles   roles.Store
 }
+
+// wrapper holds the API for Signpost's own components. The alias keeps the embedded field unexported.
+type wrapper = storeapi.Wrapper
 
 // Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
 // ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
@@ -40,17 +42,26 @@ func Open(cfg Config) (*Store, error) {
 	if err := roles.FetchLacking(s); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
-	return &Store{state: s, engine: s.Store, records: *records.On(s), chains: *chains.On(s), roles: *roles.On(s)}, nil
+	return &Store{
+		wrapper: storeapi.Wrap(newHandle(s)),
+		state:   s,
+		engine:  s.Store,
+		records: *records.On(s),
+		chains:  *chains.On(s),
+		roles:   *roles.On(s),
+	}, nil
 }
 
-func init() {
-	rejected.Of = func(s any) *rejected.Tally { return &s.(*Store).state.Rejections }
-	changelog.Of = func(s any) *changelog.Log { return &s.(*Store).state.ChangeLog }
-	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
-	bulk.DamageOf = func(s any) bulk.Damage { return integrity.On(s.(*Store).state) }
-	bulk.MergerOf = func(s any) bulk.Merger { return merge.On(s.(*Store).state) }
-	bulk.NewLookups = func(s any) any { return bulk.Lookups[Value](records.NewLookups(s.(*Store).state)) }
-	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
+func newHandle(s *state.State) *storeapi.Handle {
+	return &storeapi.Handle{
+		Lookups:    records.NewLookups(s),
+		Inventory:  inventory.On(s),
+		Bulk:       load.On(s),
+		Merger:     merge.On(s),
+		Damage:     integrity.On(s),
+		Changes:    &s.ChangeLog,
+		Rejections: &s.Rejections,
+	}
 }
 
 // Close makes all commits durable and closes the store. It waits for calls in progress; later calls return

@@ -20,9 +20,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Of returns the Log of a *store.Store. It is set by package store.
-var Of func(store any) *Log
-
 // maxPublishers limits the memory of a Log. It exceeds the number of publishers that an indexer can own.
 const maxPublishers = 1 << 18
 

@@ -14,9 +14,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Of returns the Tally of a *store.Store. It is set by package store.
-var Of func(store any) *Tally
-
 // ByPolicy stands for all advertisements that the policy had rejected and now allows, in the list of advertisements of a
 // reprocessing request. It is not the CID of any advertisement.
 var ByPolicy = cid.NewCidV1(cid.Raw, []byte("\x00\x06policy")) // an identity multihash

@@ -24,12 +24,12 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -113,7 +113,7 @@ func New(cfg Config) *Copier {
 	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
 	c.aligner.estimated = c.assignedSubset(func(id peer.ID) bool {
-		_, _, estimated := bulk.InventoryOf(cfg.Store).EstimatedHeight(id)
+		_, _, estimated := storeapi.Of(cfg.Store).Inventory.EstimatedHeight(id)
 		return estimated
 	})
 	c.Wake() // requests may be pending from before the restart
@@ -135,7 +135,7 @@ func (c *Copier) assignedSubset(meets func(peer.ID) bool) *changelog.Subset {
 		}
 		return ids
 	}
-	return changelog.NewSubset(changelog.Of(c.cfg.Store), all, func(id peer.ID) bool {
+	return changelog.NewSubset(storeapi.Of(c.cfg.Store).Changes, all, func(id peer.ID) bool {
 		_, assigned := c.cfg.Store.Assignment(id)
 		return assigned && meets(id)
 	})

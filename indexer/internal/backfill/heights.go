@@ -13,10 +13,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -82,7 +82,7 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 		if height == own.Height {
 			continue
 		}
-		err := bulk.InventoryOf(c.cfg.Store).CorrectHeight(publisher, own.Ad, height)
+		err := storeapi.Of(c.cfg.Store).Inventory.CorrectHeight(publisher, own.Ad, height)
 		level := c.heightFailures.Level(err, slog.LevelWarn)
 		if err != nil {
 			c.cfg.Log.Log(ctx, level, "the estimated height of a chain was not corrected; retrying later", "err", err)
@@ -152,7 +152,7 @@ func (c *Copier) estimatedMarks(view *poolmap.View) map[peer.ID]estimatedMark {
 		if !keeps || !view.MayHave(id) {
 			continue
 		}
-		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(id); ok {
+		if ad, height, ok := storeapi.Of(st).Inventory.EstimatedHeight(id); ok {
 			marks[id] = estimatedMark{Ad: ad, Height: height, holder: a.Role == store.RoleHolder}
 		}
 	}

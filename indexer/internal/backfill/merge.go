@@ -12,9 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -38,14 +37,14 @@ type stuckCheckpoint struct {
 
 // stall is the unchanged state of a replica whose publisher is unavailable.
 type stall struct {
-	summary bulk.ChainSummary
+	summary storeapi.ChainSummary
 	since   time.Time
 	// growing is true if the replica has changed within stalledAfter.
 	growing bool
 	stuck   stuckCheckpoint
 	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
-	merged map[peer.ID]bulk.ChainSummary
-	// stranded is true if a merge has failed because of bulk.OtherRange.
+	merged map[peer.ID]storeapi.ChainSummary
+	// stranded is true if a merge has failed because of storeapi.OtherRange.
 	stranded bool
 	// obstacle is why the last merge has left a difference, or "".
 	obstacle string
@@ -84,11 +83,11 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 // same order.
 func (c *Copier) askSummaries(
 	ctx context.Context, find map[peer.ID]string, publishers []peer.ID,
-) (members []peer.ID, answers [][]bulk.ChainSummary, errs []error) {
+) (members []peer.ID, answers [][]storeapi.ChainSummary, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	members = slices.Sorted(maps.Keys(find))
-	answers, errs = fetch.All(members, len(members), func(id peer.ID) ([]bulk.ChainSummary, error) {
+	answers, errs = fetch.All(members, len(members), func(id peer.ID) ([]storeapi.ChainSummary, error) {
 		return c.client.Summaries(ctx, find[id], publishers)
 	})
 	return members, answers, errs
@@ -110,7 +109,7 @@ func (c *Copier) publishStranded() {
 	}
 	before := cmp.Or(c.merger.stranded.Swap(&current), new(map[peer.ID]bool))
 	if !maps.Equal(*before, current) {
-		changelog.Of(c.cfg.Store).Note(slices.AppendSeq(slices.Collect(maps.Keys(*before)), maps.Keys(current))...)
+		storeapi.Of(c.cfg.Store).Changes.Note(slices.AppendSeq(slices.Collect(maps.Keys(*before)), maps.Keys(current))...)
 	}
 }
 
@@ -118,14 +117,14 @@ func (c *Copier) publishStranded() {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
-	if bulk.InventoryOf(c.cfg.Store).Quota().Full() { // a merge records every advertisement
+	if storeapi.Of(c.cfg.Store).Inventory.Quota().Full() { // a merge records every advertisement
 		return nil, next
 	}
 	for _, id := range c.foundUnavailable() {
 		if !view.MayHave(id) || !c.cfg.Policy.Replicates(id) {
 			continue
 		}
-		summary, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(id)
+		summary, keeps, err := storeapi.Of(c.cfg.Store).Merger.Summary(id)
 		if err != nil || !keeps { // health reports an unreadable store
 			continue
 		}
@@ -151,15 +150,15 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 }
 
 // mayAdd reports whether another replica may have something for this one.
-func mayAdd(theirs, ours bulk.ChainSummary) bool {
+func mayAdd(theirs, ours storeapi.ChainSummary) bool {
 	return theirs.Above+theirs.Pending > 0 || theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows) ||
 		ours.Takes && theirs.Stand.Defined() && theirs.Stand != ours.Stand
 }
 
 // mergeFrom merges the chains of one member, and reports whether that has changed any replica.
-func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summaries []bulk.ChainSummary) (changed bool, err error) {
-	var own []bulk.ChainSummary
-	theirs := make(map[peer.ID]bulk.ChainSummary)
+func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summaries []storeapi.ChainSummary) (changed bool, err error) {
+	var own []storeapi.ChainSummary
+	theirs := make(map[peer.ID]storeapi.ChainSummary)
 	for _, summary := range summaries {
 		s := c.merger.stalls[summary.Publisher]
 		if s == nil || s.merged[member] == summary || !mayAdd(summary, s.summary) {
@@ -199,10 +198,10 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		}
 		s := c.merger.stalls[r.Publisher]
 		if s.merged == nil {
-			s.merged = make(map[peer.ID]bulk.ChainSummary)
+			s.merged = make(map[peer.ID]storeapi.ChainSummary)
 		}
 		s.merged[member] = theirs[r.Publisher]
-		if now, _, _ := bulk.MergerOf(c.cfg.Store).Summary(r.Publisher); now != s.summary || r.Ads > 0 {
+		if now, _, _ := storeapi.Of(c.cfg.Store).Merger.Summary(r.Publisher); now != s.summary || r.Ads > 0 {
 			changed = true
 			c.cfg.Repaired.Add(float64(r.Ads))
 			log.Info("merged another replica", "ads", r.Ads)
@@ -211,7 +210,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		s.stranded = s.stranded || r.Obstacle == bulk.OtherRange
+		s.stranded = s.stranded || r.Obstacle == storeapi.OtherRange
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
 		}

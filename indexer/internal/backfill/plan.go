@@ -10,7 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -57,12 +57,12 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		switch {
 		case ctx.Err() != nil || w.OnlyLeft && anyFailed: // a member that did not respond may have the content, so wait
 		case had[w.Publisher]:
-			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, true)
+			err = storeapi.Of(c.cfg.Store).Bulk.FillByCopy(w.Publisher, w.Top, true)
 		case findable[w.Publisher] && anyFailed: // fetching would drop content that lookups find at a member that did not respond
 		case w.OnlyLeft:
-			err = bulk.Of(c.cfg.Store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
+			err = storeapi.Of(c.cfg.Store).Bulk.Filled(w.Publisher, w.Top, storeapi.ChainPart{}, cid.Undef, 0)
 		default:
-			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, false)
+			err = storeapi.Of(c.cfg.Store).Bulk.FillByCopy(w.Publisher, w.Top, false)
 			c.cfg.Liveness.Sync(peer.AddrInfo{ID: w.Publisher})
 		}
 		if err != nil {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -29,7 +29,7 @@ func (c *Copier) RequestBackfills(publishers []peer.ID) map[peer.ID]error {
 		wasComplete[id] = IsCompleteChain(before.Ranges)
 	}
 	errs := make(map[peer.ID]error, len(publishers))
-	for n, err := range bulk.Of(c.cfg.Store).BackfillByCopy(publishers) {
+	for n, err := range storeapi.Of(c.cfg.Store).Bulk.BackfillByCopy(publishers) {
 		id := publishers[n]
 		if err == nil {
 			err = c.completeRequest(id, wasComplete[id])
@@ -46,13 +46,13 @@ func (c *Copier) completeRequest(publisher peer.ID, wasComplete bool) error {
 	case err != nil:
 		return err
 	case w.Fill:
-		return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
+		return storeapi.Of(c.cfg.Store).Bulk.FillByCopy(publisher, w.Top.Ad, true)
 	case !wasComplete:
 		return nil // a sync that was already running has fetched the ads
 	case len(c.cfg.IndexSecret) == 0:
 		return errNoSecret
 	}
-	return bulk.Of(c.cfg.Store).FillOffChain(publisher)
+	return storeapi.Of(c.cfg.Store).Bulk.FillOffChain(publisher)
 }
 
 // PendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A

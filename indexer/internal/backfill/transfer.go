@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -81,7 +81,7 @@ func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 		if c.requestEnded(p) {
 			continue
 		}
-		if err := bulk.Of(c.cfg.Store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
+		if err := storeapi.Of(c.cfg.Store).Bulk.Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
 			return err
 		}
 		if p.OnlyLeft && !c.hasOffChainOf(p) {

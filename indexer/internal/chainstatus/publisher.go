@@ -11,9 +11,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -66,13 +65,13 @@ func (s *Source) facts(id peer.ID) (readings []judge.Reading, a judge.Admission,
 	if err != nil {
 		return nil, a, err
 	}
-	publisher = cmp.Or(publisher, rejected.Of(s.cfg.Store).PublisherFor(id))
+	publisher = cmp.Or(publisher, storeapi.Of(s.cfg.Store).Rejections.PublisherFor(id))
 	if publisher != "" {
 		readings, err = s.cfg.Reader.Of(publisher, id)
 	}
 	if err == nil && registered && len(readings) == 0 && (publisher == "" || s.cfg.Policy.Responsible(publisher)) {
 		a.NoPublisher = true
-		a.Stored, err = bulk.InventoryOf(s.cfg.Store).HasContent(id)
+		a.Stored, err = storeapi.Of(s.cfg.Store).Inventory.HasContent(id)
 		a.Stored = a.Stored && s.cfg.Policy.Allowed(id)
 	}
 	return readings, a, err

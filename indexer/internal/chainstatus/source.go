@@ -20,11 +20,11 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -143,7 +143,7 @@ func describe(a *adstatus.Ad, st store.AdState) {
 		a.State, a.Frozen = adstatus.Indexed, true
 	default:
 		a.State, a.Indexed, a.IndexedTime = adstatus.Indexed, true, at
-		a.Imported = st.Reason == bulk.ImportedReason
+		a.Imported = st.Reason == storeapi.ImportedReason
 	}
 }
 

@@ -24,7 +24,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -105,13 +105,13 @@ func benchMultihashes() int {
 // fill loads count multihashes of benchPublisher into a store.
 func fill(s *store.Store, count int) error {
 	err := errors.Join(s.Open([]peer.ID{benchPublisher}, time.Now())[0], s.SetMark(benchPublisher, benchTop))
-	l, loadErr := bulk.Of(s).Loader("bench")
+	l, loadErr := storeapi.Of(s).Bulk.Loader("bench")
 	if err = errors.Join(err, loadErr); err != nil {
 		return err
 	}
-	records := make([]bulk.LoadRecord, max(count/1000, 1))
+	records := make([]storeapi.LoadRecord, max(count/1000, 1))
 	for i := range records {
-		records[i] = bulk.LoadRecord{Publisher: benchPublisher, Provider: benchPublisher, ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}, Multihashes: 1000}
+		records[i] = storeapi.LoadRecord{Publisher: benchPublisher, Provider: benchPublisher, ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}, Multihashes: 1000}
 	}
 	ids, err := l.Add(records)
 	var ps []postings.Posting
@@ -198,7 +198,7 @@ func BenchmarkCopy(b *testing.B) {
 	c := &Client{Self: benchPublisher, Store: n.store, HTTP: &http.Client{}, Token: "t", MayPublish: func(_, _ peer.ID) bool { return true }, Save: func(*Copy) error { return nil }}
 	for b.Loop() {
 		taken := store.Takeover{Publisher: benchPublisher, From: "source", Time: time.Now(), Mark: benchTop, Height: 1}
-		if err := errors.Join(n.store.TakeOver([]store.Takeover{taken})[0], n.store.Backfill(benchPublisher), bulk.Of(n.store).FillByCopy(benchPublisher, benchTop.Ad, true)); err != nil {
+		if err := errors.Join(n.store.TakeOver([]store.Takeover{taken})[0], n.store.Backfill(benchPublisher), storeapi.Of(n.store).Bulk.FillByCopy(benchPublisher, benchTop.Ad, true)); err != nil {
 			b.Fatal(err)
 		}
 		usages()

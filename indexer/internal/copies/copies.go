@@ -30,7 +30,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -68,7 +68,7 @@ type Part struct {
 	// chain, or has advertisements left to apply. It is set together with Offer.
 	CurrentFor time.Duration
 
-	bulk.ChainPart
+	storeapi.ChainPart
 	Multihashes uint64
 	Read        uint64 // the number of the chain's ads that the source has read
 }
@@ -113,10 +113,10 @@ type Answer struct {
 type frame struct {
 	Has       *Answer // available content; sent first, and again after the postings
 	End       bool    // set in the last frame
-	Ledger    []bulk.LedgerRow
-	Hashes    []bulk.RecordHashes // only in response to Request.Lost
-	Merge     *mergeFrame         // only in response to Request.Merge
-	Records   []bulk.StoredRecord
+	Ledger    []storeapi.LedgerRow
+	Hashes    []storeapi.RecordHashes // only in response to Request.Lost
+	Merge     *mergeFrame             // only in response to Request.Merge
+	Records   []storeapi.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records
 	Next      []byte           // the hash at which the postings of the next frame start

@@ -18,7 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -128,7 +128,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 			return err
 		}
 	}
-	load, err := bulk.Of(c.Store).Loader(loadName)
+	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 
 // End ends the bulk load and discards its resume point.
 func (c *Client) End() error {
-	load, err := bulk.Of(c.Store).Loader(loadName)
+	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (cp *Copy) resumePoint(cursor []byte) (at Place) {
 type incoming struct {
 	c               *Client
 	cp              *Copy
-	load            bulk.Loader
+	load            storeapi.Loader
 	at              Place
 	p               *Progress
 	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
@@ -195,7 +195,7 @@ func (in *incoming) take(f frame) (last bool, err error) {
 		return true, errFrame
 	}
 	if f.End || in.postingsFlushed {
-		return f.End, bulk.Of(in.c.Store).AddLedger(f.Ledger)
+		return f.End, storeapi.Of(in.c.Store).Bulk.AddLedger(f.Ledger)
 	}
 	if f.Until != 0 {
 		in.at.Until = f.Until
@@ -252,8 +252,8 @@ func (in *incoming) records(f frame) error {
 			return err
 		}
 	}
-	f.Records = slices.DeleteFunc(f.Records, func(r bulk.StoredRecord) bool { return !in.tops[r.Publisher].Defined() })
-	taken := make([]bulk.LoadRecord, len(f.Records))
+	f.Records = slices.DeleteFunc(f.Records, func(r storeapi.StoredRecord) bool { return !in.tops[r.Publisher].Defined() })
+	taken := make([]storeapi.LoadRecord, len(f.Records))
 	for n, r := range f.Records {
 		taken[n] = r.LoadRecord
 		taken[n].Top = in.tops[r.Publisher]

@@ -8,7 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -19,7 +19,7 @@ const maxSpans = 2048
 
 // Lost describes the postings that the target indexer needs.
 type Lost struct {
-	Spans      []bulk.Span
+	Spans      []storeapi.Span
 	Publishers []peer.ID
 }
 
@@ -29,7 +29,7 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 		return fmt.Errorf("the request has %d ranges of hashes, want at most %d", len(lost.Spans), maxSpans)
 	}
 	resumed := time.Now()
-	err := bulk.DamageOf(h.Store).HashesIn(ctx, lost.Spans, lost.Publishers, func(page []bulk.RecordHashes) error {
+	err := storeapi.Of(h.Store).Damage.HashesIn(ctx, lost.Spans, lost.Publishers, func(page []storeapi.RecordHashes) error {
 		wait.For(ctx, min(time.Since(resumed), time.Second))
 		err := send(frame{Hashes: page})
 		resumed = time.Now()
@@ -42,7 +42,7 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 }
 
 // FetchLost passes another indexer's postings to restore, in pages. base is the URL of that indexer's find API.
-func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]bulk.RecordHashes) error) error {
+func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]storeapi.RecordHashes) error) error {
 	return c.open(ctx, base, Request{Lost: &lost}, func(f frame) (bool, error) {
 		if f.Has != nil { // gob has ignored the unknown field
 			return true, errors.New("the indexer runs an older release, which cannot send lost postings")

@@ -11,12 +11,12 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// This file transfers the data of a merge (bulk.Merger). A merge takes three requests, and each response ends with an End frame:
+// This file transfers the data of a merge (storeapi.Merger). A merge takes three requests, and each response ends with an End frame:
 //
 //  1. Summarize: the source's summaries of some chains.
 //  2. Describe: what the source has beyond the target's summaries.
@@ -25,23 +25,23 @@ import (
 // MergeRequest is one of these requests.
 type MergeRequest struct {
 	Summarize  []peer.ID
-	Describe   []bulk.ChainSummary
-	Selections []bulk.Selection
+	Describe   []storeapi.ChainSummary
+	Selections []storeapi.Selection
 }
 
 // mergeFrame is a part of the response.
 type mergeFrame struct {
 	// Process identifies the source's process. A restart can lose content without changing the summaries.
 	Process   string
-	Summaries []bulk.ChainSummary
+	Summaries []storeapi.ChainSummary
 	// Withheld lists the selected chains that have no summary because the source is damaged, and the target needs their postings.
 	Withheld []peer.ID
 	// Chain starts the description of a chain, whose lists follow in the fields below.
-	Chain        *bulk.Chain
-	Tail, Passed []bulk.ChainAd
+	Chain        *storeapi.Chain
+	Tail, Passed []storeapi.ChainAd
 	Applied      []uint64
-	Records      []bulk.MergedRecord
-	Providers    []bulk.MergedProvider
+	Records      []storeapi.MergedRecord
+	Providers    []storeapi.MergedProvider
 }
 
 const (
@@ -113,7 +113,7 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 			last.Withheld = append(last.Withheld, publisher)
 			continue
 		}
-		summary, keeps, err := bulk.MergerOf(h.Store).Summary(publisher)
+		summary, keeps, err := storeapi.Of(h.Store).Merger.Summary(publisher)
 		if err != nil {
 			return err
 		}
@@ -127,9 +127,9 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 	return send(frame{Merge: last, End: true})
 }
 
-func (h *Handler) sendChains(ctx context.Context, theirs []bulk.ChainSummary, send func(frame) error) error {
+func (h *Handler) sendChains(ctx context.Context, theirs []storeapi.ChainSummary, send func(frame) error) error {
 	// The empty frames keep the target waiting during a long scan.
-	chains, err := bulk.MergerOf(h.Store).Describe(ctx, theirs, func() error { return send(frame{}) })
+	chains, err := storeapi.Of(h.Store).Merger.Describe(ctx, theirs, func() error { return send(frame{}) })
 	if err != nil {
 		return err
 	}
@@ -158,11 +158,12 @@ func (h *Handler) sendChains(ctx context.Context, theirs []bulk.ChainSummary, se
 // sendSelected sends the selected records and their postings, and returns the publishers of the records that need postings. A damaged
 // store omits those records.
 func (h *Handler) sendSelected(
-	ctx context.Context, selections []bulk.Selection, damaged bool, p *Progress, send func(frame) error,
+	ctx context.Context, selections []storeapi.Selection, damaged bool, p *Progress, send func(frame) error,
 ) (withContent map[peer.ID]bool, err error) {
 	ids := &idSet{}
 	withContent = make(map[peer.ID]bool)
-	err = bulk.MergerOf(h.Store).Export(ctx, selections, func(records []bulk.MergedRecord, providers []bulk.MergedProvider) error {
+	merger := storeapi.Of(h.Store).Merger
+	err = merger.Export(ctx, selections, func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
 		page := &mergeFrame{Providers: providers}
 		for _, r := range records {
 			if len(r.Generations) > 0 {
@@ -203,7 +204,7 @@ func (c *Client) request(ctx context.Context, base string, q MergeRequest, handl
 
 // Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. An older release
 // has none.
-func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]bulk.ChainSummary, error) {
+func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]storeapi.ChainSummary, error) {
 	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
 	if errors.Is(err, errOlderRelease) {
 		return nil, nil
@@ -214,8 +215,8 @@ func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.I
 // Merge adds what another indexer has of the chains that own summarizes, and returns the results of those that it got to. It calls
 // stopSync for each publisher before it records the progress. Merge must not run concurrently with Run.
 func (c *Client) Merge(
-	ctx context.Context, base string, own []bulk.ChainSummary, p *Progress, stopSync func(peer.ID),
-) ([]bulk.MergeResult, error) {
+	ctx context.Context, base string, own []storeapi.ChainSummary, p *Progress, stopSync func(peer.ID),
+) ([]storeapi.MergeResult, error) {
 	described := describedChains{asked: make(map[peer.ID]bool)}
 	for _, summary := range own {
 		described.asked[summary.Publisher] = true
@@ -224,7 +225,7 @@ func (c *Client) Merge(
 	if err != nil {
 		return nil, err
 	}
-	merge, err := bulk.MergerOf(c.Store).Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
+	merge, err := storeapi.Of(c.Store).Merger.Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -257,7 +258,7 @@ func (c *Client) Merge(
 // describedChains collects the response to MergeRequest.Describe.
 type describedChains struct {
 	asked         map[peer.ID]bool
-	chains        []bulk.Chain
+	chains        []storeapi.Chain
 	ads, compared int
 }
 
@@ -279,7 +280,7 @@ func (d *describedChains) add(f frame) error {
 	d.ads += len(part.Tail) + len(part.Passed)
 	d.compared += len(part.Applied)
 	// The source only estimates the sizes when it chooses the chains.
-	if d.ads > 4*bulk.MaxMergedAds || d.compared > 4*bulk.MaxComparedAds {
+	if d.ads > 4*storeapi.MaxMergedAds || d.compared > 4*storeapi.MaxComparedAds {
 		return fmt.Errorf("%w: it describes too many advertisements", errFrame)
 	}
 	return nil
@@ -287,9 +288,9 @@ func (d *describedChains) add(f frame) error {
 
 // loadSelected loads the records and postings of a merge durably, and returns the last frame.
 func (c *Client) loadSelected(
-	ctx context.Context, base string, merge bulk.Merge, selections []bulk.Selection, p *Progress,
+	ctx context.Context, base string, merge storeapi.Merge, selections []storeapi.Selection, p *Progress,
 ) (last mergeFrame, err error) {
-	load, err := bulk.Of(c.Store).Loader(loadName)
+	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
 	if err != nil {
 		return last, err
 	}

@@ -22,8 +22,8 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -147,7 +147,7 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 		return h.sendMerge(ctx, q, abort, send)
 	}
 	for id, to := range q.Taken {
-		if err := bulk.Of(h.Store).OffChainCopied(id, to); err != nil {
+		if err := storeapi.Of(h.Store).Bulk.OffChainCopied(id, to); err != nil {
 			return err
 		}
 	}
@@ -205,7 +205,7 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	}
 	for key, more := []byte(nil), true; more && err == nil; more = key != nil {
 		var f frame
-		if f.Ledger, key, err = bulk.Of(h.Store).LedgerOf(nil, want, key, recordsAtOnce); err == nil {
+		if f.Ledger, key, err = storeapi.Of(h.Store).Bulk.LedgerOf(nil, want, key, recordsAtOnce); err == nil {
 			err = send(f)
 		}
 	}
@@ -241,11 +241,11 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 			}
 			p.Top, _ = cid.Decode(p.Offer.Mark)
 		}
-		if err := bulk.Of(h.Store).NameOffChain(p.Publisher); err != nil {
+		if err := storeapi.Of(h.Store).Bulk.NameOffChain(p.Publisher); err != nil {
 			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
 		}
 		ok := false
-		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
+		if p.ChainPart, ok, err = storeapi.Of(h.Store).Bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
 			return a, err
 		}
 		if ok && mustCatchUpFirst(p) {
@@ -268,7 +268,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	return a, nil
 }
 
-// unservedPrefix starts the names that bulk.Store.NameUnserved gives to off-chain parts.
+// unservedPrefix starts the names that storeapi.Bulk.NameUnserved gives to off-chain parts.
 const unservedPrefix = "gone"
 
 // mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
@@ -320,7 +320,7 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(fra
 	told := make(map[peer.ID]store.ProviderView)
 	for next := q.Record; until == 0; {
 		var f frame
-		if f.Records, next, err = bulk.Of(h.Store).RecordsOf(nil, want, next, recordsAtOnce); err != nil {
+		if f.Records, next, err = storeapi.Of(h.Store).Bulk.RecordsOf(nil, want, next, recordsAtOnce); err != nil {
 			return 0, err
 		}
 		for _, r := range f.Records {
@@ -355,7 +355,7 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(fra
 //   - The provider's addresses and chain-level extended providers. These are sent only once per provider, which
 //     sentProviders tracks.
 //   - The extended providers of the record's context.
-func (h *Handler) addProvider(f *frame, r bulk.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
+func (h *Handler) addProvider(f *frame, r storeapi.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
 	view, known := sentProviders[r.Provider]
 	p := store.Provider{ID: r.Provider, Publisher: r.Publisher}
 	if !known {
@@ -385,11 +385,11 @@ func (h *Handler) sendPostings(from postings.Hash, ids *idSet, p *Progress, send
 	ctx := context.Background() // each call is short, so it needs no cancellation
 	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash. A resumed
 	// pass starts at a later hash, so first make a dummy call with the zero hash.
-	_, _, err := bulk.Of(h.Store).PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
+	_, _, err := storeapi.Of(h.Store).Bulk.PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
 	var ps []postings.Posting
 	var encoded []byte
 	for more := true; more && err == nil; more = from != (postings.Hash{}) {
-		if ps, from, err = bulk.Of(h.Store).PostingsFrom(ctx, ps[:0], from, postingsAtOnce, ids.has); err != nil {
+		if ps, from, err = storeapi.Of(h.Store).Bulk.PostingsFrom(ctx, ps[:0], from, postingsAtOnce, ids.has); err != nil {
 			return err
 		}
 		encoded = slices.Grow(encoded[:0], len(ps)*postingBytes)

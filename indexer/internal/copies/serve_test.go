@@ -15,7 +15,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -77,12 +77,12 @@ func TestCopyRetryReplacesAbandonedOne(t *testing.T) {
 
 // closingStore closes the store right after PartTo has looked up a part of a chain, so that later reads fail.
 type closingStore struct {
-	bulk.Store
+	storeapi.Bulk
 	close func() error
 }
 
-func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (bulk.ChainPart, bool, error) {
-	part, ok, err := s.Store.PartTo(publisher, top, mark, left)
+func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (storeapi.ChainPart, bool, error) {
+	part, ok, err := s.Bulk.PartTo(publisher, top, mark, left)
 	return part, ok, errors.Join(err, s.close())
 }
 
@@ -97,9 +97,8 @@ func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
 	if err := fill(s, 1); err != nil {
 		t.Fatal(err)
 	}
-	original := bulk.Of
-	defer func() { bulk.Of = original }()
-	bulk.Of = func(of any) bulk.Store { return closingStore{original(of), s.Close} }
+	handle := storeapi.Of(s)
+	handle.Bulk = closingStore{handle.Bulk, s.Close}
 	h := &Handler{Store: s}
 	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}})
 	if !errors.Is(err, store.ErrClosed) {

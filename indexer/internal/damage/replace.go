@@ -15,8 +15,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -146,7 +146,7 @@ func (r *Record) Replace(ctx context.Context, cfg store.Config) (*store.Store, e
 		if q.Anew || s.Replace && len(q.Damages) == 0 {
 			s.noteRepair(time.Now())
 		}
-		s.Replace, s.Contained, s.Rows, s.Cursor = false, false, "", bulk.ScrubCursor{}
+		s.Replace, s.Contained, s.Rows, s.Cursor = false, false, "", storeapi.ScrubCursor{}
 		if q.Anew {
 			s.Accepted = nil
 		}

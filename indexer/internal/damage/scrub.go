@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -45,7 +45,7 @@ func (r *Record) scrubWhenDue(ctx context.Context, interval time.Duration) error
 	}
 	for saved := time.Now(); ; {
 		start := time.Now()
-		next, found, err := bulk.DamageOf(r.store).Scrub(ctx, at)
+		next, found, err := storeapi.Of(r.store).Damage.Scrub(ctx, at)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // This file divides the quota of the data directory. The store gets what the other files leave, and enforces that limit itself. The
@@ -38,7 +38,7 @@ func cacheBytes(quota, room float64) int64 {
 
 // quotaMeter measures the usage of the quota. Only one measurement runs at a time.
 type quotaMeter struct {
-	store    bulk.Quota
+	store    storeapi.Quota
 	bytes    int64
 	dataDir  string
 	excluded []string // directories that the walk leaves out
@@ -72,16 +72,16 @@ func (m *quotaMeter) measure(limit float64) *disk.UsageStat {
 	return &disk.UsageStat{Total: uint64(m.bytes), Used: uint64(used), Free: uint64(max(m.bytes-used, 0))}
 }
 
-func (m *quotaMeter) storeLimits(limit float64) bulk.QuotaLimits {
+func (m *quotaMeter) storeLimits(limit float64) storeapi.QuotaLimits {
 	const unlimited = math.MaxInt64 / 4
 	if limit < 0 || m.bytes > unlimited {
-		return bulk.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
+		return storeapi.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
 	}
 	needed, _ := m.store.Usage()
 	total := m.bytes - m.otherBytes
 	content := int64(math.Ceil(float64(m.bytes)*limit/100)) - m.otherBytes
 	caches := m.caches * cacheBytes(float64(m.bytes), float64(content-needed))
-	return bulk.QuotaLimits{Content: content, Chains: (content + total) / 2, Total: total - caches}
+	return storeapi.QuotaLimits{Content: content, Chains: (content + total) / 2, Total: total - caches}
 }
 
 // directoryBytes returns the disk space of a directory without the excluded subdirectories. It ignores what it cannot read, such as

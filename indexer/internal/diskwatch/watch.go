@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/shirou/gopsutil/v4/disk"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -38,9 +38,9 @@ type Store interface {
 	Unfreeze() error
 }
 
-// Inventory is the part of bulk.Inventory that a Watch needs.
+// Inventory is the part of storeapi.Inventory that a Watch needs.
 type Inventory interface {
-	Quota() bulk.Quota
+	Quota() storeapi.Quota
 	SetFreezeReason(why string) error
 }
 

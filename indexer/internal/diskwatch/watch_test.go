@@ -20,7 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 const gib = 1 << 30
@@ -66,15 +66,15 @@ func (f *fakeStore) Unfreeze() error {
 
 func (f *fakeStore) SetFreezeReason(why string) error { return f.FreezeFor(f.frozen, why) }
 
-func (f *fakeStore) Quota() bulk.Quota { return fakeQuota{store: f} }
+func (f *fakeStore) Quota() storeapi.Quota { return fakeQuota{store: f} }
 
 // fakeQuota reports the size of a fakeStore, and enforces nothing.
 type fakeQuota struct {
-	bulk.Quota
+	storeapi.Quota
 	store *fakeStore
 }
 
-func (fakeQuota) SetLimits(bulk.QuotaLimits) {}
+func (fakeQuota) SetLimits(storeapi.QuotaLimits) {}
 
 func (q fakeQuota) Usage() (needed, reserved int64) { return q.store.stored, q.store.stored / 8 }
 

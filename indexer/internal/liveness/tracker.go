@@ -24,6 +24,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -119,7 +120,7 @@ func Open(cfg Config) (*Tracker, error) { return open(cfg, time.Now) }
 func open(cfg Config, now func() time.Time) (*Tracker, error) {
 	t := &Tracker{
 		store:   cfg.Store,
-		changes: changelog.Of(cfg.Store),
+		changes: storeapi.Of(cfg.Store).Changes,
 		allow:   cfg.Admit,
 		cfg:     cfg.Polling.withDefaults(),
 		log:     cfg.Log,

@@ -21,9 +21,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -53,7 +53,7 @@ type Finder struct {
 type shared struct {
 	cfg Config
 	// records finds the records of multihashes in the store.
-	records bulk.Lookups[store.Value]
+	records storeapi.Lookups
 	// seenProviders caches the registry entries that lookups have read recently.
 	seenProviders *lru.Cache[peer.ID, *seenProvider]
 	extendedPeers memo.Last[struct{}, extendedPeers]
@@ -61,7 +61,7 @@ type shared struct {
 
 // New returns a Finder with empty caches.
 func New(cfg Config) Finder {
-	s := &shared{cfg: cfg, records: bulk.NewLookups(cfg.Store).(bulk.Lookups[store.Value])}
+	s := &shared{cfg: cfg, records: storeapi.Of(cfg.Store).Lookups}
 	s.seenProviders, _ = lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
 	s.extendedPeers.Age = extendedFor
 	return Finder{shared: s}

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -109,7 +109,7 @@ func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 // count computes the counts of a store.
 func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
 	start := time.Now()
-	counts, multihashes, err := bulk.Of(st).Metering(ctx)
+	counts, multihashes, err := storeapi.Of(st).Bulk.Metering(ctx)
 	if err != nil {
 		return nil, err
 	}

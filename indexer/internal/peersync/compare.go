@@ -10,9 +10,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -68,7 +67,8 @@ func (r *Repairer) HasCompared(id, publisher peer.ID) bool {
 		return theirs.Version > 0
 	}
 	digest := theirs.Publishers[i].GivenUp
-	return digest == "" || digest == rejected.Of(r.cfg.Store).Digest(publisher) || slices.Contains(r.Compared()[publisher], digest)
+	return digest == "" || digest == storeapi.Of(r.cfg.Store).Rejections.Digest(publisher) ||
+		slices.Contains(r.Compared()[publisher], digest)
 }
 
 // AllHaveExamined reports whether every other member has had the time to examine an advertisement that has been failing since the
@@ -154,12 +154,12 @@ func (r *Repairer) setCompared(digests map[peer.ID][]string) {
 	r.digests.Store(&digests)
 	for publisher, list := range digests {
 		if !slices.Equal(before[publisher], list) {
-			changelog.Of(r.cfg.Store).Note(publisher)
+			storeapi.Of(r.cfg.Store).Changes.Note(publisher)
 		}
 	}
 	for publisher := range before {
 		if digests[publisher] == nil {
-			changelog.Of(r.cfg.Store).Note(publisher)
+			storeapi.Of(r.cfg.Store).Changes.Note(publisher)
 		}
 	}
 }
@@ -173,7 +173,8 @@ func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
 	at := st.ProgressSummary(publisher)
 	_, reprocessing, _ := st.Revisit(publisher) // examine reports an unreadable store
 	holds := role.Role == store.RoleHolder
-	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, holds, reprocessing, st.Frozen()}, true
+	givenUp := storeapi.Of(st).Rejections.Digest(publisher)
+	return applied{at.Mark.Ad, at.AppliedCount, givenUp, role.Time, holds, reprocessing, st.Frozen()}, true
 }
 
 // examine looks up a member's failures for one publisher. After an error, it returns the previous examination.
@@ -183,7 +184,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 	if err != nil {
 		return previous, err
 	}
-	keys, err := bulk.Of(r.cfg.Store).Applied(publisher, list.Keys)
+	keys, err := storeapi.Of(r.cfg.Store).Bulk.Applied(publisher, list.Keys)
 	if err != nil {
 		return previous, err
 	}
@@ -199,7 +200,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 		e.keys, e.name = previous.keys, previous.name
 	}
 	if slices.ContainsFunc(keys, func(key []byte) bool { return !e.keys[string(key)] }) {
-		if e.name, err = bulk.Of(r.cfg.Store).NameUnserved(publisher, keys); err != nil {
+		if e.name, err = storeapi.Of(r.cfg.Store).Bulk.NameUnserved(publisher, keys); err != nil {
 			return previous, err
 		}
 		e.keys = make(map[string]bool, len(keys))

@@ -10,8 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -26,13 +25,13 @@ import (
 type extraList struct {
 	role   time.Time
 	digest string // empty if the advertisements cannot be listed
-	ads    bulk.ExtraAds
+	ads    storeapi.ExtraAds
 }
 
 // extraCheck is the result of looking up another member's extra advertisements.
 type extraCheck struct {
 	digest string
-	ads    bulk.ExtraAds
+	ads    storeapi.ExtraAds
 	ours   applied
 	has    bool
 }
@@ -93,7 +92,7 @@ func (r *Repairer) listExtraAds(ctx context.Context) error {
 	if len(roles) == 0 {
 		return nil
 	}
-	lists, err := bulk.MergerOf(r.cfg.Store).ListExtraAds(ctx, slices.Collect(maps.Keys(roles)), ctx.Err)
+	lists, err := storeapi.Of(r.cfg.Store).Merger.ListExtraAds(ctx, slices.Collect(maps.Keys(roles)), ctx.Err)
 	if err != nil {
 		return err
 	}
@@ -103,12 +102,12 @@ func (r *Repairer) listExtraAds(ctx context.Context) error {
 			list.ads, list.digest = ads, digestOfExtra(ads)
 		}
 		r.failed.setExtra(publisher, list)
-		changelog.Of(r.cfg.Store).Note(publisher)
+		storeapi.Of(r.cfg.Store).Changes.Note(publisher)
 	}
 	return nil
 }
 
-func digestOfExtra(ads bulk.ExtraAds) string {
+func digestOfExtra(ads storeapi.ExtraAds) string {
 	return digestOf(slices.Concat([][]byte{ads.After.Bytes()}, ads.Keys))
 }
 
@@ -153,8 +152,8 @@ func (r *Repairer) checkExtra(ctx context.Context, m *member, theirs failure, ou
 		if err != nil || list.Extra == nil {
 			return previous, err
 		}
-		if len(list.Extra.Keys) > bulk.MaxExtraAds {
-			return previous, fmt.Errorf("indexer %s has listed more than %d ads", m.id, bulk.MaxExtraAds)
+		if len(list.Extra.Keys) > storeapi.MaxExtraAds {
+			return previous, fmt.Errorf("indexer %s has listed more than %d ads", m.id, storeapi.MaxExtraAds)
 		}
 		check.ads, check.digest = *list.Extra, digestOfExtra(*list.Extra)
 	}
@@ -162,7 +161,7 @@ func (r *Repairer) checkExtra(ctx context.Context, m *member, theirs failure, ou
 		return previous, nil
 	}
 	var err error
-	if check.has, err = bulk.MergerOf(r.cfg.Store).HasExtraAds(theirs.Publisher, check.ads); err != nil {
+	if check.has, err = storeapi.Of(r.cfg.Store).Merger.HasExtraAds(theirs.Publisher, check.ads); err != nil {
 		return previous, err
 	}
 	return check, nil
@@ -180,7 +179,7 @@ func (r *Repairer) setMatches(matches map[peer.ID]extraMatches) {
 	for _, changed := range []map[peer.ID]extraMatches{before, matches} {
 		for publisher := range changed {
 			if a, b := before[publisher], matches[publisher]; !a.role.Equal(b.role) || !slices.Equal(a.digests, b.digests) {
-				changelog.Of(r.cfg.Store).Note(publisher)
+				storeapi.Of(r.cfg.Store).Changes.Note(publisher)
 			}
 		}
 	}

@@ -12,9 +12,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -42,12 +41,13 @@ type failureFeed struct {
 }
 
 func newFailureFeed(st *store.Store, downSince func(peer.ID) time.Time) *failureFeed {
-	candidates := changelog.NewSubset(changelog.Of(st), st.Publishers, func(id peer.ID) bool {
+	handle := storeapi.Of(st)
+	candidates := changelog.NewSubset(handle.Changes, st.Publishers, func(id peer.ID) bool {
 		_, assigned := st.Assignment(id)
 		if !assigned {
 			return false
 		}
-		return rejected.Of(st).Digest(id) != "" || bulk.InventoryOf(st).Unfinished(id) || st.ProgressSummary(id).AppliedCount > 0
+		return handle.Rejections.Digest(id) != "" || handle.Inventory.Unfinished(id) || st.ProgressSummary(id).AppliedCount > 0
 	})
 	return &failureFeed{store: st, downSince: downSince, started: time.Now(), candidates: candidates, extra: make(map[peer.ID]extraList)}
 }
@@ -64,7 +64,7 @@ func (f *failureFeed) get() (failures, <-chan struct{}) {
 
 // update reads the failures from the store. After an error, the previous ones stay in effect.
 func (f *failureFeed) update() error {
-	tally := rejected.Of(f.store)
+	tally := storeapi.Of(f.store).Rejections
 	if !tally.Complete() {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	backlog, err := f.backlog(publisher)
 	for _, ad := range backlog {
 		if down || keepsFailing(ad.Trouble) {
-			keys = append(keys, bulk.Of(f.store).LedgerKey(ad.Ad))
+			keys = append(keys, storeapi.Of(f.store).Bulk.LedgerKey(ad.Ad))
 		}
 	}
 	return keys, err
@@ -175,7 +175,7 @@ func (f *failureFeed) backlog(publisher peer.ID) ([]store.PendingAd, error) {
 
 // list returns all of a publisher's advertisements that this indexer could not fetch, and its extra advertisements if they are listed.
 func (f *failureFeed) list(publisher peer.ID) (failedAds, error) {
-	keys, digest := rejected.Of(f.store).GivenUp(publisher)
+	keys, digest := storeapi.Of(f.store).Rejections.GivenUp(publisher)
 	retried, err := f.retriedAds(publisher)
 	list := failedAds{GivenUp: digest, Retried: digestOf(retried), Keys: append(keys, retried...)}
 	role, _ := f.store.Assignment(publisher)

@@ -40,8 +40,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // Prefix is the common prefix of the paths that Repairer.Handler serves.
@@ -92,9 +92,9 @@ func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher
 // failedAds is the response of failedPath.
 type failedAds struct {
 	GivenUp string
-	Retried string         `json:",omitempty"`
-	Keys    [][]byte       // ledger keys of the advertisements that it has given up or still retries
-	Extra   *bulk.ExtraAds `json:",omitempty"`
+	Retried string             `json:",omitempty"`
+	Keys    [][]byte           // ledger keys of the advertisements that it has given up or still retries
+	Extra   *storeapi.ExtraAds `json:",omitempty"`
 }
 
 // change names a publisher that has new blocks, and the newest advertisement that the member knows.

@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/recent"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -201,7 +201,7 @@ func (r *Repairer) compareAll() (due []result) {
 		r.next = 0
 		return nil
 	}
-	own := changelog.Of(r.cfg.Store).Since(r.next)
+	own := storeapi.Of(r.cfg.Store).Changes.Since(r.next)
 	r.next = own.Next
 	for p := range before {
 		own.Publishers = append(own.Publishers, p.publisher)
@@ -243,7 +243,7 @@ func (r *Repairer) stateOf(publisher peer.ID) state {
 		failedAt: failedAt,
 		failing:  lastError != "" || len(st.PublisherAddrs(publisher)) == 0,
 	}
-	for _, count := range rejected.Of(st).Counts(publisher) {
+	for _, count := range storeapi.Of(st).Rejections.Counts(publisher) {
 		if !count.Policy {
 			s.rejected += count.Ads
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -33,7 +33,7 @@ type Deleter struct {
 // Check makes the deletions that are due. It must not be called concurrently.
 func (d *Deleter) Check(ctx context.Context) {
 	current, last := d.Policy.Pool(), d.checked.Load()
-	providers := bulk.InventoryOf(d.Store).ProviderVersion()
+	providers := storeapi.Of(d.Store).Inventory.ProviderVersion()
 	if current == last && providers == d.providers {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -36,7 +37,7 @@ type conditions struct {
 
 // Check makes the requests that are due. It must not be called concurrently.
 func (r *Readmitter) Check() {
-	tally, current := rejected.Of(r.Store), r.Policy.current.Load()
+	tally, current := storeapi.Of(r.Store).Rejections, r.Policy.current.Load()
 	if !tally.Complete() {
 		return
 	}

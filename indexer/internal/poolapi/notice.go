@@ -8,8 +8,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -87,7 +87,7 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 	for _, id := range publishers {
 		k.notice.withdrawn.Store(id, true)
 	}
-	changelog.Of(k.cfg.Store).Note(publishers...)
+	storeapi.Of(k.cfg.Store).Changes.Note(publishers...)
 	err := k.notice.during(ctx, holdings.ReleaseNoticeDelay, release)
 	if ctx.Err() != nil {
 		k.notice.give() // an older assigner announces nothing, and its timeout is shorter than the wait, so let its retry succeed
@@ -95,6 +95,6 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 	for _, id := range publishers {
 		k.notice.withdrawn.Delete(id)
 	}
-	changelog.Of(k.cfg.Store).Note(publishers...)
+	storeapi.Of(k.cfg.Store).Changes.Note(publishers...)
 	return err
 }

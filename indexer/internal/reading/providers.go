@@ -8,8 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // providerCache holds the providers of each publisher. The store can find them only by reading all providers.
@@ -32,7 +31,7 @@ const refreshPauseFactor = 20
 func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	r.noteDenylist()
 	c, start := &r.providers, time.Now()
-	last, version := c.last.Load(), bulk.InventoryOf(r.Store).ProviderVersion()
+	last, version := c.last.Load(), storeapi.Of(r.Store).Inventory.ProviderVersion()
 	if last != nil {
 		if last.version == version || start.Before(last.keepUntil) || !c.refreshing.TryLock() {
 			return last.byPublisher, nil
@@ -45,9 +44,9 @@ func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	}
 	replaced := c.last.Swap(&providerIndex{all, version, start.Add(refreshPauseFactor * time.Since(start))})
 	if replaced == nil {
-		changelog.Of(r.Store).NoteAll()
+		storeapi.Of(r.Store).Changes.NoteAll()
 	} else {
-		changelog.Of(r.Store).Note(differing(replaced.byPublisher, all)...)
+		storeapi.Of(r.Store).Changes.Note(differing(replaced.byPublisher, all)...)
 	}
 	return all, nil
 }

@@ -14,10 +14,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -42,7 +41,7 @@ type Reader struct {
 func (r *Reader) Of(publisher, provider peer.ID) ([]judge.Reading, error) {
 	_, assigned := r.Store.Assignment(publisher)
 	_, synced := r.Ingester.Status(publisher)
-	mark, _, _ := bulk.InventoryOf(r.Store).EstimatedHeight(publisher)
+	mark, _, _ := storeapi.Of(r.Store).Inventory.EstimatedHeight(publisher)
 	known := assigned || synced || mark.Defined() || len(r.Store.PublisherAddrs(publisher)) > 0
 	if !known || !r.Policy.Responsible(publisher) {
 		return nil, nil
@@ -76,7 +75,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 		Unreachable: role.NeverFetched || liveness.Unanswered(contact),
 		Inactive:    contact.Phase == store.PhaseInactive || contact.Phase == store.PhaseRemoved,
 		Walking:     st.Walks > 0,
-		Retrying:    bulk.InventoryOf(r.Store).Retrying(id),
+		Retrying:    storeapi.Of(r.Store).Inventory.Retrying(id),
 	}
 	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable && !o.Denied
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
@@ -93,7 +92,7 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 	if err != nil {
 		return err
 	}
-	counts := slices.DeleteFunc(rejected.Of(r.Store).Counts(st.Publisher), func(c rejected.Count) bool {
+	counts := slices.DeleteFunc(storeapi.Of(r.Store).Rejections.Counts(st.Publisher), func(c rejected.Count) bool {
 		return provider != "" && c.Provider != "" && c.Provider != provider
 	})
 	orphaned := len(providers) == 0 && st.Multihashes > 0 && st.Ad.Defined() && st.Continued == "" && !o.Inactive
@@ -145,7 +144,7 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 		has, finds := true, "" // beyond the limit, the provider may have content
 		if examined <= maxExamined {
 			var err error
-			if has, err = bulk.InventoryOf(r.Store).HasContent(id); err != nil {
+			if has, err = storeapi.Of(r.Store).Inventory.HasContent(id); err != nil {
 				return err
 			}
 			finds = judge.Some
@@ -163,7 +162,7 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 // record refers to the publisher.
 func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 	_, assigned := r.Store.Assignment(st.Publisher)
-	_, _, estimated := bulk.InventoryOf(r.Store).EstimatedHeight(st.Publisher)
+	_, _, estimated := storeapi.Of(r.Store).Inventory.EstimatedHeight(st.Publisher)
 	switch {
 	case orphaned:
 		return "its providers were deleted by the operator, or have moved to another publisher"
@@ -171,7 +170,7 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 		return "the store of an indexer is damaged"
 	case estimated && !assigned:
 		return "its older advertisements were imported or skipped, instead of being fetched"
-	case !rejected.Of(r.Store).Complete():
+	case !storeapi.Of(r.Store).Rejections.Complete():
 		return "an indexer has restarted, and is still counting the advertisements that it had refused"
 	}
 	return ""
@@ -180,7 +179,7 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 // takedownDoubt returns a value for Obstacles.Doubt if the operator may have deleted or denied content of the providers.
 func (r *Reader) takedownDoubt(providers []peer.ID) (string, error) {
 	for _, id := range providers[:min(len(providers), maxExamined)] {
-		deleted, err := bulk.InventoryOf(r.Store).WasDeleted(id)
+		deleted, err := storeapi.Of(r.Store).Inventory.WasDeleted(id)
 		if err != nil {
 			return "", err
 		}
@@ -198,7 +197,7 @@ func (r *Reader) noteDenylist() {
 	}
 	digest := r.Denylist.Digest()
 	if r.denylistDigest.Swap(digest) != digest {
-		changelog.Of(r.Store).NoteAll()
+		storeapi.Of(r.Store).Changes.NoteAll()
 	}
 }
 

@@ -12,10 +12,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -34,7 +34,7 @@ type Config struct {
 	Store        *store.Store
 	Allowed      func(peer.ID) bool // reports whether the policy allows a publisher
 	AssignedOnly bool               // the indexer is a member of a pool
-	AdoptRelayed bool               // see bulk.Adoption.Relayed
+	AdoptRelayed bool               // see storeapi.Adoption.Relayed
 	Log          *slog.Logger
 }
 
@@ -43,8 +43,8 @@ type Config struct {
 //   - A sweep deletes the records that released publishers leave behind.
 //   - A report lists any remaining content whose publisher is not assigned to the indexer.
 type Reconciler struct {
-	store    bulk.Inventory
-	adoption bulk.Adoption
+	store    storeapi.Inventory
+	adoption storeapi.Adoption
 	log      *slog.Logger
 
 	wake       chan struct{} // capacity 1
@@ -68,11 +68,11 @@ type cleanState struct {
 // has no owner. If the store cannot be written, the indexer still starts, and the Run method retries.
 func Open(cfg Config) *Reconciler {
 	r := &Reconciler{
-		store:    bulk.InventoryOf(cfg.Store),
-		adoption: bulk.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		store:    storeapi.Of(cfg.Store).Inventory,
+		adoption: storeapi.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
-		changes:  changelog.Of(cfg.Store),
+		changes:  storeapi.Of(cfg.Store).Changes,
 		assigned: func(id peer.ID) bool {
 			_, ok := cfg.Store.Assignment(id)
 			return ok

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -172,7 +172,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
 		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment), OffChain: st.OffChain,
 	}
-	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
+	if !st.Ad.Defined() || storeapi.IsPlaceholder(st.Ad) {
 		return info
 	}
 	// Read the checkpoint's time after the role state. In the opposite order, the time could belong to an older
@@ -186,7 +186,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 		// Also list the advertisement before the checkpoint. If another replica is one advertisement behind, this entry
 		// shows that both replicas have applied that advertisement.
 		mark := progress.Mark
-		if mark.Ad == st.Ad && mark.Prev.Defined() && !bulk.IsPlaceholder(mark.Prev) && st.Height > 1 {
+		if mark.Ad == st.Ad && mark.Prev.Defined() && !storeapi.IsPlaceholder(mark.Prev) && st.Height > 1 {
 			previous := current
 			previous.Ad, previous.Height = mark.Prev, st.Height-1
 			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
@@ -222,7 +222,7 @@ func (h *checkpointHistory) record(changed []store.RoleState, ended []peer.ID, n
 		delete(h.byPublisher, id)
 	}
 	for _, st := range changed {
-		if st.Role != store.RoleOwner || !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
+		if st.Role != store.RoleOwner || !st.Ad.Defined() || storeapi.IsPlaceholder(st.Ad) {
 			delete(h.byPublisher, st.Publisher)
 			continue
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -54,7 +54,7 @@ func NoteImported(t *state.Tx, key []byte) error {
 		}
 	}
 	entry.Verdict = rows.Applied
-	entry.Reason = bulk.ImportedReason
+	entry.Reason = storeapi.ImportedReason
 	entry.Time = time.Time{}
 	return t.Set(key, rows.Encode(&entry))
 }

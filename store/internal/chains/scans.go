@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -20,7 +20,7 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 	}
 	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error {
 		if len(ads) > 0 && c.s.Quota.Full() {
-			return bulk.ErrQuotaFull
+			return storeapi.ErrQuotaFull
 		}
 		if err := addVisited(t, publisher, ads); err != nil {
 			return err

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
@@ -51,7 +51,7 @@ func (f footprint) reserve() int64 { return compactionBytes(f.tables) * 5 / 4 }
 func (f footprint) usage() int64 { return f.tables + f.reserve() }
 
 // budget returns the number of bytes that may be logged before the next measurement.
-func (f footprint) budget(limits *bulk.QuotaLimits) int64 {
+func (f footprint) budget(limits *storeapi.QuotaLimits) int64 {
 	room := limits.Total - f.tables - compactionBytes(f.tables)
 	for _, limit := range []int64{limits.Content, limits.Chains} {
 		if f.usage() < limit {
@@ -61,10 +61,10 @@ func (f footprint) budget(limits *bulk.QuotaLimits) int64 {
 	return room/logExpansion - f.unflushed
 }
 
-// quota implements bulk.Quota.
+// quota implements storeapi.Quota.
 type quota struct {
 	s      *DB
-	limits atomic.Pointer[bulk.QuotaLimits] // nil if there is no quota
+	limits atomic.Pointer[storeapi.QuotaLimits] // nil if there is no quota
 	last   atomic.Pointer[footprint]
 
 	written    atomic.Int64 // bytes logged or loaded so far
@@ -78,15 +78,15 @@ type quota struct {
 	compacted int64 // the smallest size of the tables since the last compaction; guarded by measuring
 }
 
-// SetLimits implements bulk.Quota.
-func (q *quota) SetLimits(limits bulk.QuotaLimits) {
+// SetLimits implements storeapi.Quota.
+func (q *quota) SetLimits(limits storeapi.QuotaLimits) {
 	if q.limits.Swap(&limits) == nil && q.s.Enter() == nil {
 		defer q.s.Exit()
 		q.AwaitBudget()
 	}
 }
 
-// Usage implements bulk.Quota.
+// Usage implements storeapi.Quota.
 func (q *quota) Usage() (needed, reserved int64) {
 	f := q.last.Load()
 	if f == nil {
@@ -95,10 +95,10 @@ func (q *quota) Usage() (needed, reserved int64) {
 	return f.usage() + f.unflushed, f.reserve()
 }
 
-// Full implements bulk.Quota.
+// Full implements storeapi.Quota.
 func (q *quota) Full() bool { return q.full.Load() }
 
-// StepBytes implements bulk.Quota.
+// StepBytes implements storeapi.Quota.
 func (q *quota) StepBytes() int {
 	limits := q.limits.Load()
 	if limits == nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -28,8 +28,8 @@ const (
 	recordsPerRead = 256
 )
 
-// Lost implements bulk.Damage.
-func (c Store) Lost() (loss bulk.Loss, err error) {
+// Lost implements storeapi.Damage.
+func (c Store) Lost() (loss storeapi.Loss, err error) {
 	if err := c.s.Enter(); err != nil {
 		return loss, err
 	}
@@ -39,8 +39,8 @@ func (c Store) Lost() (loss bulk.Loss, err error) {
 	return loss, nil
 }
 
-// HashesIn implements bulk.Damage.
-func (c Store) HashesIn(ctx context.Context, spans []bulk.Span, publishers []peer.ID, send func([]bulk.RecordHashes) error) error {
+// HashesIn implements storeapi.Damage.
+func (c Store) HashesIn(ctx context.Context, spans []storeapi.Span, publishers []peer.ID, send func([]storeapi.RecordHashes) error) error {
 	wanted := make(map[peer.ID]bool, len(publishers))
 	for _, id := range publishers {
 		wanted[id] = true
@@ -77,13 +77,13 @@ func (c Store) postingsFrom(from postings.Hash) (found []postings.Posting, next 
 }
 
 // sendByRecord groups postings by record, and sends those of the wanted publishers.
-func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, send func([]bulk.RecordHashes) error) error {
+func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, send func([]storeapi.RecordHashes) error) error {
 	for batch := range slices.Chunk(found, pagePostings) {
 		hashes := make(map[uint64][]postings.Hash)
 		for _, p := range batch {
 			hashes[p.ID] = append(hashes[p.ID], p.Hash)
 		}
-		var page []bulk.RecordHashes
+		var page []storeapi.RecordHashes
 		err := c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
 			for id, list := range hashes {
 				owner, live, err := records.OwnerOf(c.s, r, id)
@@ -107,8 +107,8 @@ func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, s
 	return nil
 }
 
-// Restore implements bulk.Damage.
-func (c Store) Restore(page []bulk.RecordHashes, bounds map[peer.ID]uint64) error {
+// Restore implements storeapi.Damage.
+func (c Store) Restore(page []storeapi.RecordHashes, bounds map[peer.ID]uint64) error {
 	if err := c.s.Condition().NoSpace; err != nil {
 		return err
 	}
@@ -137,8 +137,8 @@ func (c Store) Restore(page []bulk.RecordHashes, bounds map[peer.ID]uint64) erro
 	})
 }
 
-// Flush implements bulk.Damage.
-func (c Store) Flush(ctx context.Context, loss bulk.Loss) error {
+// Flush implements storeapi.Damage.
+func (c Store) Flush(ctx context.Context, loss storeapi.Loss) error {
 	return c.s.Write("flush restored postings", nil, func() error {
 		if c.s.Incarnation != loss.Incarnation {
 			return fmt.Errorf("the store has recovered from a failure: %w", engine.ErrFailed)
@@ -147,8 +147,8 @@ func (c Store) Flush(ctx context.Context, loss bulk.Loss) error {
 	})
 }
 
-// MarkRestored implements bulk.Damage.
-func (c Store) MarkRestored(loss bulk.Loss) (done bool, err error) {
+// MarkRestored implements storeapi.Damage.
+func (c Store) MarkRestored(loss storeapi.Loss) (done bool, err error) {
 	err = c.s.Write("mark store as complete", nil, func() (err error) {
 		if c.s.Incarnation == loss.Incarnation {
 			done, err = c.s.Index.MarkRestored(loss.Version)
@@ -158,7 +158,7 @@ func (c Store) MarkRestored(loss bulk.Loss) (done bool, err error) {
 	return done && err == nil, err
 }
 
-// WithPartialAds implements bulk.Damage.
+// WithPartialAds implements storeapi.Damage.
 func (c Store) WithPartialAds() (publishers []peer.ID, err error) {
 	err = c.s.ReadSnapshot("list partial ads", nil, func(r engine.Reader) error {
 		return engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(key, _ []byte) error {
@@ -172,7 +172,7 @@ func (c Store) WithPartialAds() (publishers []peer.ID, err error) {
 	return slices.Compact(publishers), err
 }
 
-// RestartPartialAds implements bulk.Damage.
+// RestartPartialAds implements storeapi.Damage.
 func (c Store) RestartPartialAds(publisher peer.ID) error {
 	return c.s.AdministerPeer("restart the partial ads of", publisher, func(t *state.Tx) error {
 		return chains.DropCursors(t, publisher, rows.MaxPosition)

@@ -6,14 +6,14 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements bulk.Damage.
+// Store implements storeapi.Damage.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
@@ -25,9 +25,9 @@ const (
 	scrubRows = 1 << 16
 )
 
-// Scrub implements bulk.Damage. A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
+// Scrub implements storeapi.Damage. A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
 // no snapshot between calls, so it cannot compare related rows.
-func (c Store) Scrub(ctx context.Context, at bulk.ScrubCursor) (next bulk.ScrubCursor, damagedRows string, err error) {
+func (c Store) Scrub(ctx context.Context, at storeapi.ScrubCursor) (next storeapi.ScrubCursor, damagedRows string, err error) {
 	err = c.s.UntilFailure(ctx, "scrub store", func(ctx context.Context) (err error) {
 		if at.Region < regions {
 			next.Region = max(at.Region, 0) + 1

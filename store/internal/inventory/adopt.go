@@ -8,7 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -33,8 +33,8 @@ const (
 	placeholderStride = rows.Position(1) << 32
 )
 
-// Adopt implements bulk.Inventory.
-func (c Store) Adopt(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, err error) {
+// Adopt implements storeapi.Inventory.
+func (c Store) Adopt(ctx context.Context, a storeapi.Adoption) (adopted []peer.ID, err error) {
 	err = c.s.Administer("adopt publishers", func() error {
 		if a.Relayed {
 			if adopted, err = c.adoptRelayed(ctx, a); err != nil {
@@ -85,7 +85,7 @@ func isReleased(p *state.Publisher) bool {
 	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
 }
 
-func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
+func adoptAll(t *state.Tx, publishers []peer.ID, a storeapi.Adoption) error {
 	for _, id := range publishers {
 		p := t.Publisher(id)
 		hasNoPosition := !p.Progress.Chain() && p.Progress.Multihashes > 0
@@ -102,7 +102,7 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
 }
 
 // becomeOwner makes the store the owner of a publisher for which it has no role yet.
-func becomeOwner(t *state.Tx, id peer.ID, a bulk.Adoption) error {
+func becomeOwner(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
 	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
 		// The store is frozen, and has ads that are newer than its progress at the freeze. Record one of them in
@@ -123,9 +123,9 @@ func becomeOwner(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 // Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the chain,
 // markOffChain therefore sets the progress mark to a placeholder advertisement. When the publisher later serves its
 // chain, the store treats the chain as a new branch and keeps the older content.
-func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
+func markOffChain(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
 	if progress := t.Progress(id); !progress.Chain() {
-		mark := rows.AdRef{Ad: bulk.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
+		mark := rows.AdRef{Ad: storeapi.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
 		if err := chains.PlaceMark(t, id, mark); err != nil {
 			return err
 		}
@@ -148,7 +148,7 @@ func markOffChain(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 
 // adoptRelayed converts the relayed records (see store.Store.Relay) of all allowed providers into ordinary records, and
 // returns the publishers of those records.
-func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []peer.ID, err error) {
+func (c Store) adoptRelayed(ctx context.Context, a storeapi.Adoption) (adopted []peer.ID, err error) {
 	var providers []peer.ID
 	err = c.eachProvider(ctx, math.MaxInt, func(provider, _ peer.ID, relayed bool) {
 		if relayed && a.Allowed(provider) {
@@ -173,7 +173,7 @@ func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []pee
 // convert turns the records that store.Store.Relay has stored for a provider into ordinary records of the provider's
 // publisher, and returns the publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was
 // unassigned. The assignment is written before the records, so the conversion can be interrupted and repeated.
-func (c Store) convert(ctx context.Context, provider peer.ID, a bulk.Adoption) (publisher peer.ID, err error) {
+func (c Store) convert(ctx context.Context, provider peer.ID, a storeapi.Adoption) (publisher peer.ID, err error) {
 	_, err = c.s.Update(func(t *state.Tx) error {
 		if publisher, err = records.RegisterRelayed(t, provider); err != nil {
 			return err

@@ -12,7 +12,7 @@ import (
 // maxEmptyRecords limits the records that HasContent reads, because it serves a public API.
 const maxEmptyRecords = 1000
 
-// HasContent implements bulk.Inventory.
+// HasContent implements storeapi.Inventory.
 func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	err = c.s.ReadSnapshot("look for content of", provider, func(r engine.Reader) error {
 		var number uint32
@@ -41,7 +41,7 @@ func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	return found, err
 }
 
-// WasDeleted implements bulk.Inventory.
+// WasDeleted implements storeapi.Inventory.
 func (c Store) WasDeleted(provider peer.ID) (deleted bool, err error) {
 	err = c.s.ReadSnapshot("look for a deletion of", provider, func(r engine.Reader) (err error) {
 		_, deleted, err = engine.GetRow(r, rows.PeerKey(rows.PrefixRenumbered, provider), rows.Decode[rows.Number])
@@ -50,7 +50,7 @@ func (c Store) WasDeleted(provider peer.ID) (deleted bool, err error) {
 	return deleted, err
 }
 
-// Counts implements bulk.Inventory.
+// Counts implements storeapi.Inventory.
 func (c Store) Counts() (publishers, pendingAds int) {
 	c.s.View(func(v state.View) {
 		publishers = v.NumKnown()
@@ -61,13 +61,13 @@ func (c Store) Counts() (publishers, pendingAds int) {
 	return publishers, pendingAds
 }
 
-// Unfinished implements bulk.Inventory.
+// Unfinished implements storeapi.Inventory.
 func (c Store) Unfinished(publisher peer.ID) bool { return c.s.Known(publisher).Unfinished() }
 
-// ProviderVersion implements bulk.Inventory.
+// ProviderVersion implements storeapi.Inventory.
 func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 
-// Retrying implements bulk.Inventory. A request for single advertisements is deleted once they are queued, whereas other
+// Retrying implements storeapi.Inventory. A request for single advertisements is deleted once they are queued, whereas other
 // requests remain until the queue is empty.
 func (c Store) Retrying(publisher peer.ID) bool {
 	p := c.s.Known(publisher)

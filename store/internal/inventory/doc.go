@@ -1,4 +1,4 @@
-// Package inventory implements [bulk.Inventory], which reconciles the records in a store with the publishers that are
+// Package inventory implements [storeapi.Inventory], which reconciles the records in a store with the publishers that are
 // assigned to the store.
 //
 // The invariant is that the store has a role, owner or former owner, for the publisher of every record. Records and
@@ -13,12 +13,12 @@
 package inventory
 
 import (
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements bulk.Inventory.
+// Store implements storeapi.Inventory.
 type Store struct{ s *state.State }
 
 // On returns the inventory of a store.
-func On(s *state.State) bulk.Inventory { return Store{s} }
+func On(s *state.State) storeapi.Inventory { return Store{s} }

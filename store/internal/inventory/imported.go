@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// EstimatedHeight implements bulk.Inventory.
+// EstimatedHeight implements storeapi.Inventory.
 func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool) {
 	p := c.s.Known(publisher)
 	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
@@ -22,7 +22,7 @@ func hasEstimatedHeight(p *state.Publisher) bool {
 	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
 }
 
-// CorrectHeight implements bulk.Inventory.
+// CorrectHeight implements storeapi.Inventory.
 func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
 	return c.s.Change("correct the height of", publisher, func(t *state.Tx) error {
 		role := t.Publisher(publisher).Assignment.Role
@@ -36,7 +36,7 @@ func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) err
 	})
 }
 
-// AddImportedAds implements bulk.Inventory.
+// AddImportedAds implements storeapi.Inventory.
 func (c Store) AddImportedAds(ads []cid.Cid) error {
 	return c.s.Write("import advertisements", nil, func() error {
 		_, err := c.s.Update(func(t *state.Tx) error {

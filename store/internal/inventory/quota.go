@@ -5,17 +5,17 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Quota implements bulk.Inventory.
-func (c Store) Quota() bulk.Quota { return c.s.Quota }
+// Quota implements storeapi.Inventory.
+func (c Store) Quota() storeapi.Quota { return c.s.Quota }
 
-// HasRecord implements bulk.Inventory.
+// HasRecord implements storeapi.Inventory.
 func (c Store) HasRecord(provider peer.ID, contextID []byte) (found bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return false, err
@@ -29,8 +29,8 @@ func (c Store) HasRecord(provider peer.ID, contextID []byte) (found bool, err er
 	return found, err
 }
 
-// ApplyUnrecorded implements bulk.Inventory.
-func (c Store) ApplyUnrecorded(u bulk.UnrecordedAd) error {
+// ApplyUnrecorded implements storeapi.Inventory.
+func (c Store) ApplyUnrecorded(u storeapi.UnrecordedAd) error {
 	ad := records.Ad{
 		AdRef:     rows.AdRef{Ad: u.Ad, Pos: rows.Position(u.Pos)},
 		Publisher: u.Publisher, Provider: u.Provider, ContextID: u.ContextID, Metadata: u.Metadata,
@@ -66,7 +66,7 @@ func (c Store) ApplyUnrecorded(u bulk.UnrecordedAd) error {
 	})
 }
 
-// SetFreezeReason implements bulk.Inventory.
+// SetFreezeReason implements storeapi.Inventory.
 func (c Store) SetFreezeReason(why string) error {
 	return c.s.Administer("change the reason of the freeze", func() error {
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {

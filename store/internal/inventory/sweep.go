@@ -33,7 +33,7 @@ type sweep struct {
 	suspects map[peer.ID]*state.Publisher
 }
 
-// SweepReleased implements bulk.Inventory.
+// SweepReleased implements storeapi.Inventory.
 func (c Store) SweepReleased(ctx context.Context) error {
 	pass := sweep{s: c.s, suspects: make(map[peer.ID]*state.Publisher)}
 	for _, id := range c.publishers(mayBeUnassigned) {

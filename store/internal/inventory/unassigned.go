@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -17,7 +17,7 @@ import (
 // method whenever it reads the store's roles, so the method's cost must be bounded.
 const maxExamined = 20_000
 
-// Unassigned implements bulk.Inventory.
+// Unassigned implements storeapi.Inventory.
 //
 // It looks for content whose publisher is not assigned to this store, either as owner or as former owner. The main
 // check lists the unassigned publishers that have a nonzero multihash count. It skips a publisher after Store.Release,
@@ -25,7 +25,7 @@ const maxExamined = 20_000
 //
 // In case the counts are wrong, Unassigned also checks the publisher of one record per provider. This sample can miss a
 // publisher, but it does detect a store that has content and no assignments at all.
-func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bulk.Unassigned, err error) {
+func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u storeapi.Unassigned, err error) {
 	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
 	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
 	err = c.eachProvider(ctx, maxExamined, func(provider, publisher peer.ID, relayed bool) {

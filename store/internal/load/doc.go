@@ -1,14 +1,14 @@
-// Package load implements [bulk.Store]. It imports records and postings in bulk (load.go, fill.go), and exports
+// Package load implements [storeapi.Bulk]. It imports records and postings in bulk (load.go, fill.go), and exports
 // them to another store (give.go, part.go).
 package load
 
 import (
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements bulk.Store.
+// Store implements storeapi.Bulk.
 type Store struct{ s *state.State }
 
 // On returns the bulk interface of a store.
-func On(s *state.State) bulk.Store { return Store{s} }
+func On(s *state.State) storeapi.Bulk { return Store{s} }

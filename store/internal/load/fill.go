@@ -7,7 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -28,7 +28,7 @@ import (
 // target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
 // Revisit.Follow).
 
-// FillOffChain implements bulk.Store.
+// FillOffChain implements storeapi.Bulk.
 func (c Store) FillOffChain(publisher peer.ID) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		w := t.Progress(publisher)
@@ -39,7 +39,7 @@ func (c Store) FillOffChain(publisher peer.ID) error {
 	})
 }
 
-// NameOffChain implements bulk.Store.
+// NameOffChain implements storeapi.Bulk.
 func (c Store) NameOffChain(publisher peer.ID) error {
 	if !slices.Contains(c.s.Known(publisher).Runs.LeftNames(), rows.ChainID{}) {
 		return nil
@@ -54,7 +54,7 @@ func (c Store) NameOffChain(publisher peer.ID) error {
 	})
 }
 
-// OffChainCopied implements bulk.Store.
+// OffChainCopied implements storeapi.Bulk.
 func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 	return c.s.AdministerPeer("record another replica of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Runs.LeftTo() == 0 {
@@ -66,8 +66,8 @@ func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 	})
 }
 
-// Filled implements bulk.Store.
-func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since cid.Cid, at uint64) error {
+// Filled implements storeapi.Bulk.
+func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, since cid.Cid, at uint64) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		a, w := t.Publisher(publisher).Assignment, t.Revisit(publisher)
 		if a.Role != rows.RoleOwner || !w.Fill || !w.Copied || !w.Top.Ad.Equals(top) {
@@ -168,12 +168,12 @@ func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Revisit, sourceMark ci
 	return err
 }
 
-// BackfillByCopy implements bulk.Store.
+// BackfillByCopy implements storeapi.Bulk.
 func (c Store) BackfillByCopy(publishers []peer.ID) []error {
 	return roles.On(c.s).BackfillByCopy(publishers)
 }
 
-// FillByCopy implements bulk.Store.
+// FillByCopy implements storeapi.Bulk.
 func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
 	return c.s.Change("choose backfill source for the chain of", publisher, func(t *state.Tx) error {
 		w := t.Revisit(publisher)
@@ -186,8 +186,8 @@ func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
 	})
 }
 
-// AddLedger implements bulk.Store.
-func (c Store) AddLedger(entries []bulk.LedgerRow) error {
+// AddLedger implements storeapi.Bulk.
+func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 	if len(entries) == 0 {
 		return nil
 	}

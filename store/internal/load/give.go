@@ -9,7 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -20,10 +20,10 @@ import (
 // readRows is the maximum number of rows that one call to RecordsOf or LedgerOf reads.
 const readRows = 1 << 16
 
-// RecordsOf implements bulk.Store.
+// RecordsOf implements storeapi.Bulk.
 func (c Store) RecordsOf(
-	dst []bulk.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int,
-) (_ []bulk.StoredRecord, next uint64, err error) {
+	dst []storeapi.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int,
+) (_ []storeapi.StoredRecord, next uint64, err error) {
 	err = c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
@@ -51,22 +51,22 @@ func (c Store) RecordsOf(
 }
 
 func appendStored(
-	dst []bulk.StoredRecord, s *state.State, r engine.Reader, id uint64, rec rows.Record, want func(peer.ID, uint64, uint64) bool,
-) ([]bulk.StoredRecord, error) {
+	dst []storeapi.StoredRecord, s *state.State, r engine.Reader, id uint64, rec rows.Record, want func(peer.ID, uint64, uint64) bool,
+) ([]storeapi.StoredRecord, error) {
 	first := len(dst)
 	err := records.Generations(r, id, rec, func(gen rows.Generation) error {
 		publisher, err := s.Peers.Name(r, gen.Publisher)
 		if err != nil || !want(publisher, uint64(gen.First), uint64(gen.Last)) {
 			return err
 		}
-		at := first + slices.IndexFunc(dst[first:], func(st bulk.StoredRecord) bool { return st.Publisher == publisher })
+		at := first + slices.IndexFunc(dst[first:], func(st storeapi.StoredRecord) bool { return st.Publisher == publisher })
 		if at < first {
 			provider, err := s.Peers.Name(r, rec.Provider)
 			if err != nil {
 				return err
 			}
 			at = len(dst)
-			dst = append(dst, bulk.StoredRecord{LoadRecord: bulk.LoadRecord{Publisher: publisher,
+			dst = append(dst, storeapi.StoredRecord{LoadRecord: storeapi.LoadRecord{Publisher: publisher,
 				Provider: provider, ContextID: rec.ContextID, Metadata: rec.Metadata}})
 		}
 		dst[at].IDs = append(dst[at].IDs, gen.ID)
@@ -76,7 +76,7 @@ func appendStored(
 	return dst, err
 }
 
-// PostingsFrom implements bulk.Store.
+// PostingsFrom implements storeapi.Bulk.
 func (c Store) PostingsFrom(
 	ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool,
 ) (_ []postings.Posting, next postings.Hash, err error) {
@@ -92,10 +92,10 @@ func (c Store) PostingsFrom(
 	return c.s.Index.AppendFrom(dst, from, limit, want)
 }
 
-// LedgerOf implements bulk.Store.
+// LedgerOf implements storeapi.Bulk.
 func (c Store) LedgerOf(
-	dst []bulk.LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int,
-) (_ []bulk.LedgerRow, next []byte, err error) {
+	dst []storeapi.LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int,
+) (_ []storeapi.LedgerRow, next []byte, err error) {
 	err = c.s.ReadSnapshot("read ledger", nil, func(r engine.Reader) error {
 		read := 0
 		return engine.Scan(r, append([]byte{rows.PrefixLedger}, from...), []byte{rows.PrefixLedger + 1}, func(k, v []byte) error {
@@ -111,7 +111,7 @@ func (c Store) LedgerOf(
 			publisher, err := c.s.Peers.Name(r, w.Publisher)
 			wanted := publisher == rows.Imported || want(publisher, uint64(w.Pos))
 			if err == nil && wanted && w.Verdict != rows.Pending && w.Pos > c.s.Known(publisher).Progress.Epoch {
-				dst = append(dst, bulk.LedgerRow{Publisher: publisher, Key: bytes.Clone(k[1:]),
+				dst = append(dst, storeapi.LedgerRow{Publisher: publisher, Key: bytes.Clone(k[1:]),
 					Verdict: uint8(w.Verdict), Reason: w.Reason, Time: w.Time})
 			}
 			return err

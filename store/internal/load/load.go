@@ -12,7 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// loader implements bulk.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable, and
+// loader implements storeapi.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable, and
 // reach the disk with its next flush. The cursor that is passed to Put is stored only after the postings of that call
 // are durable. After a crash, the load can therefore resume from the last stored cursor.
 type loader struct {
@@ -41,8 +41,8 @@ type pendingCursor struct {
 	cursor []byte // nil if there is none
 }
 
-// Loader implements bulk.Store.
-func (c Store) Loader(name string) (bulk.Loader, error) {
+// Loader implements storeapi.Bulk.
+func (c Store) Loader(name string) (storeapi.Loader, error) {
 	if name == "" || len(name) > rows.MaxLoadName {
 		return nil, fmt.Errorf("the name of the bulk load has %d bytes, want 1 to %d: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
 	}
@@ -104,10 +104,10 @@ func (l *loader) runWrite(operation string, fn func() error) error {
 	})
 }
 
-// Cursor implements bulk.Loader.
+// Cursor implements storeapi.Loader.
 func (l *loader) Cursor() []byte { return l.cursor }
 
-// Hash implements bulk.Loader.
+// Hash implements storeapi.Loader.
 func (l *loader) Hash(mh multihash.Multihash) postings.Hash { return l.s.Index.HashOf(mh) }
 
 // addRecords is the number of records created per transaction. putPostings is the number of postings added at a time,
@@ -118,8 +118,8 @@ const (
 	recordBytes = 100 // average size of a record, for the free space check
 )
 
-// Add implements bulk.Loader.
-func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
+// Add implements storeapi.Loader.
+func (l *loader) Add(rs []storeapi.LoadRecord) (ids []uint64, err error) {
 	err = l.runWrite("add records to", func() error {
 		for part := range slices.Chunk(rs, addRecords) {
 			err := l.s.Admit("", len(part)*recordBytes, func() error {
@@ -139,7 +139,7 @@ func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
 	return ids, err
 }
 
-func (l *loader) add(t *state.Tx, rs []bulk.LoadRecord) (ids []uint64, err error) {
+func (l *loader) add(t *state.Tx, rs []storeapi.LoadRecord) (ids []uint64, err error) {
 	var first, last uint64 // range of new IDs whose postings must be counted later
 	for _, r := range rs {
 		removed, err := l.wasRemoved(t, r.Provider)
@@ -161,7 +161,7 @@ func (l *loader) add(t *state.Tx, rs []bulk.LoadRecord) (ids []uint64, err error
 	return ids, l.set(t, first, rows.Cursor{ID: first, Puts: last - first + 1})
 }
 
-// Removed implements bulk.Loader.
+// Removed implements storeapi.Loader.
 func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	err = l.runWrite("look for a removed provider of", func() error {
 		return l.s.Read(func(t *state.Tx) (err error) {
@@ -180,7 +180,7 @@ func (l *loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
 	return now != first && now >= l.peers && l.peers > 0, errors.Join(err, nowErr)
 }
 
-// Put implements bulk.Loader.
+// Put implements storeapi.Loader.
 func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
@@ -224,7 +224,7 @@ func (l *loader) storeCursor() error {
 	return err
 }
 
-// Flush implements bulk.Loader.
+// Flush implements storeapi.Loader.
 func (l *loader) Flush() error {
 	return l.runWrite("flush", func() error {
 		if err := l.s.Index.Flush(context.Background()); err != nil {
@@ -239,7 +239,7 @@ func (l *loader) Flush() error {
 	})
 }
 
-// End implements bulk.Loader.
+// End implements storeapi.Loader.
 func (l *loader) End() error {
 	if err := l.Flush(); err != nil {
 		return err

@@ -8,8 +8,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/protocols"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -55,23 +55,23 @@ type providerCounts struct {
 // estimate returns the provider's counts. They are exact if the sample is the whole index. Otherwise the advertised
 // number of postings is more precise than the sample, so it is used unless it exceeds the sample's estimate by three
 // standard errors.
-func (p *providerCounts) estimate(s *sample) bulk.Count {
+func (p *providerCounts) estimate(s *sample) storeapi.Count {
 	unique := float64(p.unique) / s.countedPart
 	slots := unique + float64(p.shared)/s.part
 	advertised := float64(p.advertised)
 	if s.countedPart == 1 || advertised-slots > 3*math.Sqrt(advertised/s.countedPart) {
-		return bulk.Count{Multihashes: uint64(unique + float64(p.sharedHashes)/s.part), Slots: uint64(slots)}
+		return storeapi.Count{Multihashes: uint64(unique + float64(p.sharedHashes)/s.part), Slots: uint64(slots)}
 	}
 	duplicates := min(p.advertised, uint64(float64(p.shared-p.sharedHashes)/s.part))
-	return bulk.Count{Multihashes: max(p.largestGeneration, p.advertised-duplicates), Slots: p.advertised}
+	return storeapi.Count{Multihashes: max(p.largestGeneration, p.advertised-duplicates), Slots: p.advertised}
 }
 
-// Metering implements bulk.Store.
-func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, multihashes uint64, err error) {
+// Metering implements storeapi.Bulk.
+func (c Store) Metering(ctx context.Context) (counts map[peer.ID]storeapi.Count, multihashes uint64, err error) {
 	return c.meter(ctx, meteringLimits)
 }
 
-func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.ID]bulk.Count, multihashes uint64, err error) {
+func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.ID]storeapi.Count, multihashes uint64, err error) {
 	s, err := c.takeSample(ctx, limits)
 	if err != nil {
 		return nil, 0, err
@@ -118,7 +118,7 @@ func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.
 			liveShared++
 		}
 	}
-	counts = make(map[peer.ID]bulk.Count, len(providers))
+	counts = make(map[peer.ID]storeapi.Count, len(providers))
 	for id, p := range providers {
 		count := p.estimate(s)
 		count.Protocols = p.protocols

@@ -6,15 +6,15 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PartTo implements bulk.Store.
-func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p bulk.ChainPart, ok bool, err error) {
+// PartTo implements storeapi.Bulk.
+func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
 	err = c.s.ReadSnapshot("find part of the chain of", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {
 			p, ok, err = partTo(t, publisher, top, left)
@@ -34,7 +34,7 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p bulk.C
 	return p, ok && err == nil, err
 }
 
-func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart, ok bool, err error) {
+func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
 	a, known := t.Publisher(pub).Assignment, t.Publisher(pub)
 	st, _, err := engine.Get[rows.PublisherState](t.Batch, pub)
 	hasRole := a.Role == rows.RoleOwner || a.Role == rows.RoleHolder
@@ -42,7 +42,7 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 	if err != nil || !hasRole || removed || len(a.Ranges) == 0 && !left {
 		return p, false, err
 	}
-	p = bulk.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: uint64(known.Progress.Epoch) + st.Removals}
+	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: uint64(known.Progress.Epoch) + st.Removals}
 	if left {
 		p.Has = func(first, last uint64) bool { return known.Runs.LeftAmong(rows.Position(first), rows.Position(last)) }
 		p.HasAd = func(uint64) bool { return false }

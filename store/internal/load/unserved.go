@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -21,13 +21,13 @@ import (
 
 func isUnserved(name [16]byte) bool { return rows.ChainID(name).IsUnserved() }
 
-// LedgerKey implements bulk.Store.
+// LedgerKey implements storeapi.Bulk.
 func (c Store) LedgerKey(ad cid.Cid) []byte { return c.s.KeySecret.LedgerKey(ad)[1:] }
 
 // keysPerRead limits how long Applied keeps other transactions waiting.
 const keysPerRead = 256
 
-// Applied implements bulk.Store.
+// Applied implements storeapi.Bulk.
 func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err 
 	return applied, nil
 }
 
-// NameUnserved implements bulk.Store.
+// NameUnserved implements storeapi.Bulk.
 func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	sum := sha256.Sum256(bytes.Join(slices.SortedFunc(slices.Values(keys), bytes.Compare), nil))
 	var name rows.ChainID
@@ -72,5 +72,5 @@ func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	if err == nil && !named {
 		err = errors.New("the chain has no room for another off-chain part")
 	}
-	return bulk.FormatNames([]rows.ChainID{name})[0], err
+	return storeapi.FormatNames([]rows.ChainID{name})[0], err
 }

@@ -9,15 +9,15 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Commit implements bulk.Merge.
-func (m *merge) Commit(ctx context.Context, after []bulk.ChainSummary) error {
-	current := make(map[peer.ID]bulk.ChainSummary, len(after))
+// Commit implements storeapi.Merge.
+func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error {
+	current := make(map[peer.ID]storeapi.ChainSummary, len(after))
 	for _, summary := range after {
 		current[summary.Publisher] = summary
 	}
@@ -254,7 +254,7 @@ func (m *merge) endSkipped(p *plan) error {
 	} else if before := p.before.Progress; p.floor != before.Mark.Pos || before.Again > 0 {
 		return nil // some skipped ads are not in the tail
 	}
-	var done []bulk.ChainAd
+	var done []storeapi.ChainAd
 	for _, row := range p.layout.above(complete) {
 		if row.done {
 			done = append(done, m.chainAd(row))

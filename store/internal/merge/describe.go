@@ -10,7 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -22,7 +22,7 @@ const (
 	tooLarge       = "the replicas differ by too many advertisements"
 	sharedAds      = "the chain shares advertisements with that of another publisher"
 	reprocessing   = "a replica is reprocessing older advertisements"
-	otherRange     = bulk.OtherRange
+	otherRange     = storeapi.OtherRange
 	skippedContent = "the other replica has skipped the content of its newest advertisements"
 	otherOffChain  = "the other replica does not have this one's off-chain content yet"
 	unknownOrder   = "each replica has advertisements that the other has not read, as after a fork"
@@ -30,8 +30,8 @@ const (
 	differentRules = "the policy does not allow some content of the other replica"
 )
 
-// Summary implements bulk.Merger.
-func (c Store) Summary(publisher peer.ID) (summary bulk.ChainSummary, ok bool, err error) {
+// Summary implements storeapi.Merger.
+func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok bool, err error) {
 	err = c.s.ReadSnapshot("summarize the chain of", publisher, func(r engine.Reader) (err error) {
 		summary, ok, err = c.summarize(r, publisher, c.s.Known(publisher))
 		return err
@@ -40,16 +40,16 @@ func (c Store) Summary(publisher peer.ID) (summary bulk.ChainSummary, ok bool, e
 }
 
 // summarize returns the summary of a chain. keeps is false if the store has no role, or has removed the publisher's content.
-func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ bulk.ChainSummary, keeps bool, err error) {
+func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ storeapi.ChainSummary, keeps bool, err error) {
 	liveness, _, err := engine.Get[rows.PublisherState](r, publisher)
 	role, request := p.Assignment.Role, p.Revisit
 	removed := liveness.Phase == rows.PhaseRemoved || liveness.Phase == rows.PhaseReturning
 	if err != nil || removed || role != rows.RoleOwner && role != rows.RoleHolder {
-		return bulk.ChainSummary{}, false, err
+		return storeapi.ChainSummary{}, false, err
 	}
 	other := fnv.New64a()
 	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, request.All, request.Fill, request.Skipped, p.Progress.Again)
-	return bulk.ChainSummary{
+	return storeapi.ChainSummary{
 		Publisher: publisher,
 		Stand:     c.standOf(p).Ad,
 		Mark:      p.Progress.Mark.Ad,
@@ -74,14 +74,14 @@ func (c Store) standOf(p *state.Publisher) rows.Stand {
 	return stand
 }
 
-// description is a bulk.Chain that is being built.
+// description is a storeapi.Chain that is being built.
 type description struct {
-	bulk.Chain
+	storeapi.Chain
 	epoch rows.Position
 }
 
-// Describe implements bulk.Merger.
-func (c Store) Describe(ctx context.Context, theirs []bulk.ChainSummary, pause func() error) ([]bulk.Chain, error) {
+// Describe implements storeapi.Merger.
+func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pause func() error) ([]storeapi.Chain, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func (c Store) Describe(ctx context.Context, theirs []bulk.ChainSummary, pause f
 		if d.Checkpoint != nil {
 			compared += d.Checkpoint.Height
 		}
-		if len(all) > 0 && (ads > bulk.MaxMergedAds || compared > bulk.MaxComparedAds) {
+		if len(all) > 0 && (ads > storeapi.MaxMergedAds || compared > storeapi.MaxComparedAds) {
 			break
 		}
 		all = append(all, d)
@@ -114,7 +114,7 @@ func (c Store) Describe(ctx context.Context, theirs []bulk.ChainSummary, pause f
 			return nil, err
 		}
 	}
-	described := make([]bulk.Chain, len(all))
+	described := make([]storeapi.Chain, len(all))
 	for i, d := range all {
 		described[i] = d.Chain
 	}
@@ -123,7 +123,7 @@ func (c Store) Describe(ctx context.Context, theirs []bulk.ChainSummary, pause f
 
 // describe returns everything that needs no scan of the ledger, and estimates the number of ads in the complete description.
 // It returns nil if the store does not keep the publisher.
-func (c Store) describe(target bulk.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
+func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, 0, err
 	}
@@ -136,13 +136,13 @@ func (c Store) describe(target bulk.ChainSummary, sharesAds bool) (d *descriptio
 		if err != nil || !keeps {
 			return err
 		}
-		d = &description{Chain: bulk.Chain{ChainSummary: summary, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
+		d = &description{Chain: storeapi.Chain{ChainSummary: summary, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
 		tail = summary.Above + summary.Pending + p.Progress.Scans
 		switch {
 		case sharesAds:
 			d.Obstacle = sharedAds
 			return nil
-		case tail >= bulk.MaxMergedAds:
+		case tail >= storeapi.MaxMergedAds:
 			d.Obstacle = tooLarge
 			return nil
 		}
@@ -161,12 +161,12 @@ func (c Store) describe(target bulk.ChainSummary, sharesAds bool) (d *descriptio
 	return d, ads + tail, cmp.Or(err, c.addTail(snapshot, d))
 }
 
-func (c Store) chainAd(row tailRow) bulk.ChainAd {
-	return bulk.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
+func (c Store) chainAd(row tailRow) storeapi.ChainAd {
+	return storeapi.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
 }
 
 // offerCheckpoint sets d.Checkpoint if this store is ahead of the target, and estimates by how many ads.
-func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSummary) (ads uint64, err error) {
+func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.ChainSummary) (ads uint64, err error) {
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
 	stand, floorAd := c.standOf(p), target.Stand
@@ -199,7 +199,7 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 		ref = mark
 	}
 	place := p.Runs.At(stand.Pos)
-	d.Checkpoint = &bulk.Checkpoint{
+	d.Checkpoint = &storeapi.Checkpoint{
 		ChainAd: c.chainAd(tailRow{AdRef: ref}), Height: stand.Height, Chain: place.Chain, ChainHeight: place.Height,
 	}
 	d.From = p.Assignment.Run()[0].From
@@ -216,7 +216,7 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 //
 // A target that has taken over such a request cannot merge content from that source later. One that accepts no content therefore waits,
 // unless it has already skipped some, which prevents that merge anyway.
-func mayInherit(target bulk.ChainSummary, request rows.Revisit) bool {
+func mayInherit(target storeapi.ChainSummary, request rows.Revisit) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
 	}
@@ -236,7 +236,7 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 		d.Tail = append(d.Tail, c.chainAd(row))
 		return nil
 	})
-	slices.SortFunc(d.Tail, func(a, b bulk.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
+	slices.SortFunc(d.Tail, func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
 	for i := 0; i < len(d.Tail) && err == nil; i++ {
 		err = c.addOutcome(r, &d.Tail[i])
 	}
@@ -246,7 +246,7 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 	return c.addOutcome(r, &d.Checkpoint.ChainAd)
 }
 
-func (c Store) addOutcome(r engine.Reader, ad *bulk.ChainAd) error {
+func (c Store) addOutcome(r engine.Reader, ad *storeapi.ChainAd) error {
 	entry, known, err := engine.GetRow(r, c.s.KeySecret.LedgerKey(ad.Ad), rows.Decode[rows.Ledger])
 	if !known || ad.Gap {
 		entry = rows.Ledger{Verdict: rows.Pending}
@@ -270,10 +270,10 @@ func (c Store) addLedgers(ctx context.Context, ahead map[peer.ID]*description, p
 		}
 		// All ads of a copy have the same position, so some at the floor may be newer than the target's checkpoint.
 		if d.Floor <= pos && pos <= d.Checkpoint.Pos {
-			ad := bulk.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
+			ad := storeapi.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
 			d.Passed = append(d.Passed, ad)
 		}
-		if len(d.Passed) > bulk.MaxMergedAds || len(d.Applied) > bulk.MaxComparedAds {
+		if len(d.Passed) > storeapi.MaxMergedAds || len(d.Applied) > storeapi.MaxComparedAds {
 			d.Checkpoint, d.Passed, d.Applied, d.Obstacle = nil, nil, nil, tooLarge
 			delete(ahead, publisher)
 		}

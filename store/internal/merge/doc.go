@@ -1,4 +1,4 @@
-// Package merge implements [bulk.Merger]. It gives a store (the target) what another store (the source) has of a publisher's
+// Package merge implements [storeapi.Merger]. It gives a store (the target) what another store (the source) has of a publisher's
 // chain, without the publisher and without any of its blocks.
 //
 //	target   ✓ ✓ ✓ ? ? ? ? ? · ✓            ✓ done   · pending   ? not read
@@ -37,12 +37,12 @@
 package merge
 
 import (
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements bulk.Merger.
+// Store implements storeapi.Merger.
 type Store struct{ s *state.State }
 
 // On returns the Merger of a store.
-func On(s *state.State) bulk.Merger { return Store{s} }
+func On(s *state.State) storeapi.Merger { return Store{s} }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -19,18 +19,20 @@ const pageBytes = 1 << 20
 // exporter holds the state of one call to Export.
 type exporter struct {
 	Store
-	selections map[peer.ID]*bulk.Selection
-	send       func([]bulk.MergedRecord, []bulk.MergedProvider) error
+	selections map[peer.ID]*storeapi.Selection
+	send       func([]storeapi.MergedRecord, []storeapi.MergedProvider) error
 
-	records   []bulk.MergedRecord
-	providers []bulk.MergedProvider
+	records   []storeapi.MergedRecord
+	providers []storeapi.MergedProvider
 	// publishersOf lists the selected publishers that have advertised for each provider.
 	publishersOf map[peer.ID][]peer.ID
 }
 
-// Export implements bulk.Merger.
-func (c Store) Export(ctx context.Context, selections []bulk.Selection, send func([]bulk.MergedRecord, []bulk.MergedProvider) error) error {
-	e := &exporter{Store: c, selections: make(map[peer.ID]*bulk.Selection), send: send, publishersOf: make(map[peer.ID][]peer.ID)}
+// Export implements storeapi.Merger.
+func (c Store) Export(
+	ctx context.Context, selections []storeapi.Selection, send func([]storeapi.MergedRecord, []storeapi.MergedProvider) error,
+) error {
+	e := &exporter{Store: c, selections: make(map[peer.ID]*storeapi.Selection), send: send, publishersOf: make(map[peer.ID][]peer.ID)}
 	for i := range selections {
 		e.selections[selections[i].Publisher] = &selections[i]
 	}
@@ -61,12 +63,12 @@ func (e *exporter) endPage() error {
 
 // addRecord adds each selected publisher's part of a record to the page.
 func (e *exporter) addRecord(r engine.Reader, id uint64, rec rows.Record) error {
-	var parts []*bulk.MergedRecord
-	partOf := func(publisher peer.ID) *bulk.MergedRecord {
-		if i := slices.IndexFunc(parts, func(p *bulk.MergedRecord) bool { return p.Publisher == publisher }); i >= 0 {
+	var parts []*storeapi.MergedRecord
+	partOf := func(publisher peer.ID) *storeapi.MergedRecord {
+		if i := slices.IndexFunc(parts, func(p *storeapi.MergedRecord) bool { return p.Publisher == publisher }); i >= 0 {
 			return parts[i]
 		}
-		parts = append(parts, &bulk.MergedRecord{Publisher: publisher})
+		parts = append(parts, &storeapi.MergedRecord{Publisher: publisher})
 		return parts[len(parts)-1]
 	}
 	err := records.Generations(r, id, rec, func(gen rows.Generation) error {
@@ -108,14 +110,14 @@ func (e *exporter) addRecord(r engine.Reader, id uint64, rec rows.Record) error 
 	return nil
 }
 
-func addGeneration(part *bulk.MergedRecord, selection *bulk.Selection, gen rows.Generation) {
+func addGeneration(part *storeapi.MergedRecord, selection *storeapi.Selection, gen rows.Generation) {
 	first, last := uint64(gen.First), uint64(gen.Last)
 	if part.First == 0 || first < part.First {
 		part.First = first
 	}
 	part.Last = max(part.Last, last)
 	if last > selection.Since && first <= selection.Until || includesAny(selection.Ads, first, last) {
-		part.Generations = append(part.Generations, bulk.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
+		part.Generations = append(part.Generations, storeapi.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
 	}
 }
 
@@ -144,13 +146,13 @@ func (e *exporter) addProvider(r engine.Reader, key, value []byte) error {
 		e.notePublisher(provider, row.Last.Publisher)
 	}
 	for _, publisher := range e.publishersOf[provider] {
-		e.providers = append(e.providers, bulk.MergedProvider{Publisher: publisher, Provider: provider, Row: bytes.Clone(value)})
+		e.providers = append(e.providers, storeapi.MergedProvider{Publisher: publisher, Provider: provider, Row: bytes.Clone(value)})
 		hasSet, err := engine.Has(r, rows.ContextKey(rows.PrefixExtended, provider, nil))
 		if err != nil {
 			return err
 		}
 		if !hasSet {
-			e.providers = append(e.providers, bulk.MergedProvider{Publisher: publisher, Provider: provider, Extended: true})
+			e.providers = append(e.providers, storeapi.MergedProvider{Publisher: publisher, Provider: provider, Extended: true})
 		}
 	}
 	return nil
@@ -159,7 +161,7 @@ func (e *exporter) addProvider(r engine.Reader, key, value []byte) error {
 func (e *exporter) addExtended(_ engine.Reader, key, value []byte) error {
 	provider, contextID, err := rows.ParseContextKey(rows.PrefixExtended, key)
 	for _, publisher := range e.publishersOf[provider] {
-		e.providers = append(e.providers, bulk.MergedProvider{
+		e.providers = append(e.providers, storeapi.MergedProvider{
 			Publisher: publisher, Provider: provider, Extended: true, ContextID: bytes.Clone(contextID), Row: bytes.Clone(value),
 		})
 	}

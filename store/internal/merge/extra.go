@@ -7,26 +7,26 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // This file compares the advertisements that a holder has applied beyond its ranges with the ledger of another store.
 
-// extraSearch collects one publisher's bulk.ExtraAds. They are at the positions in the interval (after, last].
+// extraSearch collects one publisher's storeapi.ExtraAds. They are at the positions in the interval (after, last].
 type extraSearch struct {
-	bulk.ExtraAds
+	storeapi.ExtraAds
 	after, last rows.Position
 }
 
-// ListExtraAds implements bulk.Merger.
-func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]bulk.ExtraAds, error) {
+// ListExtraAds implements storeapi.Merger.
+func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]storeapi.ExtraAds, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
 	}
-	lists := make(map[peer.ID]bulk.ExtraAds)
+	lists := make(map[peer.ID]storeapi.ExtraAds)
 	searches := make(map[peer.ID]*extraSearch)
 	for _, publisher := range publishers {
 		a := c.s.Known(publisher).Assignment
@@ -35,7 +35,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		}
 		if len(a.Above) == 0 {
 			if n := len(a.Ranges); n == 0 || a.Ranges[n-1].To == a.Stop.Ad {
-				lists[publisher] = bulk.ExtraAds{After: a.Stop.Ad} // its content ends with its ranges, so no scan is needed
+				lists[publisher] = storeapi.ExtraAds{After: a.Stop.Ad} // its content ends with its ranges, so no scan is needed
 			}
 			continue
 		}
@@ -43,7 +43,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		if err != nil {
 			return nil, err
 		}
-		searches[publisher] = &extraSearch{ExtraAds: bulk.ExtraAds{After: a.Stop.Ad}, after: a.Stop.Pos, last: last}
+		searches[publisher] = &extraSearch{ExtraAds: storeapi.ExtraAds{After: a.Stop.Ad}, after: a.Stop.Pos, last: last}
 	}
 	if len(searches) == 0 {
 		return lists, nil
@@ -54,7 +54,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 			return
 		}
 		s.Keys = append(s.Keys, bytes.Clone(key))
-		if len(s.Keys) > bulk.MaxExtraAds {
+		if len(s.Keys) > storeapi.MaxExtraAds {
 			delete(searches, publisher)
 		}
 	}, pause)
@@ -84,8 +84,8 @@ func (c Store) lastExtraPosition(publisher peer.ID, a rows.Assignment) (last row
 	return last, err
 }
 
-// HasExtraAds implements bulk.Merger.
-func (c Store) HasExtraAds(publisher peer.ID, theirs bulk.ExtraAds) (has bool, err error) {
+// HasExtraAds implements storeapi.Merger.
+func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has bool, err error) {
 	stand := c.standOf(c.s.Known(publisher))
 	err = c.s.ReadSnapshot("compare the ledger of", publisher, func(r engine.Reader) error {
 		if theirs.After.Defined() {

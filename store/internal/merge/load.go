@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -34,7 +34,7 @@ func (p *plan) valuePosition(pos uint64) rows.Position {
 }
 
 // contentPosition returns the position at which the target loads a generation, or 0.
-func (p *plan) contentPosition(gen bulk.MergedGeneration) rows.Position {
+func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 	if !p.expected.Takes {
 		return 0
 	}
@@ -82,8 +82,8 @@ func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) er
 	return nil
 }
 
-// AddRecords implements bulk.Merge.
-func (m *merge) AddRecords(page []bulk.MergedRecord, ids map[uint64]uint64) error {
+// AddRecords implements storeapi.Merge.
+func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) error {
 	for _, r := range page {
 		// The ads of such a record would be recorded as applied, without their content.
 		if p := m.active[r.Publisher]; p != nil && len(r.Generations) > 0 && !m.mayPublish(r.Publisher, r.Provider) {
@@ -91,8 +91,8 @@ func (m *merge) AddRecords(page []bulk.MergedRecord, ids map[uint64]uint64) erro
 			p.result.Obstacle = differentRules
 		}
 	}
-	publisherOf := func(r bulk.MergedRecord) peer.ID { return r.Publisher }
-	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, r bulk.MergedRecord) error {
+	publisherOf := func(r storeapi.MergedRecord) peer.ID { return r.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, r storeapi.MergedRecord) error {
 		id, err := m.addRecord(t, p, r, ids)
 		if id != 0 && r.First != 0 && p.checkpoint != nil {
 			p.remaining = append(p.remaining, id)
@@ -109,7 +109,7 @@ func (m *merge) AddRecords(page []bulk.MergedRecord, ids map[uint64]uint64) erro
 }
 
 // addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0.
-func (m *merge) addRecord(t *state.Tx, p *plan, r bulk.MergedRecord, ids map[uint64]uint64) (uint64, error) {
+func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map[uint64]uint64) (uint64, error) {
 	ad := records.Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
 	if err := records.CheckRecord(ad); err != nil {
 		return 0, err
@@ -144,10 +144,10 @@ func (m *merge) addRecord(t *state.Tx, p *plan, r bulk.MergedRecord, ids map[uin
 	return id, err
 }
 
-// AddProviders implements bulk.Merge.
-func (m *merge) AddProviders(page []bulk.MergedProvider) error {
-	publisherOf := func(x bulk.MergedProvider) peer.ID { return x.Publisher }
-	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, x bulk.MergedProvider) error {
+// AddProviders implements storeapi.Merge.
+func (m *merge) AddProviders(page []storeapi.MergedProvider) error {
+	publisherOf := func(x storeapi.MergedProvider) peer.ID { return x.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, x storeapi.MergedProvider) error {
 		ad := records.Ad{Publisher: x.Publisher, Provider: x.Provider, ContextID: x.ContextID}
 		if err := records.CheckRecord(ad); err != nil {
 			return err

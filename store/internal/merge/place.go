@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -17,7 +17,7 @@ const (
 
 // step is one of the source's ads, with what the target knows about it.
 type step struct {
-	bulk.ChainAd
+	storeapi.ChainAd
 	known bool         // the target has read the ad, or has a gap at the same ad
 	own   rows.Verdict // its outcome at the target; 0 if the target has not read it
 	// pos is its position at the target. It is 0 if the target does not know the ad, and no position fits.

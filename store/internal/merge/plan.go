@@ -9,8 +9,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -31,7 +31,7 @@ var (
 	errSourceChanged = errors.New("the other replica has lost content during the merge")
 )
 
-// merge implements bulk.Merge.
+// merge implements storeapi.Merge.
 type merge struct {
 	Store
 	mayPublish func(publisher, provider peer.ID) bool
@@ -42,12 +42,12 @@ type merge struct {
 
 // plan is the merge of one chain.
 type plan struct {
-	source bulk.Chain
-	result bulk.MergeResult
+	source storeapi.Chain
+	result storeapi.MergeResult
 
 	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
 	before      *state.Publisher
-	expected    bulk.ChainSummary
+	expected    storeapi.ChainSummary
 	layout      layout
 	floor       rows.Position // of the target's checkpoint
 	incarnation uint64
@@ -71,17 +71,17 @@ type plan struct {
 	providers map[peer.ID]bool // those in the source's registry
 }
 
-// Begin implements bulk.Merger.
+// Begin implements storeapi.Merger.
 func (c Store) Begin(
-	ctx context.Context, described []bulk.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
-) (bulk.Merge, error) {
+	ctx context.Context, described []storeapi.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
+) (storeapi.Merge, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
 	}
 	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
 	for _, chain := range described {
-		p := &plan{source: chain, result: bulk.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
+		p := &plan{source: chain, result: storeapi.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
 		m.plans = append(m.plans, p)
 		if sharing[chain.Publisher] {
 			p.result.Obstacle = sharedAds
@@ -123,7 +123,7 @@ func (m *merge) makePlan(p *plan) error {
 }
 
 // checkChain returns an error if a description is malformed.
-func checkChain(c bulk.Chain) error {
+func checkChain(c storeapi.Chain) error {
 	named := c.Tail
 	if c.Checkpoint != nil {
 		named = append(slices.Clip(named), c.Checkpoint.ChainAd)
@@ -133,10 +133,10 @@ func checkChain(c bulk.Chain) error {
 			return err
 		}
 	}
-	malformed := func(ad bulk.ChainAd) bool {
+	malformed := func(ad storeapi.ChainAd) bool {
 		return len(ad.Key) != rows.KeyHashBytes || rows.Verdict(ad.Verdict) < rows.Pending || rows.Verdict(ad.Verdict) > rows.MarkedDone
 	}
-	byPos := func(a, b bulk.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
+	byPos := func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
 	if slices.ContainsFunc(named, malformed) || slices.ContainsFunc(c.Passed, malformed) ||
 		!slices.IsSortedFunc(c.Tail, byPos) || !slices.IsSorted(c.Applied) {
 		return fmt.Errorf("the description of the chain is malformed: %w", rows.ErrInvalid)
@@ -153,7 +153,7 @@ func (m *merge) readOwnState(p *plan) error {
 		if err != nil || !keeps {
 			return err
 		}
-		if summary.Above+summary.Pending > bulk.MaxMergedAds {
+		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
 			p.result.Obstacle = tooLarge
 			return nil
 		}
@@ -181,7 +181,7 @@ func sameProgress(a, b rows.Progress) bool {
 }
 
 // stepsOf looks up the source's ads in the target's ledger and among its gaps.
-func (m *merge) stepsOf(p *plan, ads []bulk.ChainAd) ([]step, error) {
+func (m *merge) stepsOf(p *plan, ads []storeapi.ChainAd) ([]step, error) {
 	if err := m.s.Enter(); err != nil {
 		return nil, err
 	}
@@ -223,7 +223,7 @@ func (m *merge) stepsOf(p *plan, ads []bulk.ChainAd) ([]step, error) {
 // givenUp is the value of step.own for an ad that the target has rejected only because it could not fetch it.
 const givenUp rows.Verdict = 255
 
-func ledgerKey(ad bulk.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
+func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
 
 // catchUpObstacle returns why the target cannot move its mark to the source's checkpoint, or "".
 func (p *plan) catchUpObstacle() string {
@@ -295,7 +295,7 @@ func (m *merge) planCatchUp(p *plan) error {
 	return nil
 }
 
-// offChainPosition returns the position at which bulk.Store.FillOffChain loads off-chain content.
+// offChainPosition returns the position at which storeapi.Bulk.FillOffChain loads off-chain content.
 func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }
 
 // placeTail sets p.tail from the steps of source.Tail.
@@ -402,10 +402,10 @@ func (m *merge) catchingUp() (plans []*plan) {
 	return plans
 }
 
-// Selections implements bulk.Merge.
-func (m *merge) Selections() (all []bulk.Selection) {
+// Selections implements storeapi.Merge.
+func (m *merge) Selections() (all []storeapi.Selection) {
 	for publisher, p := range m.active {
-		s := bulk.Selection{Publisher: publisher, Ads: p.wanted}
+		s := storeapi.Selection{Publisher: publisher, Ads: p.wanted}
 		switch {
 		case p.checkpoint != nil:
 			s.All, s.Since = true, p.source.Floor
@@ -420,8 +420,8 @@ func (m *merge) Selections() (all []bulk.Selection) {
 	return all
 }
 
-// Results implements bulk.Merge.
-func (m *merge) Results() (all []bulk.MergeResult) {
+// Results implements storeapi.Merge.
+func (m *merge) Results() (all []storeapi.MergeResult) {
 	for _, p := range m.plans {
 		all = append(all, p.result)
 	}
@@ -435,7 +435,7 @@ func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	if m.active[publisher] == nil {
 		return nil
 	}
-	var after bulk.ChainSummary
+	var after storeapi.ChainSummary
 	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
 		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
 		if err != nil || now != p.expected || now.Takes != t.Takes(publisher) {

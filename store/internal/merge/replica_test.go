@@ -15,8 +15,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -205,35 +205,35 @@ func (r *replica) syncTo(head int) {
 
 func (r *replica) syncFully() { r.syncTo(len(r.chain) - 1) }
 
-func (r *replica) summary() bulk.ChainSummary {
-	summary, _, err := bulk.MergerOf(r.Store).Summary(publisher)
+func (r *replica) summary() storeapi.ChainSummary {
+	summary, _, err := storeapi.Of(r.Store).Merger.Summary(publisher)
 	r.must(err)
 	return summary
 }
 
 // merge merges another replica into r. If finish is false, it copies the postings but does not commit the merge.
-func (r *replica) merge(source *replica, finish bool) bulk.MergeResult {
+func (r *replica) merge(source *replica, finish bool) storeapi.MergeResult {
 	result := r.tryMerge(source, finish)
 	r.must(result.Err)
 	return result
 }
 
 // tryMerge is like merge, but allows a result that asks for another attempt.
-func (r *replica) tryMerge(source *replica, finish bool) bulk.MergeResult {
+func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 	ctx, noPause := r.t.Context(), func() error { return nil }
-	described, err := bulk.MergerOf(source.Store).Describe(ctx, []bulk.ChainSummary{r.summary()}, noPause)
+	described, err := storeapi.Of(source.Store).Merger.Describe(ctx, []storeapi.ChainSummary{r.summary()}, noPause)
 	r.must(err)
-	m, err := bulk.MergerOf(r.Store).Begin(ctx, described, func(_, _ peer.ID) bool { return !r.blocks }, noPause)
+	m, err := storeapi.Of(r.Store).Merger.Begin(ctx, described, func(_, _ peer.ID) bool { return !r.blocks }, noPause)
 	r.must(err)
 	ids := make(map[uint64]uint64)
-	r.must(bulk.MergerOf(source.Store).Export(ctx, m.Selections(), func(records []bulk.MergedRecord, providers []bulk.MergedProvider) error {
+	r.must(storeapi.Of(source.Store).Merger.Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
 		return errors.Join(m.AddRecords(records, ids), m.AddProviders(providers))
 	}))
-	load, err := bulk.Of(r.Store).Loader("merge")
+	load, err := storeapi.Of(r.Store).Bulk.Loader("merge")
 	r.must(err)
 	for from, more := (postings.Hash{}), len(ids) > 0; more; more = from != (postings.Hash{}) {
 		var page []postings.Posting
-		page, from, err = bulk.Of(source.Store).PostingsFrom(ctx, nil, from, 1000, func(id uint64) bool { return ids[id] != 0 })
+		page, from, err = storeapi.Of(source.Store).Bulk.PostingsFrom(ctx, nil, from, 1000, func(id uint64) bool { return ids[id] != 0 })
 		r.must(err)
 		for i := range page {
 			page[i].ID = ids[page[i].ID]
@@ -242,7 +242,7 @@ func (r *replica) tryMerge(source *replica, finish bool) bulk.MergeResult {
 	}
 	r.must(load.End())
 	if finish {
-		r.must(m.Commit(ctx, []bulk.ChainSummary{source.summary()}))
+		r.must(m.Commit(ctx, []storeapi.ChainSummary{source.summary()}))
 	}
 	return m.Results()[0]
 }

@@ -74,7 +74,7 @@ func (c Store) scanRecords(ctx context.Context, visit func(r engine.Reader, id u
 	}, endPage)
 }
 
-// keyPrefix returns the element of bulk.Chain.Applied for a ledger key.
+// keyPrefix returns the element of storeapi.Chain.Applied for a ledger key.
 func keyPrefix(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
 
 // tookEffect reports whether a store with this outcome has everything that remains of the ad.

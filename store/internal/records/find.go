@@ -8,7 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -195,7 +195,7 @@ func (l *lookup) close() error {
 // limitedValues returns the records for the postings of a multihash, up to the maximum number that Find returns.
 func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
 	limit := maxFound(l.s)
-	if len(ids) > min(bulk.MaxFew, limit) {
+	if len(ids) > min(storeapi.MaxFew, limit) {
 		return l.roundRobinValues(ids, limit)
 	}
 	return l.appendValues(nil, ids)

@@ -12,13 +12,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Lookups implements bulk.Lookups. A multihash is popular if it has more than bulk.MaxFew postings. Lookups caches a
+// Lookups implements storeapi.Lookups. A multihash is popular if it has more than storeapi.MaxFew postings. Lookups caches a
 // summary of the records of each popular multihash that was requested recently.
 //
 // Writers never update a summary. Writers only count the new postings of cached multihashes (engine.Watches), and log
@@ -72,15 +72,15 @@ func NewLookups(s *state.State) *Lookups {
 	return c
 }
 
-// ProviderVersion implements bulk.Lookups.
+// ProviderVersion implements storeapi.Lookups.
 func (c *Lookups) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 
-// ProviderChanged implements bulk.Lookups.
+// ProviderChanged implements storeapi.Lookups.
 func (c *Lookups) ProviderChanged(id peer.ID, version uint64) bool {
 	return c.s.ProviderVersions.ChangedSince(id, version)
 }
 
-// FindFew implements bulk.Lookups.
+// FindFew implements storeapi.Lookups.
 func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool, err error) {
 	s := c.s
 	if err := s.Enter(); err != nil {
@@ -95,10 +95,10 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 		return nil, true, nil
 	}
 	err = readConsistently(s, func(l *lookup) (err error) {
-		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, bulk.MaxFew+1); err != nil {
+		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, storeapi.MaxFew+1); err != nil {
 			return err
 		}
-		popular = len(l.ids) > bulk.MaxFew
+		popular = len(l.ids) > storeapi.MaxFew
 		if !popular {
 			values, err = l.appendValues(values[:0], l.ids)
 		}
@@ -115,8 +115,8 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 	return values, false, nil
 }
 
-// FindPopular implements bulk.Lookups.
-func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (bulk.Popular[Value], error) {
+// FindPopular implements storeapi.Lookups.
+func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (storeapi.Popular, error) {
 	s := c.s
 	if err := s.Enter(); err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 	defer c.mu.Unlock()
 	switch {
 	case e.evicted.Load():
-	case err != nil || len(m.ids) <= bulk.MaxFew:
+	case err != nil || len(m.ids) <= storeapi.MaxFew:
 		c.entries.Remove(e.watch.Hash)
 	default:
 		c.entries.Get(e.watch.Hash) // marks the entry as recently used
@@ -277,15 +277,15 @@ func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (sna
 	return snap, ids, nil
 }
 
-// popularRecords implements bulk.Popular.
+// popularRecords implements storeapi.Popular.
 type popularRecords struct {
 	s      *state.State
-	groups []bulk.Group[Value]
+	groups []storeapi.Group
 }
 
-func (p popularRecords) Groups() []bulk.Group[Value] { return p.groups }
+func (p popularRecords) Groups() []storeapi.Group { return p.groups }
 
-func (p popularRecords) Read(refs []bulk.Ref) ([]*Value, error) {
+func (p popularRecords) Read(refs []storeapi.Ref) ([]*Value, error) {
 	if err := p.s.Enter(); err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -21,11 +21,11 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// makePopular adds the multihashes to more than bulk.MaxFew records of one provider, so that lookups treat them as popular.
+// makePopular adds the multihashes to more than storeapi.MaxFew records of one provider, so that lookups treat them as popular.
 func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
 	t.Helper()
 	c := storetest.NewChain("filler", "filler")
-	for i := range bulk.MaxFew + 1 {
+	for i := range storeapi.MaxFew + 1 {
 		storetest.Write(t, s, c.Next(fmt.Sprint("filler ", i), bitswap), storetest.Content, mhs...)
 	}
 }
@@ -177,7 +177,7 @@ func TestSummaryIsSharedAndSurvivesUnrelatedIngest(t *testing.T) {
 	mh := storetest.MH(1)
 	makePopular(t, s, mh)
 	c := storetest.NewChain("pub", "filler")
-	groups := make([]*bulk.Group[records.Value], 8)
+	groups := make([]*storeapi.Group, 8)
 	lookUp := func(i int) {
 		popular, err := lookups.FindPopular(t.Context(), mh)
 		if err != nil {
@@ -250,7 +250,7 @@ func TestPopularLookupsDuringChanges(t *testing.T) {
 					return
 				}
 				groups := popular.Groups()
-				i := slices.IndexFunc(groups, func(g bulk.Group[records.Value]) bool { return g.Newest.Provider == peer.ID("prov") })
+				i := slices.IndexFunc(groups, func(g storeapi.Group) bool { return g.Newest.Provider == peer.ID("prov") })
 				if i < 0 {
 					t.Error("the provider is missing")
 					return

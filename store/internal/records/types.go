@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -63,16 +64,8 @@ type ContextualSet struct {
 	rows.ExtendedSet
 }
 
-// Value is one result of Find: a record that contains the multihash. Publisher and Pos identify the ad that
-// wrote the metadata. The caller must not modify ContextID or Metadata.
-type Value struct {
-	Provider            peer.ID
-	ContextID, Metadata []byte
-	Publisher           peer.ID
-	Pos                 rows.Position
-	// Relayed is true if the record was written by Relay instead of an ad. Publisher and Pos are then zero.
-	Relayed bool
-}
+// Value is one result of Find.
+type Value = storeapi.Value
 
 // Provider is a registry entry.
 type Provider struct {

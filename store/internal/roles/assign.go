@@ -104,7 +104,7 @@ func (c *Store) Backfill(publisher peer.ID) error {
 	return c.extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error { return backfill(t, publisher, false) })[0]
 }
 
-// BackfillByCopy implements bulk.Store.
+// BackfillByCopy implements storeapi.Bulk.
 func (c *Store) BackfillByCopy(publishers []peer.ID) []error {
 	return c.extendRanges("fill", publishers, func(t *state.Tx, n int) error { return backfill(t, publishers[n], true) })
 }

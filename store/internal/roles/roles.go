@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -236,7 +236,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		return RoleState{}, err
 	}
 	known := s.Known(a.Publisher)
-	parts := bulk.FormatNames(known.Runs.LeftNames())
+	parts := storeapi.FormatNames(known.Runs.LeftNames())
 	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
 		Walks: int(w.Scans), Filling: request.Fill, Following: request.Follow,
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,

@@ -4,11 +4,12 @@ import (
 	"fmt"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// Position is the sequence number of an advertisement in its publisher's chain. Positions strictly increase
-// along the chain and may have gaps; 0 means none. Positions of different publishers are not comparable.
-type Position uint64
+// Position is the sequence number of an advertisement in its publisher's chain.
+type Position = storeapi.Position
 
 // MaxPosition is the highest position an ad may have.
 const MaxPosition Position = 1<<63 - 1

@@ -16,8 +16,8 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex/storetheindextest"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -134,7 +134,7 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 		if run == 0 { // the first run simulates an import that is interrupted after it has loaded the multihashes
 			im.to, err = store.Open(cfg)
 			must(err)
-			im.loader, err = bulk.Of(im.to).Loader("storetheindex")
+			im.loader, err = storeapi.Of(im.to).Bulk.Loader("storetheindex")
 			must(err)
 			must(errors.Join(im.register(&Result{}), im.records(&Result{}), im.multihashes(&Result{}), im.to.Close()))
 		} else {

@@ -24,8 +24,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
@@ -65,7 +65,7 @@ type Import struct {
 	began time.Time
 
 	to        *store.Store
-	loader    bulk.Loader
+	loader    storeapi.Loader
 	publisher map[peer.ID]peer.ID // each provider's publisher; only for the providers that are imported
 	// ids maps each old record ID to the record's ID in the new store. The old IDs are hashed to save memory, because
 	// there can be hundreds of millions of records.
@@ -101,7 +101,7 @@ func (im *Import) run(cfg store.Config) (err error) {
 }
 
 func (im *Import) fill() (err error) {
-	if im.loader, err = bulk.Of(im.to).Loader("storetheindex"); err != nil {
+	if im.loader, err = storeapi.Of(im.to).Bulk.Loader("storetheindex"); err != nil {
 		return err
 	}
 	if im.Done == nil {
@@ -221,7 +221,7 @@ func (r *Result) note(holds bool, text string) {
 // records creates the records in the new store, and fills im.ids. It notes how many records it had to skip.
 func (im *Import) records(result *Result) error {
 	im.ids, im.seed = make(map[uint64]uint64), maphash.MakeSeed()
-	var batch []bulk.LoadRecord
+	var batch []storeapi.LoadRecord
 	var keys []uint64
 	add := func() error {
 		ids, err := im.loader.Add(batch)
@@ -244,7 +244,7 @@ func (im *Import) records(result *Result) error {
 			oversized++
 			return nil
 		}
-		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider,
+		batch = append(batch, storeapi.LoadRecord{Publisher: publisher, Provider: r.Provider,
 			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
 		keys = append(keys, maphash.Bytes(im.seed, r.ID[:]))
 		if len(keys) < importBatch {

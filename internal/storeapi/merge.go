@@ -1,4 +1,4 @@
-package bulk
+package storeapi
 
 import (
 	"context"
@@ -7,9 +7,6 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 )
-
-// MergerOf returns the Merger of a *store.Store. It is set by package store.
-var MergerOf func(store any) Merger
 
 // MaxMergedAds limits the advertisements of one merge, because both stores keep them in memory.
 const MaxMergedAds = 1 << 20

@@ -1,4 +1,4 @@
-package bulk
+package storeapi
 
 import (
 	"context"
@@ -7,9 +7,6 @@ import (
 
 	"github.com/signpost-index/signpost/store/postings"
 )
-
-// DamageOf returns the Damage interface of a *store.Store. It is set by package store.
-var DamageOf func(store any) Damage
 
 // Damage finds corruption in a running store, and restores lost postings from another store with the same index secret. It is
 // safe for concurrent use.

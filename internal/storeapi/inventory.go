@@ -1,4 +1,4 @@
-package bulk
+package storeapi
 
 import (
 	"bytes"
@@ -11,9 +11,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 )
-
-// InventoryOf returns the Inventory of a *store.Store. It is set by package store.
-var InventoryOf func(store any) Inventory
 
 // Inventory finds and fixes records whose publisher is not assigned to the store. The assigner knows only about
 // assigned publishers, so these records are never replicated and receive no removals. An Inventory is safe for

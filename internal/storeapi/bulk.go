@@ -1,6 +1,4 @@
-// Package bulk defines the interfaces for exporting and loading a store's content in bulk, without replaying the
-// advertisements that created it. They are declared here to keep them out of the public API of package store.
-package bulk
+package storeapi
 
 import (
 	"context"
@@ -15,14 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Of returns the bulk interface of a *store.Store. It is set by package store.
-var Of func(store any) Store
-
-// Store provides the bulk operations of a store. It is safe for concurrent use. Positions are store.Position values.
+// Bulk exports and loads a store's content, without replaying the advertisements that created it. It is safe for concurrent use.
+// Positions are [Position] values.
 //
 // Several methods deal with off-chain content. This is content that can no longer be fetched from the publisher's chain,
 // such as that of an abandoned branch. The fields of [ChainPart] call it "left", because their names are part of the wire format.
-type Store interface {
+type Bulk interface {
 	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
 	// in use at a time.
 	//
@@ -87,7 +83,7 @@ type Store interface {
 	// the request is fulfilled. The backfilled content is treated as older than all other content.
 	FillOffChain(publisher peer.ID) error
 	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
-	// caller must load the content with a Loader, and then call [Store.Filled]. Otherwise the ingester fetches the
+	// caller must load the content with a Loader, and then call [Bulk.Filled]. Otherwise the ingester fetches the
 	// content by walking the chain. FillByCopy does nothing if the request no longer exists.
 	FillByCopy(publisher peer.ID, lastAd cid.Cid, byCopy bool) error
 	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps existing entries.

@@ -1,0 +1,39 @@
+// Package storeapi defines what a store offers to Signpost's own components, beyond the public API of package store.
+//
+// Each store.Store wraps one [Handle], which [Of] returns:
+//
+//	loader, err := storeapi.Of(st).Bulk.Loader("import")
+//
+// The packages below store/internal implement the interfaces.
+package storeapi
+
+import (
+	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/rejected"
+)
+
+// Handle is the internal API of one open store. store.Open sets all fields, which stay valid when the store recovers from a disk
+// failure. It is safe for concurrent use.
+type Handle struct {
+	Lookups    Lookups
+	Inventory  Inventory
+	Bulk       Bulk
+	Merger     Merger
+	Damage     Damage
+	Changes    *changelog.Log
+	Rejections *rejected.Tally
+}
+
+// Wrapper holds a Handle. It has no exported fields or methods, so a type that embeds it does not offer the Handle to other modules.
+type Wrapper struct{ h *Handle }
+
+// Wrap returns a Wrapper that holds h.
+func Wrap(h *Handle) Wrapper { return Wrapper{h} }
+
+func (w Wrapper) handle() *Handle { return w.h }
+
+// Wrapping is implemented by *store.Store, which embeds a [Wrapper].
+type Wrapping interface{ handle() *Handle }
+
+// Of returns the Handle that a store wraps.
+func Of(s Wrapping) *Handle { return s.handle() }
