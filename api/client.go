@@ -1,32 +1,17 @@
 package api
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/signpost-index/signpost/api/internal/deadconn"
-	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/userinput"
-)
-
-// Limits of the clients that [NewHTTPClient] returns.
-const (
-	dialTimeout    = 10 * time.Second
-	headerTimeout  = 30 * time.Second // same as the reference implementation's server timeout
-	requestTimeout = time.Minute      // for the entire exchange, unless the context expires earlier
-	idlePerHost    = 256              // a frontend sends many requests to few hosts
 )
 
 // ErrTooLarge is returned by [ReadBody] if a body exceeds the limit.
@@ -38,67 +23,7 @@ var ErrTooLarge = errors.New("answer too large")
 //
 // The client trusts the certificate authorities set by [UseTLS], even if UseTLS is called later. It ignores the proxy
 // settings in the environment, because a proxy may be unable to reach the pool.
-func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
-
-func init() {
-	httpclients.Member = func(h host.Host) *http.Client {
-		t := newTransport(nil)
-		if h.DialPool != nil {
-			t.DialTLSContext = h.DialPool
-		}
-		t.DialContext = fastpath.RawDial(deadconn.Probe(h.Network().Dialer(dialTimeout)))
-		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
-		return clientWith(t)
-	}
-	httpclients.Outside = func() *http.Client { return clientWith(newTransport(http.ProxyFromEnvironment)) }
-	httpclients.Roots = func() *x509.CertPool { return clientTLS.Load().Roots() }
-}
-
-func clientWith(t *http.Transport) *http.Client {
-	return &http.Client{Timeout: requestTimeout, Transport: plainHost{t, deadconn.NewGuard(t)}}
-}
-
-func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
-	dialer := &net.Dialer{Timeout: dialTimeout, KeepAlive: 30 * time.Second}
-	return &http.Transport{
-		Proxy:                 proxy,
-		DialContext:           dialer.DialContext,
-		DialTLSContext:        dialTLS(dialer),
-		TLSClientConfig:       clientTLS.Load().client(), // used only for connections through a proxy
-		MaxIdleConns:          4 * idlePerHost,
-		MaxIdleConnsPerHost:   idlePerHost,
-		IdleConnTimeout:       90 * time.Second,
-		TLSHandshakeTimeout:   dialTimeout,
-		ResponseHeaderTimeout: headerTimeout,
-	}
-}
-
-// plainHost is a RoundTripper that removes the trailing dot of a fully qualified name from the Host header, because
-// many servers and proxies do not recognize their name with the dot.
-//
-// plainHost also refuses a request to a lost indexer, so that it causes no DNS query and discloses no token.
-type plainHost struct {
-	*http.Transport
-	guard *deadconn.Guard // sends requests through Transport
-}
-
-func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
-	name := r.URL.Hostname()
-	if lost.IsURL(name) {
-		if r.Body != nil {
-			_ = r.Body.Close() // required of a RoundTripper
-		}
-		return nil, lost.ErrNoAddress
-	}
-	if strings.HasSuffix(name, ".") && (r.Host == "" || r.Host == r.URL.Host) {
-		r = r.WithContext(r.Context()) // copy r, because a RoundTripper must not modify the request
-		r.Host = strings.TrimSuffix(name, ".")
-		if port := r.URL.Port(); port != "" {
-			r.Host += ":" + port
-		}
-	}
-	return p.guard.RoundTrip(r)
-}
+func NewHTTPClient() *http.Client { return httpclients.Direct() }
 
 // ParseBaseURL parses a server address supplied by a user. It must be an http or https URL with a host, an optional
 // path prefix, and no query or fragment. The scheme defaults to http.

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/reload"
 )
 
 // TestReloadReadsChangedFiles checks that a changed file is reloaded promptly, and that an invalid one leaves the previous
@@ -46,7 +48,7 @@ func TestReloadReadsChangedFiles(t *testing.T) {
 		} {
 			write(step.written)
 			log.Reset()
-			time.Sleep(reloadEvery)
+			time.Sleep(reload.Interval)
 			if got := r.Get(); got != step.want || !strings.Contains(log.String(), step.logged) {
 				t.Errorf("after %q: %q, want %q; log %q", step.written, got, step.want, &log)
 			}

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/reload"
 )
 
 // TestReloadRetriesUnreadableFile replaces a file as a certificate renewal does, which makes it readable only afterwards.
@@ -24,7 +26,7 @@ func TestReloadRetriesUnreadableFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, want := range []string{"old", "new"} {
-			time.Sleep(reloadEvery)
+			time.Sleep(reload.Interval)
 			if got := r.Get(); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}

@@ -2,16 +2,16 @@ package api
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"sync/atomic"
 
 	"github.com/signpost-index/signpost/internal/certexpiry"
+	"github.com/signpost-index/signpost/internal/clienttls"
+	"github.com/signpost-index/signpost/internal/reload"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -37,9 +37,9 @@ type TLSConfig struct {
 // TLS holds the certificates loaded from the files of a TLSConfig. A nil *TLS is valid and means that no files are
 // configured.
 type TLS struct {
-	cert    *Reloaded[*tls.Certificate] // nil if no certificate is configured
-	roots   *Reloaded[*x509.CertPool]
-	clients *Reloaded[*x509.CertPool]
+	cert    *reload.Value[*tls.Certificate] // nil if no certificate is configured
+	roots   *reload.Value[*x509.CertPool]
+	clients *reload.Value[*x509.CertPool]
 	expiry  *certexpiry.Set
 }
 
@@ -58,7 +58,7 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 		return nil, errors.New("client certificates require TLS: also give this server's certificate and key")
 	}
 	if cfg.Cert != "" {
-		t.cert, err = Reload("TLS certificate", cfg.Logger, func() (*tls.Certificate, error) {
+		t.cert, err = reload.New("TLS certificate", cfg.Logger, func() (*tls.Certificate, error) {
 			cert, err := userinput.ReadFile(cfg.Cert, maxPEM)
 			if err != nil {
 				return nil, err
@@ -158,44 +158,22 @@ func IsTLS(ln net.Listener) bool {
 	return ok
 }
 
-// client returns the current configuration for outgoing connections.
-func (t *TLS) client() *tls.Config {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: t.Roots()}
-	if t.HasCert() {
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return t.cert.Get(), nil }
-	}
-	return cfg
-}
-
-// dialTLS returns a dial function that uses the TLS configuration in effect at the time of each dial. The dialer's
-// timeout covers both the connection and the handshake.
-func dialTLS(dialer *net.Dialer) func(context.Context, string, string) (net.Conn, error) {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		d := tls.Dialer{NetDialer: dialer, Config: clientTLS.Load().client()}
-		return d.DialContext(ctx, network, addr)
-	}
-}
-
-// clientTLS is the TLS configuration of all clients that NewHTTPClient returns.
-var clientTLS atomic.Pointer[TLS]
-
 // UseTLS makes all clients from [NewHTTPClient], including existing ones, trust t's certificate authorities and present
 // its certificate. The daemons of this process report when t's certificates expire. Call it once, at startup.
 func UseTLS(t *TLS) {
-	clientTLS.Store(t)
-	var expiry *certexpiry.Set
-	if t != nil {
-		expiry = t.expiry
+	if t == nil {
+		t = &TLS{}
 	}
-	certexpiry.Use(expiry)
+	clienttls.Use(clienttls.Certificates{Own: t.cert, Roots: t.roots})
+	certexpiry.Use(t.expiry)
 }
 
 // reloadPool returns a certificate pool that is reloaded when the file changes. Each load calls basePool for an initial
 // pool, and adds the certificates in the file to that pool.
 func (t *TLS) reloadPool(
 	role certexpiry.Role, description string, log *slog.Logger, file string, basePool func() *x509.CertPool,
-) (*Reloaded[*x509.CertPool], error) {
-	return Reload(description, log, func() (*x509.CertPool, error) {
+) (*reload.Value[*x509.CertPool], error) {
+	return reload.New(description, log, func() (*x509.CertPool, error) {
 		pool := basePool()
 		b, err := userinput.ReadFile(file, maxPEM)
 		if err == nil && !pool.AppendCertsFromPEM(b) {

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/clienttls"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
@@ -32,7 +32,7 @@ func (a *Assigner) openFollower() (err error) {
 		if err != nil {
 			return fmt.Errorf("assigner: follow: %w", err)
 		}
-		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: httpclients.Roots})
+		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: clienttls.Roots})
 		cfg.Head = follow.HeadsFrom(client)
 		a.closeFollower = sync.OnceFunc(func() {
 			client.Close()

@@ -12,11 +12,11 @@ import (
 // ownHTTP matches code that creates an HTTP client or uses the default one.
 var ownHTTP = regexp.MustCompile(`\bhttp\.(DefaultClient|DefaultTransport|Get\(|Post\(|PostForm\(|Head\(|Client\{|Transport\{)`)
 
-// TestHTTPClientsComeFromOnePlace checks that only package api creates HTTP clients, apart from the exceptions listed in the test. This
+// TestHTTPClientsComeFromOnePlace checks that only package httpclients creates HTTP clients, apart from the listed exceptions. This
 // ensures that all components of a daemon trust the same certificate authorities, and connect to pool members directly.
 func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 	others := map[string]string{
-		"api/client.go":                       "makes them",
+		"internal/httpclients/httpclients.go": "makes them",
 		"api/find/lineclient.go":              "has the transport of one, without its time limit",
 		"ingest/ipnisync/ipnihttp/client.go":  "asks publishers, which may be anybody",
 		"ingest/ipnisync/ipnihttp/streams.go": "asks publishers on libp2p streams",

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/api/internal/deadconn"
+	"github.com/signpost-index/signpost/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/fastpath"
 )
 

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/clienttls"
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
@@ -152,7 +153,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 		return nil, err
 	}
 	defer streams.Close()
-	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: httpclients.Roots})
+	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: clienttls.Roots})
 	defer client.Close()
 	keys, err := compare.SampleIndex(c.Context, index, client, c.Int(flagSample), c.App.ErrWriter)
 	if err != nil {

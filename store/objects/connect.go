@@ -7,7 +7,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/clienttls"
 	"github.com/signpost-index/signpost/internal/s3client"
 )
 
@@ -27,7 +27,7 @@ func (p Place) connect(answerWithin time.Duration, creds credentials.Provider) (
 		return nil, nil, err
 	}
 	transport.ResponseHeaderTimeout = answerWithin
-	if roots := httpclients.Roots(); roots != nil && p.Secure {
+	if roots := clienttls.Roots(); roots != nil && p.Secure {
 		transport.TLSClientConfig.RootCAs = roots
 	}
 	lookup := minio.BucketLookupAuto

@@ -29,9 +29,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/clienttls"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/p2pdial"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -167,7 +167,7 @@ func toFinding(err error, took time.Duration) Finding {
 
 // checkHTTP fetches the block from the provider's gateway and verifies it against the CID c.
 func checkHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
-	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: httpclients.Roots})
+	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: clienttls.Roots})
 	defer client.Close()
 	var err error = errNoAddress
 	servers := httpath.Servers(provider.Addrs)
