@@ -229,7 +229,7 @@ func TestContentWhoseRecordIsLost(t *testing.T) {
 		"photos/2024/december":             "",
 		"0123456789abcdef0123456789abcdef": "base64:ASNFZ4mrze8BI0VniavN7w==",
 	} {
-		names, err := p.namedIn(dir, name)
+		names, err := p.NamedIn(dir, name)
 		if got := strings.Join(names, " "); got != want || (err == nil) != (want != "") {
 			t.Errorf("%s: %q, %v; want %q", name, got, err, want)
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // A catalog is an index from paths to the content that is published from them. Without the index, each path of a batch
@@ -65,16 +64,11 @@ func (x *catalog) publishedFrom(probe *source) []*content {
 // to all published paths below it. A context ID is accepted even if it is not published. For any other name that is not
 // published, Named returns no names and [ErrNotPublished]. It returns [ErrAmbiguous] for a root CID that matches
 // several contents.
-func (p *Publisher) Named(list string) (names []string, err error) { return p.namedIn("", list) }
+func (p *Publisher) Named(list string) (names []string, err error) { return p.NamedIn("", list) }
 
-func init() {
-	userinput.Published = func(p any, dir string, lists []string) ([]string, error) {
-		return p.(*Publisher).namedIn(dir, lists...)
-	}
-}
-
-// namedIn is like Named, but accepts several lists and resolves relative paths against dir.
-func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err error) {
+// NamedIn is like [Publisher.Named], but accepts several lists and resolves relative paths against dir. An empty dir means the working
+// directory.
+func (p *Publisher) NamedIn(dir string, lists ...string) (names []string, err error) {
 	x := newCatalog(p.current.Load())
 	maxCommas := 0 // the most commas in any published path
 	for path := range x.byPath {

@@ -19,7 +19,6 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // Order is the work that one invocation of signpost publish requests. If another process is already serving the data
@@ -161,7 +160,7 @@ func (s *Server) change(ctx context.Context, o Order, say *Reporter) (failed, er
 // remove withdraws the content that o.Remove names. It tells the user if some content stays published because other
 // paths have it too.
 func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
-	names, err := userinput.Published(s.Publisher, o.Dir, o.Remove)
+	names, err := s.Publisher.NamedIn(o.Dir, o.Remove...)
 	if err != nil {
 		return fmt.Errorf("%w; nothing is removed", err)
 	}
