@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
@@ -92,6 +94,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		DataDir:     ix.cfg.DataDir,
 		IndexSecret: ix.cfg.IndexSecret,
 		StoreMemory: ix.cfg.StoreMemory,
+		Costs:       ix.cfg.copyCosts,
 		Store:       ix.store,
 		Policy:      ix.policy,
 		Liveness:    ix.liveness,
@@ -255,6 +258,7 @@ func (ix *Indexer) newRoleKeeper() *poolapi.Keeper {
 		Started:      ix.since,
 		AssignedOnly: ix.cfg.AssignedOnly,
 		Zone:         ix.cfg.Zone,
+		CoverageAge:  cmp.Or(ix.cfg.coverageAge, holdings.CoverageAge),
 		Rules:        ix.rulesDigest,
 		Store:        ix.store,
 		Policy:       ix.policy,

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
@@ -169,6 +170,10 @@ type Config struct {
 	host    host.Host
 	hooks   hooks.Indexer
 	storeFS vfs.FS
+
+	// Parameters of components that users cannot set. Zero selects the default.
+	coverageAge time.Duration
+	copyCosts   backfill.Costs
 }
 
 // DefaultScrubInterval is the default of Config.ScrubInterval.

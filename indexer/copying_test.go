@@ -124,11 +124,17 @@ func (a *author) index(nodes ...*node) {
 }
 
 // inOnePool starts n nodes that share an index secret and a pool map.
-func inOnePool(t *testing.T, n int) (nodes []*node) {
+func inOnePool(t *testing.T, n int, options ...func(*Config)) (nodes []*node) {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	for range n {
-		nodes = append(nodes, startNode(t, func(c *Config) { pooled(c); c.IndexSecret, c.Logger = []byte("of this pool"), log }))
+		nodes = append(nodes, startNode(t, func(c *Config) {
+			pooled(c)
+			c.IndexSecret, c.Logger = []byte("of this pool"), log
+			for _, option := range options {
+				option(c)
+			}
+		}))
 	}
 	meet(t, 1, nodes...)
 	return nodes
@@ -585,10 +591,8 @@ func TestCopyRequiresSecret(t *testing.T) {
 // publisher is reachable, and so small that the new owner first tries to fetch from it. Without the copy, the new owner would reject
 // the advertisement after six hours, and then count as a complete replica despite the missing entries.
 func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
-	large, reads := backfill.LargeSource, backfill.SourceReads
-	t.Cleanup(func() { backfill.LargeSource, backfill.SourceReads = large, reads })
-	backfill.LargeSource, backfill.SourceReads = 0, 1
-	nodes, small, other := inOnePool(t, 2), newAuthor(t), newAuthor(t)
+	preferFetching := func(c *Config) { c.copyCosts = backfill.Costs{LargeSource: 0, SourceReads: 1} }
+	nodes, small, other := inOnePool(t, 2, preferFetching), newAuthor(t), newAuthor(t)
 	for name, a := range map[string]*author{"small": small, "other": other} {
 		out, err := nodes[0].roleClient().Open(t.Context(), []peer.ID{a.info.ID})
 		wantAll(t, out, err)

@@ -16,7 +16,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -55,13 +54,18 @@ func applyDelta[T any](before map[peer.ID]T, changed []T, removed []peer.ID, key
 	return after
 }
 
+// pooledWithoutCache configures a member of a pool that updates its coverage for each poll.
+func pooledWithoutCache(cfg *Config) {
+	pooled(cfg)
+	cfg.coverageAge = time.Nanosecond
+}
+
 // TestDeltasAddUpToFreshReports applies random events to an indexer. After each event, the reports that a client has assembled from
 // deltas must equal reports that are built from scratch.
 func TestDeltasAddUpToFreshReports(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	n := startNode(t, pooled)
-	poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
+	n := startNode(t, pooledWithoutCache)
 	succeed(t, n.ix.Roles().SetPoolMap(t.Context(), admin.PoolMap{Version: 1, Replicas: 2}))
 	authors := make([]*author, 8)
 	for i := range authors {
@@ -81,7 +85,7 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 		for matches := 0; matches < 3; <-time.After(5 * time.Millisecond) {
 			var want reportCopies
 			got.poll(t, n.ix.admin.Keeper)
-			want.poll(t, poolapi.WithoutReports(n.ix.admin.Keeper))
+			want.poll(t, n.ix.newRoleKeeper())
 			diff := cmp.Diff(want, got, ignored)
 			if diff == "" {
 				matches++
@@ -150,8 +154,7 @@ func randomEvent(n *node, rng *rand.Rand, authors []*author) string {
 func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	t.Parallel()
 	pollBytes := func(unchanged int) (total int) {
-		n, a := startNode(t, pooled), newAuthor(t)
-		poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
+		n, a := startNode(t, pooledWithoutCache), newAuthor(t)
 		ids := []peer.ID{a.info.ID}
 		for range unchanged {
 			ids = append(ids, newPeer(t))
@@ -198,8 +201,7 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // after each failed poll. The assembled report must equal the unpaged report that a client of an older release gets.
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
 	t.Parallel()
-	n := startNode(t, pooled)
-	poolapi.SetCoverageAge(n.ix.admin.Keeper, 0)
+	n := startNode(t, pooledWithoutCache)
 	var ids []peer.ID
 	for range 4500 {
 		ids = append(ids, newPeer(t))

@@ -16,7 +16,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/store"
 )
@@ -74,7 +73,7 @@ func TestRestartedIndexerIngestsNothingDuringHold(t *testing.T) {
 // TestHealthFailsUntilSkippedContentIsIndexed checks the moment right after a maintenance hold, when the cached coverage
 // report still describes the frozen indexer. A rolling restart must not continue with the next indexer at that moment.
 func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
-	n := startNode(t, func(cfg *Config) { cfg.AssignedOnly = true })
+	n := startNode(t, func(cfg *Config) { cfg.AssignedOnly, cfg.coverageAge = true, time.Hour })
 	publisher := peer.ID("\x00\x24\x08\x01\x12\x20" + string(digest("unreachable publisher")[2:]))
 	for _, err := range n.ix.store.Open([]peer.ID{publisher}, time.Now()) {
 		if err != nil {
@@ -101,9 +100,8 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 	}
 	commit(2, store.Effect{Kind: store.EffectNone, Verdict: store.SkippedFrozen})
 
-	poolapi.SetCoverageAge(n.ix.admin.Keeper, time.Hour)
-	if _, err := n.ix.admin.Coverage(t.Context()); err != nil {
-		t.Fatal(err)
+	if cached, err := n.ix.admin.Coverage(t.Context()); err != nil || !cached.Frozen {
+		t.Fatalf("got the coverage %+v, %v; want that of a frozen indexer", cached, err)
 	}
 	if err := n.ix.store.Unfreeze(); err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
 // membershipDefects returns the ways in which the membership of a pool of signpost serve differs from that of a recovered one.
@@ -21,7 +21,7 @@ func (w *world) membershipDefects() (defects []violation) {
 		return append(defects, violation{property: recovers, text: "no assigner responds: " + err.Error()})
 	}
 	for _, member := range page.Members {
-		if member.Find == holdings.LostURL(member.ID) {
+		if member.Find == lost.Of(member.ID).URL() {
 			defects = append(defects, violation{property: recovers, text: fmt.Sprint(member.ID, " is still listed as lost")})
 		}
 	}

@@ -3,6 +3,7 @@ package changelog
 import (
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -79,14 +80,14 @@ func TestUnknownCursorGetsAllEntries(t *testing.T) {
 	table, other := NewTable[entry](), NewTable[entry]()
 	table.Set("a", &entry{"a", 1})
 	other.Set("a", &entry{"a", 1})
-	current := table.Since("").Cursor
-	for _, cursor := range []string{"", "x", "2", other.Since("").Cursor, current + "0", table.prefix + "-1"} {
-		if delta := table.Since(cursor); delta.Since != "" || len(delta.Entries) != 1 {
+	current := table.Page("", math.MaxInt).Cursor
+	for _, cursor := range []string{"", "x", "2", other.Page("", math.MaxInt).Cursor, current + "0", table.prefix + "-1"} {
+		if delta := table.Page(cursor, math.MaxInt); delta.Since != "" || len(delta.Entries) != 1 {
 			t.Errorf("cursor %q: got %+v, want all entries", cursor, delta)
 		}
 	}
 	table.Set("a", &entry{"a", 1})
-	if delta := table.Since(current); delta.Since != current || len(delta.Entries) != 0 {
+	if delta := table.Page(current, math.MaxInt); delta.Since != current || len(delta.Entries) != 0 {
 		t.Errorf("after setting an equal entry: got %+v, want an empty delta", delta)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"iter"
 	"maps"
-	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -42,7 +41,7 @@ func (t *Table[T]) Set(publisher peer.ID, entry *T) {
 // Publishers iterates over the publishers that have an entry, in unspecified order.
 func (t *Table[T]) Publishers() iter.Seq[peer.ID] { return maps.Keys(t.entries) }
 
-// Delta is the result of Table.Since. Its fields are described in admin.Coverage.
+// Delta is the result of Table.Page. Its fields are described in admin.Coverage.
 type Delta[T any] struct {
 	Cursor, Since string
 	Entries       []T
@@ -50,10 +49,8 @@ type Delta[T any] struct {
 	More          bool
 }
 
-// Since returns the changes since an earlier result, sorted by publisher. If it does not know the cursor, it returns all entries.
-func (t *Table[T]) Since(cursor string) Delta[T] { return t.Page(cursor, math.MaxInt) }
-
-// Page is like Since, but returns only the oldest changes, up to a limit. The result's cursor leads to the next page.
+// Page returns the oldest changes since an earlier result, up to a limit and sorted by publisher. If it does not know the cursor, all
+// entries count as changed. The result's cursor leads to the next page.
 func (t *Table[T]) Page(cursor string, limit int) Delta[T] {
 	delta := Delta[T]{Since: cursor}
 	changes, more := t.log.page(t.positionOf(cursor), limit)

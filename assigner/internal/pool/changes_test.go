@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -45,7 +46,7 @@ func (ix *deltaIndexer) Roles(ctx context.Context, _ string) (*admin.Roles, erro
 }
 
 func (ix *deltaIndexer) RolesSince(_ context.Context, cursor string) (admin.Roles, error) {
-	d := ix.roles.Since(cursor)
+	d := ix.roles.Page(cursor, math.MaxInt)
 	return admin.Roles{Version: "1", Publishers: d.Entries, Cursor: d.Cursor, Since: d.Since, Removed: d.Removed}, nil
 }
 
@@ -125,7 +126,7 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 		members := p.Registry.Members(now)
 		for i, m := range members {
 			var want Facts
-			want.SetRoles(indexers[i].roles.Since("").Entries)
+			want.SetRoles(indexers[i].roles.Page("", math.MaxInt).Entries)
 			if m.Up && !reflect.DeepEqual(want.roleSet, m.Facts.roleSet) {
 				diff := cmp.Diff(want.roleSet, m.Facts.roleSet, cmp.AllowUnexported(roleSet{}))
 				t.Fatalf("step %d: the roles of %s differ (-want +got):\n%s", step, m.Admin, diff)

@@ -51,6 +51,7 @@ type Config struct {
 	DataDir     string
 	IndexSecret []byte // the pool's secret, or empty
 	StoreMemory int64  // bytes, 0 for the store's default
+	Costs       Costs  // zero for the default
 	Store       *store.Store
 	Policy      *policy.Keeper
 	Liveness    *liveness.Tracker
@@ -97,6 +98,7 @@ type Copier struct {
 // New returns a new Copier. The caller must call Wake whenever the pool map is replaced.
 func New(cfg Config) *Copier {
 	token := Token(cfg.IndexSecret)
+	cfg.Costs = cmp.Or(cfg.Costs, defaultCosts)
 	hc := httpclients.Member(cfg.Host)
 	hc.Timeout = 0
 	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}

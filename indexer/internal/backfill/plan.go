@@ -14,11 +14,14 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// These values decide whether content is copied from another indexer or fetched from its publishers. A copy scans the
-// source indexer's whole index, so fetching is faster for a small part of a large index. An index is large if it has
-// more than LargeSource postings. Fetching one multihash takes about as long as scanning SourceReads postings. Tests
-// change both values.
-var LargeSource, SourceReads uint64 = 50_000_000, 64
+// Costs decides whether content is copied from another indexer or fetched from its publishers. A copy scans the source indexer's whole
+// index, so fetching is faster for a small part of a large index.
+type Costs struct {
+	LargeSource uint64 // the number of postings above which an index is large
+	SourceReads uint64 // the number of postings that are scanned in the time that fetching one multihash takes; not 0
+}
+
+var defaultCosts = Costs{LargeSource: 50_000_000, SourceReads: 64}
 
 // planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
 // fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to
@@ -41,7 +44,7 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	forbidden, findable := c.forbiddenContent(wanted)
 	had := make(map[peer.ID]bool)
 	for n, from := range all {
-		slow := slowerThanFetching(from.Answer)
+		slow := c.cfg.Costs.slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
 			if slow && p.Left == 0 && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
 				continue // fetching from the publisher is faster than copying
@@ -95,10 +98,10 @@ func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map
 
 // slowerThanFetching reports whether copying the content that a pool member offers would take longer than fetching it
 // from its publishers.
-func slowerThanFetching(a copies.Answer) bool {
+func (c Costs) slowerThanFetching(a copies.Answer) bool {
 	multihashes := uint64(0)
 	for _, p := range a.Parts {
 		multihashes += p.Multihashes
 	}
-	return a.Postings > LargeSource && multihashes < a.Postings/SourceReads
+	return a.Postings > c.LargeSource && multihashes < a.Postings/c.SourceReads
 }

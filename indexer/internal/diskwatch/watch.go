@@ -119,7 +119,7 @@ func Open(cfg Config) (*Watch, error) {
 	return w, nil
 }
 
-// SetStat replaces the function that measures a file system. Tests use it to simulate one that hangs.
+// SetStat replaces the function that measures a file system. It is needed if the store does not use that of the operating system.
 func (w *Watch) SetStat(stat func(dir string) (*disk.UsageStat, error)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -18,7 +18,6 @@ import (
 type coverageReport struct {
 	mu wait.Mutex // guards the other fields; held while the store is read
 	*report[admin.CoveredPublisher]
-	maxAge  time.Duration
 	updated time.Time
 	err     error // of the last update
 	// header has the fields of the last successful update, except for the publishers. It is nil before the first one.
@@ -35,7 +34,7 @@ func (r *coverageReport) page(cursor string, limit int) admin.Coverage {
 }
 
 // Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
-// to holdings.CoverageAge old.
+// to Config.CoverageAge old.
 func (k *Keeper) Coverage(ctx context.Context) (admin.Coverage, error) {
 	return k.pollCoverage(ctx, "", unpaged)
 }
@@ -55,7 +54,7 @@ func (k *Keeper) pollCoverage(ctx context.Context, cursor string, limit int) (ad
 	if err := ctx.Err(); err != nil { // the client has given up during the wait for the lock
 		return admin.Coverage{}, err
 	}
-	if now := time.Now(); now.Sub(r.updated) >= r.maxAge {
+	if now := time.Now(); now.Sub(r.updated) >= k.cfg.CoverageAge {
 		r.updated, r.err = now, k.updateCoverage()
 	}
 	if r.err != nil {
@@ -74,12 +73,6 @@ func (k *Keeper) LastCoverage() *admin.Coverage {
 	}
 	return new(r.page("", unpaged))
 }
-
-// SetCoverageAge changes how long k caches its coverage. It is for tests.
-func SetCoverageAge(k *Keeper, age time.Duration) { k.covered.maxAge = age }
-
-// WithoutReports returns a Keeper like k that has not built any report yet. It is for tests.
-func WithoutReports(k *Keeper) *Keeper { return New(k.cfg) }
 
 // updateCoverage brings k.covered up to date. The caller must hold its lock.
 func (k *Keeper) updateCoverage() error {

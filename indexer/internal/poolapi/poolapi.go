@@ -28,7 +28,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,6 +40,7 @@ type Config struct {
 	Started      time.Time
 	AssignedOnly bool // the indexer is a member of a pool
 	Zone         string
+	CoverageAge  time.Duration // how long a coverage report is cached
 	Rules        func() string // returns admin.Coverage.Rules
 	Store        *store.Store
 	Policy       *policy.Keeper
@@ -75,7 +75,7 @@ func New(cfg Config) *Keeper {
 	return &Keeper{
 		cfg:     cfg,
 		roles:   roleList{report: newReport[admin.PublisherRole](cfg.Store)},
-		covered: coverageReport{report: newReport[admin.CoveredPublisher](cfg.Store), maxAge: holdings.CoverageAge},
+		covered: coverageReport{report: newReport[admin.CoveredPublisher](cfg.Store)},
 	}
 }
 
