@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 )
 
 // The planner's input and output.
@@ -83,11 +83,11 @@ type (
 	// Member is one indexer of the pool.
 	Member = monitor.Member
 	// Peer is one assigner of the pool.
-	Peer = assigners.Assigner
+	Peer = discovery.Assigner
 	// Frontend is one frontend that reports to the assigner.
-	Frontend = frontends.Frontend
+	Frontend = checkin.Frontend
 	// MeasuredIndexer holds one frontend's measurements of one indexer.
-	MeasuredIndexer = frontends.Indexer
+	MeasuredIndexer = checkin.Indexer
 	// Placement is one row of GET /signpost/v1/assignments.
 	Placement = monitor.Placement
 	// Explanation describes which indexers have a publisher, why, and what the assigner will do next.

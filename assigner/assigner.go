@@ -21,16 +21,16 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/certexpiry"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
@@ -135,9 +135,9 @@ type Assigner struct {
 	http            *http.Client
 	outside         *http.Client // HTTP client for announce receivers outside the pool
 	links           dependencies
-	standby         *announces.Standby // nil unless this assigner is a standby
-	announces       *announces.Table
-	announceMetrics *announces.Metrics
+	standby         *delivery.Standby // nil unless this assigner is a standby
+	announces       *delivery.Table
+	announceMetrics *delivery.Metrics
 	intents         *intents.Store
 	events          *events.Log
 	coverageFeed    coverageFeed
@@ -145,7 +145,7 @@ type Assigner struct {
 	monitor         *monitor.Monitor
 	controller      *control.Controller
 	charts          *charts.Day
-	frontends       frontends.Reports
+	frontends       checkin.Reports
 	peers           peers
 	follower        *follow.Follower
 	closeFollower   func() // closes the connections to publishers; nil if Config.Follow is empty
@@ -160,7 +160,7 @@ type dependencies struct {
 	probe   func(ctx context.Context, ingestURL string, a message.Announce) ([]byte, error)
 	healthy func(ctx context.Context, baseURL string) error
 	// journal configures the announce journal. Its Dir field is ignored.
-	journal announces.JournalConfig
+	journal delivery.JournalConfig
 	// closeIdle closes the idle connections to members. It may be nil.
 	closeIdle func()
 }
@@ -183,7 +183,7 @@ func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
 		send:    withDetour(h, sender.Send),
 		forward: message.NewSender(outside).Send,
 		probe:   sender.SendProbe,
-		healthy: func(ctx context.Context, baseURL string) error { return announces.Healthy(ctx, hc, baseURL) },
+		healthy: func(ctx context.Context, baseURL string) error { return delivery.Healthy(ctx, hc, baseURL) },
 
 		closeIdle: hc.CloseIdleConnections,
 	})
@@ -202,7 +202,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	a := &Assigner{
 		cfg:             cfg,
 		links:           l,
-		announceMetrics: announces.NewMetrics(cfg.Registerer),
+		announceMetrics: delivery.NewMetrics(cfg.Registerer),
 	}
 	if cfg.Key != nil {
 		id, err := peer.IDFromPrivateKey(cfg.Key)
@@ -224,7 +224,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		Absent:   func(now time.Time) int { return a.controller.Roster.Absent(now, cfg.Grace) },
 		Active:   func() (bool, <-chan struct{}) { return a.standby.State() },
 		Announce: func(ctx context.Context, ingest string, an message.Announce) error {
-			return l.send(ctx, announces.URL(ingest), an)
+			return l.send(ctx, delivery.URL(ingest), an)
 		},
 		Announced:     func() []peer.ID { return a.announces.Publishers() },
 		OnAssigned:    func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },

@@ -52,7 +52,7 @@
 //   - assigner: configuration, HTTP routes, the client, and the public API types
 //   - internal/monitor: the health and the metrics of the pool, and the data for the API and the pool page
 //   - internal/control: operator commands and tasks
-//   - internal/announces: storage and delivery of announces
+//   - internal/delivery: storage and delivery of announces
 //   - internal/pool: the members, their state, and the execution of steps
 //   - internal/plan: the assignment of publishers to indexers
 package assigner

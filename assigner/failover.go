@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 )
 
 // handoverTime is how long both assigners may appear active while a standby returns to the passive state. It covers
@@ -22,7 +22,7 @@ const handoverTime = 10 * time.Second
 func (a *Assigner) hasOtherAssigner() bool {
 	a.peers.mu.Lock()
 	defer a.peers.mu.Unlock()
-	isStandby := func(other assigners.Assigner) bool { return other.Role == assigners.Standby }
+	isStandby := func(other discovery.Assigner) bool { return other.Role == discovery.Standby }
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
@@ -39,8 +39,8 @@ func (a *Assigner) bothActiveCheck() health.Check {
 	var since time.Time
 	return health.Check{Code: health.AssignersBothActive, Look: func(now time.Time) string {
 		all := a.assigners()
-		n := slices.IndexFunc(all[1:], func(other assigners.Assigner) bool { return other.ID != "" && other.State == assigners.Active })
-		if n < 0 || all[0].State != assigners.Active || a.pool.Freshness.CutOff(now) {
+		n := slices.IndexFunc(all[1:], func(other discovery.Assigner) bool { return other.ID != "" && other.State == discovery.Active })
+		if n < 0 || all[0].State != discovery.Active || a.pool.Freshness.CutOff(now) {
 			since = time.Time{}
 			return ""
 		}
@@ -57,7 +57,7 @@ func (a *Assigner) bothActiveCheck() health.Check {
 // then cannot manage the pool, and may not know the members.
 func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
 	err := a.links.healthy(ctx, baseURL)
-	if errors.Is(err, announces.ErrCutOff) && a.pool.Freshness.CutOff(time.Now()) {
+	if errors.Is(err, delivery.ErrCutOff) && a.pool.Freshness.CutOff(time.Now()) {
 		return nil
 	}
 	return err

@@ -13,15 +13,15 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/openapi"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 )
 
 // Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the
@@ -36,7 +36,7 @@ const (
 // FrontendHeader is the request header that carries a frontend's status. The frontend sends it when it fetches the
 // pool's members. The value lists the frontend's lookup port, the codes of its health conditions, and its measurements,
 // separated by spaces. An example is "3000 backend-down".
-const FrontendHeader = frontends.Header
+const FrontendHeader = checkin.Header
 
 // handler returns the public handler, which serves announces, /health and the read-only pages.
 func (a *Assigner) handler() http.Handler {
@@ -48,11 +48,11 @@ func (a *Assigner) handler() http.Handler {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-cache")
 			if a.pool.Freshness.CutOff(time.Now()) {
-				w.Header().Set(announces.CutOffHeader, "true")
+				w.Header().Set(delivery.CutOffHeader, "true")
 			}
 			status, text := http.StatusOK, "assigner ready"
 			if api.Draining(r.Context()) {
-				status, text = http.StatusServiceUnavailable, announces.Leaving
+				status, text = http.StatusServiceUnavailable, delivery.Leaving
 			} else if !a.active() {
 				text = "assigner standing by"
 			}
@@ -71,8 +71,8 @@ func (a *Assigner) handler() http.Handler {
 		return all
 	}, a.http).Awaiting(a.pool.Registry.Awaits)
 	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.controller.Admission(id) }
-	mux.Handle(adstatus.Path, adstatus.NewHandler(states.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
-	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)
+	mux.Handle(adstatus.Path, adstatus.NewHandler(statelist.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
+	mux.HandleFunc(statelist.AdmissionPath+"{publisher}", a.serveAdmission)
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.Handle(poolpolicy.Path, poolpolicy.Handler(a.intents.Policy))
@@ -126,8 +126,8 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.Handle("/health", reading)
 	mux.Handle(openapi.Path, reading)
 	mux.Handle(health.Path, a.board)
-	mux.Handle(states.AdmissionPath+"{publisher}", reading)
-	mux.Handle(states.Path, states.Source(a.publisherStates))
+	mux.Handle(statelist.AdmissionPath+"{publisher}", reading)
+	mux.Handle(statelist.Path, statelist.Source(a.publisherStates))
 	a.controller.Routes(mux)
 	full, readOnly := a.monitor.Handler(page.Operate), a.monitor.Handler(page.ReadOnly)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
@@ -19,6 +19,6 @@ func ForwardJournalOn(ctx context.Context, h host.Host, cfg Config, primaryURL s
 	cfg = cfg.withDefaults()
 	hc := httpclients.Member(h)
 	defer hc.CloseIdleConnections()
-	links := announces.Links{Send: withDetour(h, message.NewSender(hc).Send)}
-	return announces.ForwardJournal(ctx, cfg.Announces.Journal, primaryURL, links, cfg.CallTimeout, cfg.Logger)
+	links := delivery.Links{Send: withDetour(h, message.NewSender(hc).Send)}
+	return delivery.ForwardJournal(ctx, cfg.Announces.Journal, primaryURL, links, cfg.CallTimeout, cfg.Logger)
 }

@@ -15,9 +15,9 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
@@ -252,16 +252,16 @@ func (c AnnounceConfig) validate(gossip bool) error {
 func (a *Assigner) openAnnounces() (err error) {
 	cfg := a.cfg.Announces
 	if cfg.StandbyFor != "" {
-		a.standby = announces.NewStandby(announces.StandbyConfig{
+		a.standby = delivery.NewStandby(delivery.StandbyConfig{
 			Primary: cfg.StandbyFor, Healthy: a.checkPrimary, Changed: a.pool.Restarted, Metrics: a.announceMetrics, Logger: a.cfg.Logger,
 		})
 	}
 	journal := a.links.journal
 	journal.Dir = cfg.Journal
 	journal.Optional = a.cfg.Operating.Directory != nil
-	a.announces, err = announces.Open(announces.Config{
+	a.announces, err = delivery.Open(delivery.Config{
 		Pool: a.pool.Router,
-		Having: func(publisher peer.ID) (all []announces.Indexer) {
+		Having: func(publisher peer.ID) (all []delivery.Indexer) {
 			for _, m := range a.pool.Router.Having(publisher) {
 				all = append(all, m)
 			}
@@ -271,7 +271,7 @@ func (a *Assigner) openAnnounces() (err error) {
 		Heard:   func(publisher peer.ID) { a.follower.NoteAnnounce(publisher) },
 		Allowed: func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
 		Journal: journal, CallTimeout: a.cfg.CallTimeout,
-		Links:  announces.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
+		Links:  delivery.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.cfg.Logger, Metrics: a.announceMetrics,
 	})
 	return err

@@ -13,14 +13,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
 	// heartbeatTimeout bounds one round of heartbeats, so that a hung indexer does not delay the next one.
-	heartbeatTimeout = assigners.HeartbeatInterval
+	heartbeatTimeout = discovery.HeartbeatInterval
 	// goodbyeTimeout bounds the final round of heartbeats, which delays the shutdown.
 	goodbyeTimeout = 500 * time.Millisecond
 )
@@ -28,17 +28,17 @@ const (
 // peers holds what the indexers have reported about the pool's assigners.
 type peers struct {
 	mu    sync.Mutex
-	known []assigners.Assigner
+	known []discovery.Assigner
 }
 
 // self returns the description of this assigner that its heartbeats carry.
-func (a *Assigner) self() assigners.Assigner {
-	self := assigners.Assigner{ID: a.id, URL: a.advertisedURL(), Role: assigners.Primary, State: assigners.Active}
+func (a *Assigner) self() discovery.Assigner {
+	self := discovery.Assigner{ID: a.id, URL: a.advertisedURL(), Role: discovery.Primary, State: discovery.Active}
 	if a.cfg.Announces.StandbyFor != "" {
-		self.Role = assigners.Standby
+		self.Role = discovery.Standby
 	}
 	if !a.active() {
-		self.State = assigners.Passive
+		self.State = discovery.Passive
 	}
 	return self
 }
@@ -69,18 +69,18 @@ func (a *Assigner) runHeartbeats(ctx context.Context) error {
 		return nil
 	}
 	a.pool.AwaitFirstPlan()
-	for range wait.Ticks(ctx, assigners.HeartbeatInterval) {
+	for range wait.Ticks(ctx, discovery.HeartbeatInterval) {
 		a.peers.update(a.sendHeartbeats(ctx, a.self(), heartbeatTimeout))
 	}
 	last := a.self()
-	last.State = assigners.Stopped
+	last.State = discovery.Stopped
 	a.sendHeartbeats(context.WithoutCancel(ctx), last, goodbyeTimeout)
 	return nil
 }
 
 // sendHeartbeats sends one round of heartbeats, and returns the list of assigners from each indexer that responded.
 // Failures are not logged, because the pool's own polling reports unresponsive indexers.
-func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, timeout time.Duration) [][]assigners.Assigner {
+func (a *Assigner) sendHeartbeats(ctx context.Context, self discovery.Assigner, timeout time.Duration) [][]discovery.Assigner {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	members := slices.DeleteFunc(a.pool.Registry.Members(time.Now()), func(m pool.Seen) bool { return !m.Up || m.Facts.Plain })
@@ -91,20 +91,20 @@ func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, 
 			tokens[m.TokenFile], _ = a.cfg.ReadToken(m.TokenFile)
 		}
 	}
-	lists, _ := fetch.All(members, len(members), func(m pool.Seen) ([]assigners.Assigner, error) {
+	lists, _ := fetch.All(members, len(members), func(m pool.Seen) ([]discovery.Assigner, error) {
 		indexer, err := fetch.At(m.Admin, a.http, tokens[m.TokenFile])
 		if err != nil {
 			return nil, err
 		}
-		return assigners.Heartbeat(ctx, indexer, self)
+		return discovery.Heartbeat(ctx, indexer, self)
 	})
-	return slices.DeleteFunc(lists, func(list []assigners.Assigner) bool { return len(list) == 0 })
+	return slices.DeleteFunc(lists, func(list []discovery.Assigner) bool { return len(list) == 0 })
 }
 
 // update merges the lists of assigners that the indexers returned in one round of heartbeats. Indexers forget their
 // lists when they restart, so a known assigner is kept even if no list contains it. Its SilentSeconds then keeps
 // growing. If no indexer returned a list, update does nothing.
-func (p *peers) update(lists [][]assigners.Assigner) {
+func (p *peers) update(lists [][]discovery.Assigner) {
 	if len(lists) == 0 {
 		return
 	}
@@ -112,20 +112,20 @@ func (p *peers) update(lists [][]assigners.Assigner) {
 	defer p.mu.Unlock()
 	reported := slices.Concat(lists...)
 	for _, old := range p.known {
-		if !slices.ContainsFunc(reported, func(r assigners.Assigner) bool { return r.Identity() == old.Identity() || r.URL == old.URL }) {
-			old.SilentSeconds += assigners.HeartbeatInterval.Seconds()
+		if !slices.ContainsFunc(reported, func(r discovery.Assigner) bool { return r.Identity() == old.Identity() || r.URL == old.URL }) {
+			old.SilentSeconds += discovery.HeartbeatInterval.Seconds()
 			reported = append(reported, old)
 		}
 	}
-	p.known = assigners.Merge(reported)
+	p.known = discovery.Merge(reported)
 }
 
 // assigners returns this assigner, followed by the other assigners of the pool.
-func (a *Assigner) assigners() []assigners.Assigner {
+func (a *Assigner) assigners() []discovery.Assigner {
 	a.peers.mu.Lock()
 	known := a.peers.known
 	a.peers.mu.Unlock()
-	all := []assigners.Assigner{a.self()}
+	all := []discovery.Assigner{a.self()}
 	for _, other := range known {
 		if other.Identity() == all[0].Identity() {
 			all[0].URL = other.URL // use the URL from the indexers, which have filled in an unspecified host
@@ -133,17 +133,17 @@ func (a *Assigner) assigners() []assigners.Assigner {
 			all = append(all, other)
 		}
 	}
-	if all[0].Role == assigners.Standby && !slices.ContainsFunc(all, isPrimary) {
-		primary := assigners.Assigner{URL: publicURL(a.cfg.Announces.StandbyFor), Role: assigners.Primary, State: assigners.Active}
-		if all[0].State == assigners.Active {
-			primary.State = assigners.Down
+	if all[0].Role == discovery.Standby && !slices.ContainsFunc(all, isPrimary) {
+		primary := discovery.Assigner{URL: publicURL(a.cfg.Announces.StandbyFor), Role: discovery.Primary, State: discovery.Active}
+		if all[0].State == discovery.Active {
+			primary.State = discovery.Down
 		}
 		all = append(all, primary)
 	}
 	return all
 }
 
-func isPrimary(a assigners.Assigner) bool { return a.Role == assigners.Primary }
+func isPrimary(a discovery.Assigner) bool { return a.Role == discovery.Primary }
 
 // peerChecks returns the checks for failed assigners and frontends, and for two active assigners.
 func (a *Assigner) peerChecks() []health.Check {
@@ -153,16 +153,16 @@ func (a *Assigner) peerChecks() []health.Check {
 // peerTrouble names the other assigners that have failed.
 func (a *Assigner) peerTrouble(time.Time) string {
 	all := a.assigners()
-	tookOver := all[0].Role == assigners.Standby && all[0].State == assigners.Active
+	tookOver := all[0].Role == discovery.Standby && all[0].State == discovery.Active
 	var details []string
 	for _, other := range all[1:] {
 		name := "the " + other.Role + " at " + other.URL
 		switch {
-		case tookOver && isPrimary(other) && other.State == assigners.Stopped:
+		case tookOver && isPrimary(other) && other.State == discovery.Stopped:
 			details = append(details, name+" was stopped, and this standby has taken over")
 		case tookOver && isPrimary(other):
 			details = append(details, name+" does not respond, and this standby has taken over")
-		case other.State == assigners.Down:
+		case other.State == discovery.Down:
 			silent := time.Duration(other.SilentSeconds) * time.Second
 			details = append(details, fmt.Sprintf("%s has not contacted any indexer for %s", name, silent))
 		}

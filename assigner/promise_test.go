@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/announce"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 )
 
 // inBubble runs play in a synctest bubble, with a pool of the given members. It does not start an assigner.
@@ -120,7 +120,7 @@ func TestAnnounceWithoutJournalWaitsForOwner(t *testing.T) {
 			if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") != "30" {
 				t.Fatalf("nobody has it: %d %s", w.Code, w.Header())
 			}
-			if got := w.Body.String(); got != announces.ErrNotTaken.Text+"\n" {
+			if got := w.Body.String(); got != delivery.ErrNotTaken.Text+"\n" {
 				t.Errorf("text %q", got)
 			}
 			if took := time.Since(began); took != 4*time.Second {
@@ -316,7 +316,7 @@ func TestAnnounceGets503IfJournalIsFull(t *testing.T) {
 		w := putAnnounce(a, announceOf(realID(t, int64(i)), "h"), false)
 		codes[w.Code]++
 		if w.Code == http.StatusServiceUnavailable &&
-			(w.Body.String() != announces.ErrJournalFull.Text+"\n" || w.Header().Get("Retry-After") == "") {
+			(w.Body.String() != delivery.ErrJournalFull.Text+"\n" || w.Header().Get("Retry-After") == "") {
 			t.Errorf("%s %s", w.Body, w.Header())
 		}
 	}

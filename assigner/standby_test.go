@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/internal/mount"
 )
 
@@ -188,7 +188,7 @@ func TestHealthOfThePrimaryIsItsStatus(t *testing.T) {
 	defer srv.Close()
 	hc := api.NewHTTPClient()
 	defer hc.CloseIdleConnections()
-	ask := func(ctx context.Context, baseURL string) error { return announces.Healthy(ctx, hc, baseURL) }
+	ask := func(ctx context.Context, baseURL string) error { return delivery.Healthy(ctx, hc, baseURL) }
 	if err := ask(t.Context(), srv.URL+"/below"); err != nil {
 		t.Error(err)
 	}

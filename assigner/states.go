@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// publisherStates is a states.Source for the whole pool.
+// publisherStates is a statelist.Source for the whole pool.
 func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement, error), error) {
 	members := a.pool.Registry.Members(time.Now())
 	known := append(a.follower.Listed(), a.announces.Denied()...)

@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
@@ -51,7 +51,7 @@ type story struct {
 	intents string // path of the intents file; empty for none
 
 	announces AnnounceConfig
-	journal   announces.JournalConfig                                        // journal settings other than the directory
+	journal   delivery.JournalConfig                                         // journal settings other than the directory
 	primary   func(ctx context.Context, u string) error                      // answers a standby's health checks of the primary
 	other     func(ctx context.Context, u string, a announce.Announce) error // receives announces that are forwarded outside the pool
 

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/peersync"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
@@ -111,7 +111,7 @@ func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Ha
 		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		h = api.Below(peersync.Prefix, ix.repairer.Handler(ctx.Done()), h)
 	}
-	h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.poolMap.MemberURLs), h)
+	h = api.Below(discovery.Path, discovery.WithMembers(&ix.assigners, ix.poolMap.MemberURLs), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	return process.Handler(h)
 }

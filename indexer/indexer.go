@@ -60,7 +60,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
@@ -72,7 +72,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -97,7 +97,7 @@ type Indexer struct {
 	visitors    *api.Limit // rate limiter for provider checks
 	lag         *lag.Watch
 	board       *health.Board
-	assigners   assigners.Registry
+	assigners   discovery.Registry
 	taken       atomic.Uint64 // multihashes per second over the last minute, as math.Float64bits
 	lookups     metrics.Lookups
 	rates       growth.Rates
@@ -338,7 +338,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
-		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(), States: states.Source(ix.status.States),
+		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(), States: statelist.Source(ix.status.States),
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.poolState,
 		Metrics: scrape, Pprof: true, Logger: ix.log,
 	}))))

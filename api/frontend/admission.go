@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 )
 
 const (
@@ -29,7 +29,7 @@ func (f *Frontend) admission(ctx context.Context, id peer.ID) judge.Admission {
 			continue
 		}
 		var a judge.Admission
-		if _, err := link.get(ctx, fetch.Ask{Path: states.AdmissionPath + id.String(), Limit: maxAdmissionBytes}, &a); err == nil {
+		if _, err := link.get(ctx, fetch.Ask{Path: statelist.AdmissionPath + id.String(), Limit: maxAdmissionBytes}, &a); err == nil {
 			return a
 		}
 	}

@@ -12,9 +12,9 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -62,7 +62,7 @@ type poolAnswer struct {
 	Follows    []string
 	PoolPolicy string
 	Shortfall  judge.Shortfall
-	Assigners  []assigners.Assigner // the first element is the assigner that sent this response
+	Assigners  []discovery.Assigner // the first element is the assigner that sent this response
 }
 
 type poolMember struct {
@@ -73,7 +73,7 @@ type poolMember struct {
 	New          bool
 }
 
-// identity returns the assigners.Assigner.Identity of the assigner that responded, or "" if it reported none.
+// identity returns the discovery.Assigner.Identity of the assigner that responded, or "" if it reported none.
 func (p poolAnswer) identity() string {
 	if len(p.Assigners) == 0 {
 		return ""
@@ -117,7 +117,7 @@ func (a *assignerLink) pollPool(ctx context.Context, report string) {
 func poolRequest(report string) fetch.Ask {
 	ask := fetch.Ask{Path: poolPath, Query: url.Values{"brief": {"true"}}, Limit: maxPoolBytes}
 	if report != "" {
-		ask.Header = http.Header{frontends.Header: {report}}
+		ask.Header = http.Header{checkin.Header: {report}}
 	}
 	return ask
 }

@@ -11,9 +11,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -37,14 +37,14 @@ type assignerSet struct {
 	http          *http.Client
 	log           *slog.Logger
 	file          string                    // remembers discovered assigners across restarts; "" if there is none
-	report        func() frontends.Report   // returns the frontend's current status report
+	report        func() checkin.Report     // returns the frontend's current status report
 	indexers      func() []adstatus.Indexer // returns the indexers that the frontend queries
 	needsHoldings func() bool               // reports whether the frontend has a use for the assigners' coverage reports
 	polled        chan struct{}             // signalled after each poll; capacity 1
 	urls          func() []string           // returns the URLs of the configured assigners
 	observePolicy func(ctx context.Context, url, digest string, server *fetch.Server)
 
-	saved []assigners.Assigner // the content of the file; used only by the discover method
+	saved []discovery.Assigner // the content of the file; used only by the discover method
 	began time.Time            // when the run method began to send reports
 
 	mu         sync.Mutex

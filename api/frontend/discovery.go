@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
 // This file discovers assigners that the configuration does not name. The frontend learns of them only from servers
-// that it already trusts: its known assigners and its indexers. Package assigners explains how those servers
+// that it already trusts: its known assigners and its indexers. Package discovery explains how those servers
 // authenticate an assigner.
 
 // indexersPerRound is the number of indexers that one round of discovery asks for their list of assigners.
@@ -30,12 +30,12 @@ func (s *assignerSet) discover(ctx context.Context) bool {
 	if !slices.ContainsFunc(statesOf(links), assignerState.responds) {
 		links = s.links()
 	}
-	var named []assigners.Assigner
+	var named []discovery.Assigner
 	for _, a := range links {
 		if state := a.state(); state.responds() && len(state.pool.Assigners) > 0 {
 			self := state.pool.Assigners[0]
 			self.URL = a.url() // this URL is known to work
-			named = slices.Concat([]assigners.Assigner{self}, named, state.pool.Assigners[1:])
+			named = slices.Concat([]discovery.Assigner{self}, named, state.pool.Assigners[1:])
 		}
 	}
 	if !slices.ContainsFunc(statesOf(s.links()), assignerState.active) {
@@ -48,40 +48,40 @@ func (s *assignerSet) discover(ctx context.Context) bool {
 
 // normalizeAssigners removes invalid, duplicate and stopped assigners from a list. Of several entries with the same
 // identity or URL, it keeps the first. It also resets the fields that change frequently, so that lists can be compared.
-func normalizeAssigners(named []assigners.Assigner) []assigners.Assigner {
-	var all []assigners.Assigner
+func normalizeAssigners(named []discovery.Assigner) []discovery.Assigner {
+	var all []discovery.Assigner
 	for _, a := range named {
-		repeated := slices.ContainsFunc(all, func(b assigners.Assigner) bool {
+		repeated := slices.ContainsFunc(all, func(b discovery.Assigner) bool {
 			return b.URL == a.URL || a.ID != "" && b.Identity() == a.Identity()
 		})
-		if a.Valid() && !repeated && len(all) < assigners.Max {
+		if a.Valid() && !repeated && len(all) < discovery.Max {
 			all = append(all, a)
 		}
 	}
-	all = slices.DeleteFunc(all, func(a assigners.Assigner) bool { return a.State == assigners.Stopped })
+	all = slices.DeleteFunc(all, func(a discovery.Assigner) bool { return a.State == discovery.Stopped })
 	for n := range all {
-		all[n].State, all[n].SilentSeconds = assigners.Active, 0
+		all[n].State, all[n].SilentSeconds = discovery.Active, 0
 	}
 	return all
 }
 
 // askIndexers returns the assigners that a random sample of the indexers knows.
-func (s *assignerSet) askIndexers(ctx context.Context) []assigners.Assigner {
+func (s *assignerSet) askIndexers(ctx context.Context) []discovery.Assigner {
 	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
 	defer cancel()
-	lists, _ := fetch.All(s.sampleOfIndexers(), indexersPerRound, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
+	lists, _ := fetch.All(s.sampleOfIndexers(), indexersPerRound, func(ix adstatus.Indexer) ([]discovery.Assigner, error) {
 		server, err := fetch.At(ix.Find, s.http, "")
 		if err != nil {
 			return nil, err
 		}
-		return assigners.List(ctx, server)
+		return discovery.List(ctx, server)
 	})
-	return assigners.Merge(lists...)
+	return discovery.Merge(lists...)
 }
 
 // setDiscovered replaces the discovered assigners with the given list, leaving out assigners that are already
 // configured. It reports whether any assigner is new.
-func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
+func (s *assignerSet) setDiscovered(named []discovery.Assigner) (added bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var links []*assignerLink
@@ -130,7 +130,7 @@ type savedAssigners struct {
 	// Configured holds the URLs of --assigner when the file was written. If the flag has changed since, the frontend
 	// may now belong to another pool, so the saved list is ignored.
 	Configured []string
-	Assigners  []assigners.Assigner
+	Assigners  []discovery.Assigner
 }
 
 func assignersFile(dir string) string {
@@ -149,7 +149,7 @@ func (s *assignerSet) configuredURLs() []string {
 }
 
 // load returns the assigners that the frontend knew before its restart.
-func (s *assignerSet) load() []assigners.Assigner {
+func (s *assignerSet) load() []discovery.Assigner {
 	if s.file == "" {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (s *assignerSet) load() []assigners.Assigner {
 }
 
 // save remembers the assigners, and writes them to disk if they have changed.
-func (s *assignerSet) save(named []assigners.Assigner) {
+func (s *assignerSet) save(named []discovery.Assigner) {
 	if slices.Equal(named, s.saved) {
 		return
 	}

@@ -19,7 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
@@ -31,7 +31,7 @@ func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
 	reports := make(chan string, 100)
 	asn := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if report := r.Header.Get(frontends.Header); report != "" {
+		if report := r.Header.Get(checkin.Header); report != "" {
 			reports <- report
 		}
 		now := <-members

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/service/site/overview"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -33,7 +33,7 @@ const (
 func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.policy.Finder(f.answers()), true)
 	untraced := httpclients.Member(f.cfg.host)
-	indexers := states.Pool{
+	indexers := statelist.Pool{
 		Finder:    answers,
 		Pool:      adstatus.NewPool(f.statusSources, untraced).Awaiting(f.finder.Awaits),
 		Admission: f.admission,

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -87,15 +87,15 @@ func (f *Frontend) currentQuality() quality {
 }
 
 // measuredIndexers returns the state of each indexer that was queried recently or is unresponsive, sorted by URL.
-func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
+func (f *Frontend) measuredIndexers(now time.Time) []checkin.Indexer {
 	q := f.currentQuality()
-	measured := make(map[string]frontends.Indexer)
+	measured := make(map[string]checkin.Indexer)
 	for find, b := range q.Backends {
-		ix := frontends.Indexer{
-			Find: find, State: frontends.IndexerOK, PerSecond: b.PerSecond, Seconds99: b.Seconds99, FailedShare: b.FailedShare,
+		ix := checkin.Indexer{
+			Find: find, State: checkin.IndexerOK, PerSecond: b.PerSecond, Seconds99: b.Seconds99, FailedShare: b.FailedShare,
 		}
 		if q.bad[find] >= badSamples {
-			ix.State = frontends.IndexerFailing
+			ix.State = checkin.IndexerFailing
 		}
 		measured[find] = ix
 	}
@@ -103,11 +103,11 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 		for _, name := range silent {
 			find, _, _ := strings.Cut(name, " (") // the name may be followed by an explanation
 			ix := measured[find]
-			ix.Find, ix.State = find, frontends.IndexerUnreachable
+			ix.Find, ix.State = find, checkin.IndexerUnreachable
 			measured[find] = ix
 		}
 	}
-	return slices.SortedFunc(maps.Values(measured), func(a, b frontends.Indexer) int { return strings.Compare(a.Find, b.Find) })
+	return slices.SortedFunc(maps.Values(measured), func(a, b checkin.Indexer) int { return strings.Compare(a.Find, b.Find) })
 }
 
 // indexerName returns the name for an indexer in the details of a health condition. A frontend uses the backend's name.
@@ -116,7 +116,7 @@ func indexerName(backend string) string { return backend }
 // failingLookups is the check for health.LookupsFailing.
 func (f *Frontend) failingLookups(now time.Time) string {
 	q := f.currentQuality()
-	cause := frontends.Cause(f.measuredIndexers(now), indexerName)
+	cause := checkin.Cause(f.measuredIndexers(now), indexerName)
 	affected := q.Failed
 	// Count partial answers as failures only if an indexer has a problem. Otherwise the answers were merely truncated
 	// at the size limit.
@@ -127,25 +127,25 @@ func (f *Frontend) failingLookups(now time.Time) string {
 		return ""
 	}
 	failed, partial := q.failureRates()
-	return frontends.DescribeFailures(failed, partial, cause)
+	return checkin.DescribeFailures(failed, partial, cause)
 }
 
 // failingIndexers is the check for health.BackendFailing.
 func (f *Frontend) failingIndexers(now time.Time) string {
-	return frontends.Describe(f.measuredIndexers(now), indexerName, frontends.IndexerFailing)
+	return checkin.Describe(f.measuredIndexers(now), indexerName, checkin.IndexerFailing)
 }
 
 // report returns what the frontend tells its assigners about itself.
-func (f *Frontend) report() frontends.Report {
+func (f *Frontend) report() checkin.Report {
 	id := f.id.String()
-	r := frontends.Report{ID: id[len(id)-idLength:], Indexers: f.measuredIndexers(time.Now())}
+	r := checkin.Report{ID: id[len(id)-idLength:], Indexers: f.measuredIndexers(time.Now())}
 	for _, gone := range f.asked.Load().lost {
-		if i := slices.IndexFunc(r.Indexers, func(ix frontends.Indexer) bool { return ix.Find == gone.Name() }); i >= 0 {
+		if i := slices.IndexFunc(r.Indexers, func(ix checkin.Indexer) bool { return ix.Find == gone.Name() }); i >= 0 {
 			r.Indexers[i].Find = gone.URL()
 		}
 	}
 	_, r.Port, _ = net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
-	r.Denylist = frontends.DenylistID(f.cfg.Denylist.Digest())
+	r.Denylist = checkin.DenylistID(f.cfg.Denylist.Digest())
 	r.FailedShare, r.PartialShare = f.currentQuality().failureRates()
 	r.LocalHits, r.FallbackHits = f.fallback.RecentHits()
 	if rate := f.lookups.Look(time.Now()); rate != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -75,7 +75,7 @@ func (s *assignerSet) askForMembers(ctx context.Context) (members memberList, re
 		if err != nil {
 			return nil, err
 		}
-		return assigners.Members(ctx, server)
+		return discovery.Members(ctx, server)
 	})
 	for _, url := range slices.Concat(lists...) {
 		members.add(url, "", "")

@@ -14,7 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/webui"
@@ -43,8 +43,8 @@ var templateFuncs = template.FuncMap{
 	"states":      func(nodes []Node) string { return text.Tally(nodes, func(n Node) string { return stateOf(n).Word }) },
 	"state":       stateOf,
 	"daemonClass": daemonClass,
-	"localShare":  frontends.LocalShare,
-	"percent":     frontends.Percent,
+	"localShare":  checkin.LocalShare,
+	"percent":     checkin.Percent,
 	"redundancy":  redundancy,
 	"headline":    headline,
 	"next":        func(n int) int { return n + 1 },

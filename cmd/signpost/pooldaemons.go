@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -16,16 +16,16 @@ import (
 var machineColumns = []string{"assigner", screen.WideOnly + "lookups/s", screen.WideOnly + "p99", screen.WideOnly + "failed"}
 
 // runsFrontend reports whether a frontend is in the same process as an indexer.
-func runsFrontend(m assigner.Member, f frontends.Frontend) bool {
+func runsFrontend(m assigner.Member, f checkin.Frontend) bool {
 	return f.Machine != "" && f.Machine == text.Host(m.Admin)
 }
 
 // separateDaemons returns the assigners and frontends that are not in the process of an indexer.
-func separateDaemons(p assigner.PoolPage) ([]assigners.Assigner, []frontends.Frontend) {
+func separateDaemons(p assigner.PoolPage) ([]discovery.Assigner, []checkin.Frontend) {
 	otherAssigners, otherFrontends := slices.Clone(p.Assigners), slices.Clone(p.Frontends)
 	for _, m := range p.Members {
-		otherAssigners = slices.DeleteFunc(otherAssigners, func(a assigners.Assigner) bool { return assigners.SharesPort(a, m.Admin) })
-		otherFrontends = slices.DeleteFunc(otherFrontends, func(f frontends.Frontend) bool { return runsFrontend(m, f) })
+		otherAssigners = slices.DeleteFunc(otherAssigners, func(a discovery.Assigner) bool { return discovery.SharesPort(a, m.Admin) })
+		otherFrontends = slices.DeleteFunc(otherFrontends, func(f checkin.Frontend) bool { return runsFrontend(m, f) })
 	}
 	return otherAssigners, otherFrontends
 }
@@ -39,16 +39,16 @@ func hasMachines(p assigner.PoolPage) bool {
 // machineCells returns the values of machineColumns for an indexer. It gives the state of an assigner only if that is unusual for its role.
 func machineCells(p assigner.PoolPage, m assigner.Member) []any {
 	var role, rate, p99, failed string
-	if i := slices.IndexFunc(p.Assigners, func(a assigners.Assigner) bool { return assigners.SharesPort(a, m.Admin) }); i >= 0 {
+	if i := slices.IndexFunc(p.Assigners, func(a discovery.Assigner) bool { return discovery.SharesPort(a, m.Admin) }); i >= 0 {
 		a := p.Assigners[i]
 		role = api.PlainText(a.Role, maxStateShown)
-		if !a.Running() || (a.Role == assigners.Primary) != (a.State == assigners.Active) {
+		if !a.Running() || (a.Role == discovery.Primary) != (a.State == discovery.Active) {
 			role += ", " + api.PlainText(a.State, maxStateShown)
 		}
 	}
 	for _, f := range p.Frontends {
-		if runsFrontend(m, f) && f.State == frontends.Up {
-			rate, p99, failed = text.Rate(f.PerSecond), latency(f.Seconds99), frontends.Percent(f.FailedShare)
+		if runsFrontend(m, f) && f.State == checkin.Up {
+			rate, p99, failed = text.Rate(f.PerSecond), latency(f.Seconds99), checkin.Percent(f.FailedShare)
 		}
 	}
 	return []any{role, rate, p99, failed}
@@ -63,13 +63,13 @@ func daemonTable(s screen.Layout, p assigner.PoolPage) string {
 	}
 	var rows [][]any
 	for _, a := range otherAssigners {
-		state := daemonState(a.State, a.State == assigners.Down, a.SilentSeconds)
+		state := daemonState(a.State, a.State == discovery.Down, a.SilentSeconds)
 		rows = append(rows, []any{api.PlainText(a.Role, maxStateShown) + " assigner", text.Host(a.URL), state, "", "", "", ""})
 	}
 	for _, f := range otherFrontends {
-		row := []any{"frontend", f.Address, daemonState(f.State, f.State == frontends.Down, f.SilentSeconds), "", "", "", ""}
-		if f.State == frontends.Up {
-			failed, partial := frontends.Percent(f.FailedShare), frontends.Percent(f.PartialShare)
+		row := []any{"frontend", f.Address, daemonState(f.State, f.State == checkin.Down, f.SilentSeconds), "", "", "", ""}
+		if f.State == checkin.Up {
+			failed, partial := checkin.Percent(f.FailedShare), checkin.Percent(f.PartialShare)
 			row = append(row[:3], text.Rate(f.PerSecond), latency(f.Seconds99), failed, partial)
 		}
 		rows = append(rows, row)
@@ -97,10 +97,10 @@ func latency(seconds float64) string {
 func measuredTable(s screen.Layout, p assigner.PoolPage) string {
 	var rows [][]any
 	for _, m := range p.Members {
-		if ix, frontend := frontends.Worst(p.Frontends, m.Find); frontend != "" {
+		if ix, frontend := checkin.Worst(p.Frontends, m.Find); frontend != "" {
 			state := api.PlainText(ix.State, maxStateShown)
 			name := cmp.Or(text.Host(addressOf(m.Admin)), m.ID.String())
-			rows = append(rows, []any{name, state, latency(ix.Seconds99), frontends.Percent(ix.FailedShare), frontend})
+			rows = append(rows, []any{name, state, latency(ix.Seconds99), checkin.Percent(ix.FailedShare), frontend})
 		}
 	}
 	if len(rows) == 0 || hasMachines(p) {

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
@@ -150,7 +150,7 @@ func vitalLines(v page.Vitals, verdict string) string {
 	var t screen.Text
 	t.Line("health     %s", verdict)
 	if v.FailedShare+v.PartialShare > 0 {
-		t.Line("failures   %s", frontends.DescribeFailures(v.FailedShare, v.PartialShare, v.FailureCause))
+		t.Line("failures   %s", checkin.DescribeFailures(v.FailedShare, v.PartialShare, v.FailureCause))
 	}
 	var lookups []string
 	if v.Asked > 0 {
@@ -167,7 +167,7 @@ func vitalLines(v page.Vitals, verdict string) string {
 		t.Line("lookups    %s", strings.Join(lookups, "; "))
 	}
 	if v.LocalHits+v.FallbackHits > 0 {
-		t.Line("fallback   %s of recent hits were answered locally", frontends.LocalShare(v.LocalHits, v.FallbackHits))
+		t.Line("fallback   %s of recent hits were answered locally", checkin.LocalShare(v.LocalHits, v.FallbackHits))
 	}
 	if v.UnderReplicated > 0 {
 		t.Line("replicas   %s under-replicated", text.Count(v.UnderReplicated, "publisher"))

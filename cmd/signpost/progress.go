@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -131,7 +131,7 @@ func (p indexerProgress) text(now time.Time) string {
 
 func fetchProgress(ctx context.Context, client *admin.Client, standings statesClient, publisher peer.ID) (p indexerProgress, err error) {
 	p.Progress, err = client.Progress(ctx, publisher)
-	entries, _ := standings.list(ctx, states.All, publisher) // earlier releases do not have this route
+	entries, _ := standings.list(ctx, statelist.All, publisher) // earlier releases do not have this route
 	if len(entries) == 1 && entries[0].Standing.Finds != judge.All {
 		if errors.Is(err, admin.ErrNotFound) {
 			p.Progress, err = admin.Progress{Publisher: publisher, NeverFetched: true}, nil

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -41,16 +41,16 @@ func newStatesClient(baseURL string, hc *http.Client, token string) (statesClien
 	return statesClient{server}, err
 }
 
-func (s statesClient) list(ctx context.Context, filter string, only peer.ID) (entries []states.Entry, err error) {
+func (s statesClient) list(ctx context.Context, filter string, only peer.ID) (entries []statelist.Entry, err error) {
 	query := url.Values{"state": {filter}, "publisher": {only.String()}}
-	_, err = s.server.Do(ctx, fetch.Ask{Path: states.Path, Query: query, Limit: maxStatesBytes}, &entries)
+	_, err = s.server.Do(ctx, fetch.Ask{Path: statelist.Path, Query: query, Limit: maxStatesBytes}, &entries)
 	return entries, err
 }
 
 // runStates prints the publishers in the state that --state names.
 func runStates(c *cli.Context, client statesClient) error {
 	filter := c.String(flagState)
-	if err := states.CheckFilter(filter); err != nil {
+	if err := statelist.CheckFilter(filter); err != nil {
 		return misused("--%s: %v", flagState, err)
 	}
 	entries, err := client.list(c.Context, filter, "")

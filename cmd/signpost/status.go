@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -47,7 +47,7 @@ func statusCommand() *cli.Command {
 			stringFlag(flagAdmin, "", "admin `URL` of the indexer whose state and publishers to list"),
 			stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API"),
 			stringFlag(flagPublisher, "", "`PEERID` of the only publisher or provider to show"),
-			stringFlag(flagState, "", "list the publishers in this `STATE` at the indexer or assigner in --admin: "+states.Filters()),
+			stringFlag(flagState, "", "list the publishers in this `STATE` at the indexer or assigner in --admin: "+statelist.Filters()),
 			boolFlag(flagWatch, "with --admin: print every change until you stop the command"),
 			wideFlag(),
 		},
@@ -248,7 +248,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	if node, err := s.node.Node(c.Context); err == nil { // storetheindex does not have this route
 		r.Following = node.Following
 	}
-	entries, _ := s.states.list(c.Context, states.All, "") // storetheindex and earlier releases do not have this route
+	entries, _ := s.states.list(c.Context, statelist.All, "") // storetheindex and earlier releases do not have this route
 	r.Standings = make(map[judge.State]int)
 	for _, e := range entries {
 		r.Standings[e.Standing.State]++
@@ -289,7 +289,7 @@ func statusText(s screen.Layout, r statusReport) (all string) {
 		all += publisherTable(s, r.Publishers, time.Now())
 	}
 	if len(r.Standings) > 1 || len(r.Standings) == 1 && r.Standings[judge.Indexed] == 0 {
-		all += fmt.Sprintf("content: %s; --%s %s lists them\n", judge.Count(r.Standings), flagState, states.All)
+		all += fmt.Sprintf("content: %s; --%s %s lists them\n", judge.Count(r.Standings), flagState, statelist.All)
 	}
 	all += followingText(s, r.Following)
 	all += r.size

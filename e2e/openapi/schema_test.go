@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/service/statelist"
 )
 
 // typed lists the Go types that the APIs encode with encoding/json. Their schemas, and those of the types that they contain, are
@@ -31,10 +31,13 @@ var typed = []any{
 	admin.Status{}, admin.Assignment{}, admin.Handoff{}, admin.NodeStatus{}, admin.StoreStatus{}, admin.Reindexed{}, admin.Policy{},
 	admin.Publisher{}, admin.Polling{}, admin.Progress{}, admin.Checkpoint{}, admin.Roles{}, admin.Offer{}, admin.TakeOver{},
 	admin.Outcome{}, admin.PoolMap{}, admin.Coverage{}, admin.Telemetry{},
-	poolstate.Copy{}, poolstate.Update{}, states.Entry{}, judge.Admission{},
+	poolstate.Copy{}, poolstate.Update{}, statelist.Entry{}, judge.Admission{},
 	assigner.PoolPage{}, assigner.Placement{}, assigner.Done{}, assigner.PlanPage{}, assigner.Explanation{}, assigner.IntentsPage{}, assigner.EventPage{}, assigner.PoolCoverage{}, assigner.TasksPage{}, assigner.Advice{},
 	adstatus.Ad{}, adstatus.Probed{}, find.Stats{}, health.Report{}, ingest.SyncStatus{}, ipnisync.Verdict{},
 }
+
+// publishedPrefixes lists the packages whose schemas are published under another prefix. Generated clients depend on these names.
+var publishedPrefixes = map[string]string{"ipnihttp": "ipnisync", "discovery": "assigners", "checkin": "frontends", "statelist": "states"}
 
 // schemas collects the schemas of types by name.
 type schemas map[string]any
@@ -66,11 +69,11 @@ func (s schemas) of(t reflect.Type) map[string]any {
 		return map[string]any{"type": []any{"object", "null"}, "additionalProperties": s.of(t.Elem())}
 	case reflect.Struct:
 		pkg := path.Base(t.PkgPath())
-		switch { // name the type after the public package that has an alias for it
+		switch {
 		case strings.Contains(t.PkgPath(), "/assigner/internal/"):
-			pkg = "assigner"
-		case pkg == "ipnihttp":
-			pkg = "ipnisync"
+			pkg = "assigner" // the public package that has an alias for the type
+		case publishedPrefixes[pkg] != "":
+			pkg = publishedPrefixes[pkg]
 		}
 		name := pkg + "." + t.Name()
 		if _, known := s[name]; !known {

@@ -58,7 +58,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -74,7 +74,7 @@ type Config struct {
 	Requests *intents.Store
 	Events   *events.Log
 	// Frontends has the reports of the pool's frontends.
-	Frontends *frontends.Reports
+	Frontends *checkin.Reports
 	// Settings has the assigner's part of IntentsPage.Settings.
 	Settings map[string]string
 	// Active reports whether this assigner is active, as opposed to a passive standby.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -72,7 +72,7 @@ func hasApplied(m pool.Seen, current *poolpolicy.Policy) bool {
 	return m.Facts != nil && m.Facts.Applies(current) && !m.Facts.Node.Rules.Deleting
 }
 
-func denylistOf(r *admin.Rules) string { return frontends.DenylistID(r.Denylist) }
+func denylistOf(r *admin.Rules) string { return checkin.DenylistID(r.Denylist) }
 
 // groupByRules returns the hosts of the responding members, by a property of their rules.
 func groupByRules(members []pool.Seen, property func(*admin.Rules) string) map[string][]string {
@@ -110,7 +110,7 @@ func (ctl *Controller) effectiveSettings() map[string]string {
 	members := ctl.Pool.Registry.Members(time.Now())
 	add("any-publisher", groupByRules(members, func(r *admin.Rules) string { return strconv.FormatBool(r.AnyPublisher) }))
 	add("denylist", groupByRules(members, denylistOf))
-	if settings["denylist"] == frontends.NoDenylist {
+	if settings["denylist"] == checkin.NoDenylist {
 		add("denylist", ctl.Frontends.Denylists(time.Now()))
 	}
 	return settings

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -18,7 +18,7 @@ import (
 
 // frontendView joins the frontends' reports with the members of the pool.
 type frontendView struct {
-	all     []frontends.Frontend // the frontends' reports, with details added to their health conditions
+	all     []checkin.Frontend   // the frontends' reports, with details added to their health conditions
 	members map[string]pool.Seen // by find URL
 }
 
@@ -45,24 +45,24 @@ func (v frontendView) name(find string) string { return v.members[find].Host() }
 
 // explain returns a frontend's health conditions, and adds the details that the frontend's report omits. It leaves out
 // conditions that are due to an indexer's planned restart. otherAssigners lists the URLs of the pool's other assigners.
-func (v frontendView) explain(f frontends.Frontend, otherAssigners []string) []health.Condition {
-	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
+func (v frontendView) explain(f checkin.Frontend, otherAssigners []string) []health.Condition {
+	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix checkin.Indexer) bool { return v.members[ix.Find].Resting })
 	var all []health.Condition
 	for _, c := range f.Conditions {
 		switch c.Code {
 		case health.BackendDown, health.BackendFailing:
-			state := frontends.IndexerUnreachable
+			state := checkin.IndexerUnreachable
 			if c.Code == health.BackendFailing {
-				state = frontends.IndexerFailing
+				state = checkin.IndexerFailing
 			}
-			c.Detail = frontends.Describe(unplanned, v.name, state)
-			if c.Detail == "" && frontends.Describe(f.Indexers, v.name, state) != "" {
+			c.Detail = checkin.Describe(unplanned, v.name, state)
+			if c.Detail == "" && checkin.Describe(f.Indexers, v.name, state) != "" {
 				continue
 			}
 		case health.NoQuorum:
-			c.Detail = frontends.Describe(f.Indexers, v.name, frontends.IndexerUnreachable)
+			c.Detail = checkin.Describe(f.Indexers, v.name, checkin.IndexerUnreachable)
 		case health.LookupsFailing:
-			c.Detail = frontends.DescribeFailures(f.FailedShare, f.PartialShare, frontends.Cause(f.Indexers, v.name))
+			c.Detail = checkin.DescribeFailures(f.FailedShare, f.PartialShare, checkin.Cause(f.Indexers, v.name))
 		case health.AssignerSilent:
 			if len(otherAssigners) == 0 {
 				// The frontend says that it cannot reach this assigner. That is outdated, because its report has
@@ -109,7 +109,7 @@ func (v frontendView) addVitals(vitals *page.Vitals) {
 		vitals.FailedShare += w * f.FailedShare
 		vitals.PartialShare += w * f.PartialShare
 		if affected := w * (f.FailedShare + f.PartialShare); affected > worst {
-			worst, vitals.FailureCause = affected, frontends.Cause(f.Indexers, v.name)
+			worst, vitals.FailureCause = affected, checkin.Cause(f.Indexers, v.name)
 		}
 		for _, ix := range f.Indexers {
 			if ix.Seconds99 > vitals.AskedSlowestSeconds {
@@ -129,13 +129,13 @@ func (mon *Monitor) addDaemons(p *page.Pool, known []pool.Seen) {
 	v := mon.frontendView(p.At, known)
 	v.addVitals(&p.Vitals)
 	for n, m := range known {
-		if ix, address := frontends.Worst(v.all, m.Listed().Find); address != "" {
+		if ix, address := checkin.Worst(v.all, m.Listed().Find); address != "" {
 			p.Nodes[n].Measured = page.Measured{Frontend: address, State: ix.State, Seconds: ix.Seconds99, FailedShare: ix.FailedShare}
 		}
 	}
 	for n, a := range mon.Assigners() {
 		d := page.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
-		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return assigners.SharesPort(a, m.Admin) }); i >= 0 {
+		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return discovery.SharesPort(a, m.Admin) }); i >= 0 {
 			d.Name = known[i].Host()
 		}
 		p.Assigners = append(p.Assigners, d)
@@ -144,7 +144,7 @@ func (mon *Monitor) addDaemons(p *page.Pool, known []pool.Seen) {
 		p.Frontends = append(p.Frontends, page.Daemon{
 			Name: cmp.Or(f.Machine, f.Address), State: f.State, Silent: seconds(f.SilentSeconds),
 			Lookups: f.PerSecond, LookupSeconds: f.Seconds99, FailedShare: f.FailedShare, PartialShare: f.PartialShare,
-			Cause: frontends.Cause(f.Indexers, v.name),
+			Cause: checkin.Cause(f.Indexers, v.name),
 		})
 	}
 }

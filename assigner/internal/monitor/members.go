@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -28,9 +28,9 @@ type PoolPage struct {
 	Vitals page.Vitals
 	Worst  []page.Publisher `json:",omitempty"`
 	// Assigners lists the assigner that sent this response, followed by the other assigners of the pool.
-	Assigners []assigners.Assigner `json:",omitempty"`
+	Assigners []discovery.Assigner `json:",omitempty"`
 	// Frontends lists the frontends that report to this assigner. Only operators see them.
-	Frontends []frontends.Frontend `json:",omitempty"`
+	Frontends []checkin.Frontend `json:",omitempty"`
 	// Following describes the external indexes that the pool keeps up with. Only operators see this field.
 	Following []admin.Followed `json:",omitempty"`
 	// Follows lists the base URLs of those indexes, without credentials. Frontends show them on their home page.

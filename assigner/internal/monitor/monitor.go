@@ -15,14 +15,14 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/memo"
 )
 
@@ -31,11 +31,11 @@ type Config struct {
 	ID peer.ID // the assigner's ID, if it has one
 	*control.Controller
 	Charts    *charts.Day
-	Frontends *frontends.Reports
-	Assigners func() []assigners.Assigner // returns this assigner, followed by the others
+	Frontends *checkin.Reports
+	Assigners func() []discovery.Assigner // returns this assigner, followed by the others
 	Board     *health.Board
 	Replicas  *ReplicaWatch
-	Announces *announces.Table
+	Announces *delivery.Table
 	Following func() []admin.Followed // may be nil
 	Follows   []string                // see PoolPage.Follows
 }

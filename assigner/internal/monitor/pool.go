@@ -7,8 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/assigner/internal/announces"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
@@ -216,7 +216,7 @@ const minAnnounceWait = 2 * time.Second
 
 // addBacklog adds the announces that no indexer has accepted to the key figures. The indexers cannot report these
 // delays, because they have not received the announces.
-func addBacklog(v *page.Vitals, b announces.Backlog) {
+func addBacklog(v *page.Vitals, b delivery.Backlog) {
 	v.WaitingAnnounces = b.Announces
 	if b.Announces > 0 && (!v.StillWaits || b.Longest.Seconds() > v.LongestIndex) {
 		v.SlowPublisher, v.LongestIndex, v.StillWaits = b.Publisher, b.Longest.Seconds(), true

@@ -11,12 +11,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file has the methods that package announces calls on the pool and its members.
+// This file has the methods that package delivery calls on the pool and its members.
 
 // ErrNotHere is returned by Announce if the publisher is not assigned to the member.
 var ErrNotHere = errors.New("the indexer does not have the publisher")
 
-// Router tells package announces which members have a publisher. It has no state of its own.
+// Router tells package delivery which members have a publisher. It has no state of its own.
 type Router struct {
 	registry *Registry
 }

@@ -77,7 +77,7 @@ func (s *Source) facts(id peer.ID) (readings []judge.Reading, a judge.Admission,
 	return readings, a, err
 }
 
-// States is a states.Source.
+// States is a statelist.Source.
 func (s *Source) States() ([]peer.ID, func(peer.ID) (judge.Judgement, error), error) {
 	providers, err := s.cfg.Reader.ProvidersByPublisher()
 	known := slices.AppendSeq(s.cfg.Store.Publishers(), maps.Keys(s.cfg.Ingester.Statuses()))

@@ -1,4 +1,4 @@
-package assigners
+package discovery
 
 import (
 	"context"

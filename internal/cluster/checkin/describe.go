@@ -1,4 +1,4 @@
-package frontends
+package checkin
 
 import (
 	"fmt"

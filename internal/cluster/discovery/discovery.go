@@ -1,4 +1,4 @@
-// Package assigners lets the daemons of a pool discover its assigners.
+// Package discovery lets the daemons of a pool discover its assigners.
 //
 // Assigners share no secret with each other or with frontends, but each of them has admin rights at the indexers.
 // The indexers therefore act as the directory:
@@ -9,7 +9,7 @@
 //
 // An unauthenticated client can read the list, but cannot add to it. The list is kept in memory only, because
 // running assigners restore it with their next heartbeat.
-package assigners
+package discovery
 
 import (
 	"cmp"

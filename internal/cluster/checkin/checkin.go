@@ -1,6 +1,6 @@
-// Package frontends defines the report that a frontend sends when it polls an assigner, and keeps these reports
+// Package checkin defines the report that a frontend sends when it polls an assigner, and keeps these reports
 // at the assigner.
-package frontends
+package checkin
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package announces
+package delivery
 
 import (
 	"context"

@@ -1,6 +1,6 @@
-// Package states implements the API that lists publishers by state, which indexers and assigners serve to operators. It
+// Package statelist implements the API that lists publishers by state, which indexers and assigners serve to operators. It
 // also adds what only an assigner knows about a publisher to the publisher's sync status.
-package states
+package statelist
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-// Package announces accepts announces and delivers them to the indexers and other receivers.
+// Package delivery accepts announces and delivers them to the indexers and other receivers.
 //
 //	HTTP ────▶ Accept ───┐                                 ┌─ one queue each ─▶ indexers that have the publisher
 //	gossip ──▶ receive ──┴▶ table: newest of each publisher┼─────────────────▶ gossip
@@ -33,7 +33,7 @@
 //     then, a full partition rejects new announces.
 //   - Each queue has at most one entry, and one delivery in progress, per publisher.
 //   - Table.mu guards the table and all queues. It is not held during a delivery, a journal write or a call to [Pool].
-package announces
+package delivery
 
 import (
 	"context"
