@@ -1,4 +1,5 @@
-// Package indexer implements the indexer daemon. It opens the components of one indexer and runs them together.
+// Package indexer implements the indexer daemon. It opens the components of one indexer and runs them together. It also
+// serves their APIs, checks their health, and coordinates restarts.
 //
 //	announces ──► ingest ──► store ◄── find (clients, frontends)
 //	(HTTP, gossip)             ▲

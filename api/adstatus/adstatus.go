@@ -1,5 +1,6 @@
 // Package adstatus implements the IPNI API under /sync/status, which tells publishers whether their advertisements are
-// indexed. Curio calls it at the base URL of the find API, so frontends, indexers and the assigner all serve it.
+// indexed. Curio calls it at the base URL of the find API, so frontends, indexers and the assigner all serve it. The
+// package also renders the status page for providers.
 //
 // Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //

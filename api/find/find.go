@@ -1,5 +1,5 @@
 // Package find implements the IPNI find API, which returns the providers of a multihash and information about each
-// provider.
+// provider. It also serves the search page.
 //
 // An indexer's store, the HTTP [Client] and package fanout all implement [Finder], and [NewHandler] serves any Finder.
 // An indexer is therefore a handler on top of its store, and a frontend is a handler on top of a fan-out to several

@@ -8,7 +8,7 @@
 //	                       └─────► log, when a condition starts or ends
 //
 // Each daemon decides when a condition is present. [Definitions] and doc/reference/health.md give the meaning and
-// remedy of each code.
+// remedy of each code. Conditions with a common cause can be grouped.
 package health
 
 import (

@@ -1,4 +1,5 @@
-// Package p2pdial creates libp2p hosts for dialing untrusted addresses from announces and advertisements.
+// Package p2pdial creates libp2p hosts for dialing untrusted addresses from announces and advertisements. The hosts
+// dial only public addresses, unless the caller allows private ones.
 package p2pdial
 
 import (

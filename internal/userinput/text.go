@@ -1,5 +1,5 @@
-// Package userinput normalizes input from users, such as text files saved by any editor and URLs without a scheme. CIDs
-// are parsed by package api/find.
+// Package userinput normalizes input from users, such as text files saved by any editor, URLs without a scheme, and
+// paths that start with "~". CIDs are parsed by package api/find.
 package userinput
 
 import (

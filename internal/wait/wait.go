@@ -1,4 +1,5 @@
-// Package wait provides cancelable sleeps, wakeups, periodic loops and backoff for background work.
+// Package wait provides cancelable sleeps, wakeups, periodic loops and backoff for background work. It also chooses the
+// log level of repeated failures, and converts stored times to the monotonic clock.
 package wait
 
 import (

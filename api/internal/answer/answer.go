@@ -1,6 +1,7 @@
 // Package answer contains the response code that the find API and the Delegated Routing API share. A [Server] collects
 // the results of a lookup, selects and encodes them, and returns an [Answer] that is sent in one piece, so that HTTP
-// caches can keep it. It streams NDJSON only if an indexer is slow.
+// caches can keep it. It streams NDJSON only if an indexer is slow. It tells the client when the results are
+// incomplete.
 //
 // The answer for a multihash with many records can cost thousands of times as much as an ordinary answer. Three
 // mechanisms keep such an answer from delaying other lookups:

@@ -1,6 +1,7 @@
 // Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
 // chain. It decides what to copy, and from which member of the pool. It also merges the replicas of other members when
-// a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package copies implements the transfers.
+// a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package copies implements the
+// transfers. An interrupted copy is resumed.
 package backfill
 
 import (

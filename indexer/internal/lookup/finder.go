@@ -1,5 +1,6 @@
 // Package lookup answers lookups from an indexer's store. It turns the records of a multihash into results, and omits
-// those that the policy or an inactive publisher hides.
+// those that the policy or an inactive publisher hides. For a popular multihash, it also selects which records to
+// return.
 package lookup
 
 import (

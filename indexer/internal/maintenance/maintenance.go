@@ -1,5 +1,6 @@
 // Package maintenance implements the parts of the admin API with which operators inspect and maintain an indexer: its
-// overall state, its store, the jobs and checkpoints of that store, and the progress of each chain.
+// overall state, its store, the jobs and checkpoints of that store, and the progress of each chain. The jobs compact,
+// check and repair the store. Checkpoints are leased to clients that take snapshots.
 package maintenance
 
 import (

@@ -1,4 +1,5 @@
 // Package reconcile reconciles the content in an indexer's store with the publishers that are assigned to the indexer.
+// It adopts, deletes or reports content whose publisher is not assigned.
 package reconcile
 
 import (

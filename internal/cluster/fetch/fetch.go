@@ -1,4 +1,5 @@
-// Package fetch sends HTTP requests to other nodes and reads responses of limited size.
+// Package fetch sends HTTP requests to other nodes and reads responses of limited size. It can query several nodes
+// concurrently.
 package fetch
 
 import (

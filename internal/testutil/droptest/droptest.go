@@ -1,4 +1,5 @@
-// Package droptest makes TCP connections unresponsive in tests, without root privileges.
+// Package droptest makes TCP connections unresponsive in tests, without root privileges. Its proxy stops forwarding
+// connections without closing them.
 package droptest
 
 import (

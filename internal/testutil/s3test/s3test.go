@@ -1,4 +1,5 @@
-// Package s3test makes a fake S3 server as strict about uploads as Amazon S3. It is for tests only.
+// Package s3test makes a fake S3 server as strict about uploads as Amazon S3. It is for tests only. The server enforces
+// a size limit, and the checksums that Object Lock requires.
 package s3test
 
 import (

@@ -1,5 +1,5 @@
-// Package storetest provides helpers for testing the store's layers: in-memory stores, chains of advertisements
-// (ads), and functions that apply ads.
+// Package storetest provides helpers for testing the store's layers: in-memory stores, chains of advertisements (ads),
+// and functions that apply ads. It also checks that all rows are consistent.
 package storetest
 
 import (

@@ -1,6 +1,6 @@
 // Package blockcheck checks whether a provider currently has a block, and how fast it responds. The provider's
 // addresses come from advertisements and are untrusted, so all connections go through packages ipnihttp and p2pdial,
-// which block private addresses.
+// which block private addresses. The search page offers these checks to its visitors.
 package blockcheck
 
 import (
