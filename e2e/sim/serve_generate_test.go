@@ -37,11 +37,11 @@ var serveOperations = []operation{
 	// Faults.
 	{2, 2, "{crash S,hang S,cut S all; crash S} ... serving; wait {0s,50s}"},
 	{1, 1, "... crash S ... start S"},
-	// The previous recovery is not over until the assigner has recorded it; see holdings.UnreplicatedEvery.
-	{3, 2, "wait 3s; crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
-	{1, 2, "wait 3s; crash S ... join U; wait {1s,70s}; remove S"},
-	{3, 2, "wait 3s; wipe S ... serving"},
-	{2, 2, "wait 3s; unmount S ... serving; mount S"},
+	// The previous recovery is not over until the assigner has recorded it, which takes its poll interval and holdings.UnreplicatedEvery.
+	{3, 2, "wait 5s; crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
+	{1, 2, "wait 5s; crash S ... join U; wait {1s,70s}; remove S"},
+	{3, 2, "wait 5s; wipe S ... serving"},
+	{2, 2, "wait 5s; unmount S ... serving; mount S"},
 	{3, 2, "isolate S ... serving; {,rotate-token T}; wait {0s,50s}"},
 	{2, 1, "offline {S,all}; start all ... wait {3s,40s}"},
 	{1, 2, "renumber S ... start S"},
@@ -69,8 +69,8 @@ var daemonOperations = []operation{
 	{2, 2, "... crash {S,Z} ..."},
 	{1, 2, "isolate Z ... wait {20s,70s}"},
 	{1, 2, "cut S publishers ... serving"},
-	{2, 2, "wait 3s; wipe M ... serving"},
-	{1, 2, "snapshot S ... settle; wait 3s; restore S ... serving"},
+	{2, 2, "wait 5s; wipe M ... serving"},
+	{1, 2, "snapshot S ... settle; wait 5s; restore S ... serving"},
 	{2, 2, "disk S {nearly-full,full,read-only,stalled} ... serving"},
 	{1, 2, "flip S {postings,rows} ... check S"},
 	{2, 2, "... settle; probe {S,Z}"},
