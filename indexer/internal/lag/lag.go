@@ -151,10 +151,15 @@ func (w *Watch) result() lagReport { return *cmp.Or(w.last.Load(), new(lagReport
 // Of returns a publisher's lag in the latest report.
 func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().byPublisher[publisher].lag }
 
-// describeLagging describes the publishers that have made no progress for laggingAfter. The walk of a long chain counts as progress,
-// because it can take days. It returns "" if there are none.
+// stalled returns the publishers that have made no progress for laggingAfter, the longest lag first. The walk of a long chain counts as
+// progress, because it can take days.
+func (v lagReport) stalled() []publisherLag {
+	return slices.DeleteFunc(slices.Clone(v.behind), func(b publisherLag) bool { return b.lag-b.walked < laggingAfter })
+}
+
+// describeLagging describes the stalled publishers. It returns "" if there are none.
 func (v lagReport) describeLagging() string {
-	stalled := slices.DeleteFunc(slices.Clone(v.behind), func(b publisherLag) bool { return b.lag-b.walked < laggingAfter })
+	stalled := v.stalled()
 	if len(stalled) == 0 {
 		return ""
 	}
@@ -183,11 +188,11 @@ func (w *Watch) GapRemedy() string {
 	return ""
 }
 
-// LaggingRemedy returns the remedy for the publisher with the longest lag, or "" if there is none.
+// LaggingRemedy returns the remedy for the publisher that the health condition names, or "" if there is none.
 func (w *Watch) LaggingRemedy() string {
-	behind := w.result().behind
-	if len(behind) == 0 {
+	stalled := w.result().stalled()
+	if len(stalled) == 0 {
 		return ""
 	}
-	return "to see the response of the publisher's server, run " + advice.PublisherStatus.With(behind[0].publisher)
+	return "to see the response of the publisher's server, run " + advice.PublisherStatus.With(stalled[0].publisher)
 }

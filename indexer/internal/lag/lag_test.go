@@ -151,3 +151,13 @@ func TestWalkThatAdvancesIsNotLagging(t *testing.T) {
 		t.Errorf("the content of the long chain has waited for %v, want %v", got, 2*laggingAfter)
 	}
 }
+
+func TestLaggingRemedyNamesTheStalledPublisher(t *testing.T) {
+	walking := publisherLag{publisher: "walking", lag: 2 * time.Hour, walked: 2 * time.Hour}
+	stalled := publisherLag{publisher: "stalled", lag: time.Hour}
+	var w Watch
+	w.last.Store(&lagReport{behind: []publisherLag{walking, stalled}})
+	if got := w.LaggingRemedy(); !strings.Contains(got, stalled.publisher.String()) {
+		t.Errorf("got %q, want it to name %s", got, stalled.publisher)
+	}
+}
