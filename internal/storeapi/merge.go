@@ -73,6 +73,7 @@ type ChainSummary struct {
 	// Stand is the advertisement up to which the store has content, and Mark the one up to which it has applied removals.
 	Stand, Mark    cid.Cid
 	Above, Pending uint64 // the numbers of finished and unfinished advertisements beyond Mark
+	Gaps           uint64 // the number of unread sections beyond Mark; older releases omit it
 	Takes          bool   // the store accepts the publisher's content
 	Follows        bool   // it has yet to apply some removals below Mark
 	// Life changes when content disappears other than by an advertisement. Other is a digest of the remaining state that a

@@ -25,7 +25,7 @@ import (
 const stalledAfter = 15 * time.Second
 
 // A broken publisher may keep advertising, so that its replica is never unchanged for that long. Such a replica is merged if its
-// checkpoint is stuck, and another member has a different one or has read more. A new advertisement interrupts the merge, so the
+// checkpoint is stuck, and another member has a different one or knows of more. A new advertisement interrupts the merge, so the
 // attempts back off.
 const maxStuckBackoff = time.Hour
 
@@ -166,8 +166,8 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		}
 		if s.growing {
 			hasOtherMark := summary.Mark.Defined() && summary.Mark != s.summary.Mark
-			hasReadMore := summary.Above+summary.Pending > s.summary.Above+s.summary.Pending
-			if !hasOtherMark && !hasReadMore {
+			knowsMore := summary.Above+summary.Pending > s.summary.Above+s.summary.Pending || summary.Gaps > s.summary.Gaps
+			if !hasOtherMark && !knowsMore {
 				continue
 			}
 			s.stuck.attempts++

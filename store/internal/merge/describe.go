@@ -55,6 +55,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 		Mark:      p.Progress.Mark.Ad,
 		Above:     p.Progress.Above,
 		Pending:   p.Progress.Pending,
+		Gaps:      p.Progress.Scans,
 		Takes:     role == rows.RoleOwner && !c.s.Frozen.Load(),
 		Follows:   request.Follow,
 		Life:      uint64(p.Progress.Epoch) + liveness.Removals + c.s.Incarnation,
