@@ -236,6 +236,7 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 					if result.Provider.ID == r.provider().id && string(result.ContextID) == r.contextID() {
 						s.outcomes[r] = found
 						s.metadata[r] = result.Metadata
+						w.noteFindable(r, sent)
 					}
 				}
 				w.judge(f, r, sent, s.outcomes[r])

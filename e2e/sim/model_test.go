@@ -180,9 +180,13 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 		text := fmt.Sprintf("is found, but %s reported its removal %v ago; it is on %v",
 			r.removal.reportedBy, sent.Sub(r.removal.reported), w.holders(r))
 		w.report(violation{property: removedIsGone, record: r, machine: f, text: text, sent: sent})
-	case got == found && uncached.After(w.volatile):
-		r.findable = true
 	}
+}
+
+// noteFindable is called when a lookup has found a record's first multihash, which is ingested last. The others do not show that the pool
+// has the record, because lookups find the chunks of an unfinished advertisement if it extends a context.
+func (w *world) noteFindable(r *record, sent time.Time) {
+	r.findable = r.findable || sent.Add(-fanout.DefaultCacheFor).After(w.volatile)
 }
 
 // forgetVolatile is called when an indexer may lose unsynced data. Lookups can find content before it is on disk, so a record is no
