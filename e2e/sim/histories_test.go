@@ -33,7 +33,7 @@ var (
 var (
 	singleFaultBounds = bounds{
 		skipped:  map[probeResult]float64{probeUnreplicated: 0.1},
-		excused:  map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02},
+		excused:  map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02, forkDuringBacklog: 0.005},
 		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.01}, // see mayNeedOperator
 	}
 	overlappingBounds = bounds{

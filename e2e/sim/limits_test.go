@@ -14,6 +14,8 @@ func (w *world) explain(v violation) knownLimit {
 		return w.explainStaleHit(v.machine, v.record, v.sent)
 	case healthyIsRedundant:
 		return v.known // the probe decides that before it crashes anything
+	case plannedIsInvisible:
+		return w.explainOutage()
 	}
 	return ""
 }

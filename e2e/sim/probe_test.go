@@ -17,8 +17,8 @@ const (
 	// unheardFrontend means that the frontend has not reached any assigner since that assigner started. The assigners then do not know
 	// that it exists, so only its own health reflects its lookups.
 	unheardFrontend knownLimit = "unheard-frontend"
-	// forkDuringBacklog means that an indexer fails after it has applied advertisements beyond its checkpoint, and the chain has forked
-	// to a shorter branch. Its last report only counts those advertisements, so they may be newer than what the other replica has.
+	// forkDuringBacklog means that an indexer fails or stops after it has applied advertisements beyond its checkpoint, and the chain
+	// has just forked. Its last report only counts those advertisements, so they may be newer than what the other replica has.
 	forkDuringBacklog knownLimit = "fork-during-backlog"
 	// unnoticedDamage means that a remaining indexer had a damaged file that it had not read yet, and thus fails too.
 	unnoticedDamage knownLimit = "unnoticed-damage"
@@ -135,6 +135,31 @@ func (m *machine) mayOvercount(p *publisher) bool {
 	return slices.ContainsFunc(p.forks, wasLonger) && slices.ContainsFunc(p.chain, wasPending)
 }
 
+// explainOutage returns the limit that lets lookups fail during a single fault or operation, or "". An absent indexer must have read a
+// broken branch that was abandoned since the pool last settled. The caller must hold world.mu.
+func (w *world) explainOutage() knownLimit {
+	for _, p := range w.publishers {
+		for _, f := range p.forks {
+			isMissed := func(m *machine) bool {
+				return (!m.responds() || w.isFaulty(m)) && slices.ContainsFunc(f.abandoned, m.hasFetched)
+			}
+			if f.leavesTail && slices.ContainsFunc(w.members(), isMissed) {
+				return forkDuringBacklog
+			}
+		}
+	}
+	return ""
+}
+
+// settleForks ends the excuses of explainOutage. The caller must hold world.mu.
+func (w *world) settleForks() {
+	for _, p := range w.publishers {
+		for i := range p.forks {
+			p.forks[i].leavesTail = false
+		}
+	}
+}
+
 // checkServing checks that a single fault is invisible once a load balancer would have noticed it.
 func (w *world) checkServing() {
 	time.Sleep(noticeWithin)
@@ -146,7 +171,7 @@ func (w *world) checkServing() {
 	check := func(f *machine, err error) {
 		if err != nil {
 			w.locked(func() {
-				w.report(violation{property: healthyIsRedundant, machine: f, text: "the fault is visible: " + err.Error()})
+				w.report(violation{property: healthyIsRedundant, machine: f, text: "the fault is visible: " + err.Error(), known: w.explainOutage()})
 			})
 		}
 	}

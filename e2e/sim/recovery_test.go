@@ -141,6 +141,7 @@ func (w *world) settle() {
 		defects := w.defects()
 		if len(defects) == 0 {
 			w.locked(func() {
+				w.settleForks()
 				w.replicated = min(w.shape.replicas, len(w.members())) > 1
 				if w.shape.serve > 0 && w.faultlessSince.IsZero() {
 					w.faultlessSince = time.Now()

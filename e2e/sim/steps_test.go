@@ -218,6 +218,8 @@ type fork struct {
 	length    int // of the chain before the fork
 	abandoned []*ad
 	first     *ad // of the new branch
+	// leavesTail is true if the abandoned branch had a missing block, until the pool has next settled.
+	leavesTail bool
 }
 
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
@@ -226,6 +228,7 @@ func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
 		kept := max(len(p.chain)-forgotten, 0)
 		f.abandoned = p.chain[kept:]
+		f.leavesTail = p.host != nil && slices.ContainsFunc(f.abandoned, func(a *ad) bool { return a.reported.IsZero() && !p.serves(a) })
 		for _, a := range f.abandoned {
 			p.blocks.Delete(a.cid)
 			for _, r := range p.w.records {
