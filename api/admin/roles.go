@@ -71,7 +71,8 @@ type PublisherRole struct {
 	// Above is the number of ads newer than Mark that the indexer has already applied. If Unsure is true, or if the
 	// indexer is a holder, the number is only an upper bound.
 	Above uint64 `json:",omitzero"`
-	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain. The height of that ad is then unknown.
+	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain, or has failed to fetch the oldest
+	// pending ad.
 	BeyondGap string `json:",omitempty"`
 	// AboveHeight is the height of the newest of those ads, or 0 if it is unknown. It exceeds Height plus Above by the number of older
 	// ads that are still pending. If the indexer has yet to read parts of the chain, it considers only the ads before the oldest part.

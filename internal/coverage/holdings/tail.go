@@ -74,7 +74,7 @@ func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
 	return unmeasured || max(c.height(r), r.tail.newestHeight) >= c.needed.tail.newestHeight
 }
 
-// hasNewestBeyondGaps reports whether r has the newest advertisement that needed has applied beyond an unread section, if there is one.
+// hasNewestBeyondGaps reports whether r has the newest advertisement that needed has applied beyond a missing block, if there is one.
 func (c *comparison) hasNewestBeyondGaps(r *extent) bool {
 	return r.answers.HasBeyond(r.end, c.needed.end)
 }
@@ -130,5 +130,5 @@ func (c *comparison) isStuckAtNewerGap(r *extent) bool {
 		return false
 	}
 	oldest := n.tail.unread[len(n.tail.unread)-1]
-	return len(r.tail.missing) > 0 && !slices.Contains(r.tail.missing, oldest)
+	return len(r.tail.unread) > 0 && !slices.Contains(r.tail.missing, oldest)
 }

@@ -192,6 +192,13 @@ func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Po
 	return ad, err
 }
 
+// IsStuck reports whether an attempt to apply a publisher's oldest pending ad has failed.
+func IsStuck(r engine.Reader, pub peer.ID, w rows.Progress) (bool, error) {
+	start, end := rows.PeerPosKey(rows.PrefixPending, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixPending, pub))
+	oldest, err := collectRows(engine.Scan, r, start, end, 1, rows.DecodeAd)
+	return len(oldest) > 0 && oldest[0].Trouble.Attempts > 0, err
+}
+
 // maxSearchedAds limits the done ads that NewestApplied examines.
 const maxSearchedAds = 64
 

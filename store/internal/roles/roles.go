@@ -144,7 +144,8 @@ type RoleState struct {
 	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Uncounted returns true, the
 	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty and AlsoHeight is 0.
 	AppliedAbove uint64
-	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished.
+	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished, or the oldest pending
+	// advertisement has failed.
 	BeyondGap cid.Cid
 	// AboveHeight is the height of the newest of those advertisements that precede all unfinished walks, or 0 if it is unknown.
 	AboveHeight uint64
@@ -266,15 +267,13 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			return RoleState{}, err
 		}
 	}
-	if st.AppliedAbove > 0 && w.Scans > 0 {
-		if st.BeyondGap, err = chains.NewestApplied(s, r, a.Publisher, w); err != nil {
-			return RoleState{}, err
-		}
-	}
 	if a.Role == rows.RoleOwner && !s.Frozen.Load() && !request.Skipped && !st.Behind {
 		if st.AboveHeight, err = chains.NewestDoneHeight(r, a.Publisher, w, maxCountedAds); err != nil {
 			return RoleState{}, err
 		}
+	}
+	if st.BeyondGap, err = st.newestBeyondGap(s, r, w); err != nil {
+		return RoleState{}, err
 	}
 	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending
 	scans, err := chains.ListScans(r, a.Publisher, w)
@@ -284,6 +283,20 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 	}
 	return st, err
+}
+
+// newestBeyondGap returns the value of st.BeyondGap. The tail of a stuck chain needs it even if its heights are known, because it lasts
+// long enough to fork.
+func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Progress) (cid.Cid, error) {
+	if st.AppliedAbove == 0 || w.Scans == 0 && st.AboveHeight == 0 {
+		return cid.Undef, nil
+	}
+	if w.Scans == 0 {
+		if stuck, err := chains.IsStuck(r, st.Publisher, w); err != nil || !stuck {
+			return cid.Undef, err
+		}
+	}
+	return chains.NewestApplied(s, r, st.Publisher, w)
 }
 
 // alsoHeight returns the value of RoleState.AlsoHeight for a former owner that has read the chain up to stand.
