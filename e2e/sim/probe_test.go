@@ -141,7 +141,8 @@ func (w *world) explainOutage() knownLimit {
 	for _, p := range w.publishers {
 		for _, f := range p.forks {
 			isMissed := func(m *machine) bool {
-				return (!m.responds() || w.isFaulty(m)) && slices.ContainsFunc(f.abandoned, m.hasFetched)
+				isAbsent := !m.responds() || w.isFaulty(m) || time.Since(m.started) < polledWithin
+				return isAbsent && slices.ContainsFunc(f.abandoned, m.hasFetched)
 			}
 			if f.leavesTail && slices.ContainsFunc(w.members(), isMissed) {
 				return forkDuringBacklog
