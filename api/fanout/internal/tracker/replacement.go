@@ -46,7 +46,10 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 			}
 			r := &Replacement{stale: needed}
 			for _, other := range supply[needed.Publisher] {
-				if !lags[replicaKey{other.backend, needed.Publisher}].stale && !other.incomplete {
+				// Two replicas can each miss removals that the other has. The one that has read further then counts as current.
+				isCurrent := !lags[replicaKey{other.backend, needed.Publisher}].stale ||
+					other.backend != h.Backend && holdings.MayMissRemovals(needed.CoveredPublisher, other.CoveredPublisher)
+				if isCurrent && !other.incomplete {
 					r.current = append(r.current, other)
 				}
 			}

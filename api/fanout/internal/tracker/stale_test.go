@@ -103,3 +103,19 @@ func TestLagsFindStaleBackends(t *testing.T) {
 		}
 	}
 }
+
+// The backend a has read further than b, but has yet to apply some older removals, so each is stale in comparison with the other.
+func TestStaleReplicaIsReplacedByAStaleOneThatHasReadFurther(t *testing.T) {
+	c, now := new(Coverage), time.Now()
+	for range 3 {
+		now = now.Add(holdings.StaleAfter)
+		a, b := replica("a", now, "p[..]@5"), replica("b", now, "p[..]@3")
+		a.Coverage.Publishers[0].Mark, a.Coverage.Publishers[0].Following = "5", true
+		c = newCoverage([]Holdings{a, b}, c, now)
+	}
+	for backend, want := range map[string]bool{"a": false, "b": true} {
+		if got := c.ReplacementFor(backend, "p", 1) != nil; got != want {
+			t.Errorf("%s has a replacement: got %v, want %v", backend, got, want)
+		}
+	}
+}
