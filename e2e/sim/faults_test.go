@@ -16,7 +16,8 @@ func (m *machine) responds() bool { return m.proc != nil && m.exit == nil && !m.
 
 // reaches reports whether both machines respond, and the network carries m's requests to the other.
 func (m *machine) reaches(other *machine) bool {
-	return m.responds() && other.responds() && !m.w.net.IsCut(simnet.Link{From: m.addr, To: other.addr})
+	isOffline := m != other && (m.w.net.IsOffline(m.addr) || m.w.net.IsOffline(other.addr))
+	return m.responds() && other.responds() && !isOffline && !m.w.net.IsCut(simnet.Link{From: m.addr, To: other.addr})
 }
 
 // isWritable reports whether the disk of a running machine accepts writes.

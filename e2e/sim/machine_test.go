@@ -299,7 +299,11 @@ func (m *machine) noteExit(err error) {
 	m.exit = err
 	m.w.noteContacts()
 	isOutsider := m.kind() == serveKind && !m.member
-	mayRefuse := m.emptied && !m.w.shape.sameSettings
+	isCutFrom := func(other *machine) bool {
+		return m.w.net.IsCut(simnet.Link{From: m.addr, To: other.addr}) || m.w.net.IsCut(simnet.Link{From: other.addr, To: m.addr})
+	}
+	// A machine joins only if its links to all running members work.
+	mayRefuse := m.emptied && (!m.w.shape.sameSettings || slices.ContainsFunc(m.w.members(), isCutFrom))
 	if !m.damaged && !mayRefuse && !isOutsider {
 		m.w.report(violation{property: recovers, machine: m, text: err.Error()})
 	}

@@ -144,7 +144,7 @@ func (w *world) explainOutage() knownLimit {
 				isAbsent := !m.responds() || w.isFaulty(m) || time.Since(m.started) < polledWithin
 				return isAbsent && slices.ContainsFunc(f.abandoned, m.hasFetched)
 			}
-			if f.leavesTail && slices.ContainsFunc(w.members(), isMissed) {
+			if f.wasBroken && !f.settled && slices.ContainsFunc(w.members(), isMissed) {
 				return forkDuringBacklog
 			}
 		}
@@ -156,7 +156,7 @@ func (w *world) explainOutage() knownLimit {
 func (w *world) settleForks() {
 	for _, p := range w.publishers {
 		for i := range p.forks {
-			p.forks[i].leavesTail = false
+			p.forks[i].settled = true
 		}
 	}
 }

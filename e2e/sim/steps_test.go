@@ -218,8 +218,9 @@ type fork struct {
 	length    int // of the chain before the fork
 	abandoned []*ad
 	first     *ad // of the new branch
-	// leavesTail is true if the abandoned branch had a missing block, until the pool has next settled.
-	leavesTail bool
+	// wasBroken is true if this abandoned branch, or an earlier one, had a missing block.
+	wasBroken bool
+	settled   bool // the pool has settled since
 }
 
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
@@ -228,7 +229,8 @@ func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
 		kept := max(len(p.chain)-forgotten, 0)
 		f.abandoned = p.chain[kept:]
-		f.leavesTail = p.host != nil && slices.ContainsFunc(f.abandoned, func(a *ad) bool { return a.reported.IsZero() && !p.serves(a) })
+		isMissing := func(a *ad) bool { return p.host != nil && a.reported.IsZero() && !p.serves(a) }
+		f.wasBroken = slices.ContainsFunc(f.abandoned, isMissing) || len(p.forks) > 0 && p.forks[len(p.forks)-1].wasBroken
 		for _, a := range f.abandoned {
 			p.blocks.Delete(a.cid)
 			for _, r := range p.w.records {

@@ -20,11 +20,14 @@ func (n *Network) SetOffline(addr netip.Addr, offline bool) {
 	n.offline[addr] = offline
 }
 
-func (h *Host) isOffline() bool {
-	h.net.mu.Lock()
-	defer h.net.mu.Unlock()
-	return h.net.offline[h.Addr]
+// IsOffline reports whether SetOffline has taken a machine off the network.
+func (n *Network) IsOffline(addr netip.Addr) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.offline[addr]
 }
+
+func (h *Host) isOffline() bool { return h.net.IsOffline(h.Addr) }
 
 // InterfaceAddrs returns the addresses of the host's machine.
 func (h *Host) InterfaceAddrs() ([]netip.Addr, error) {
