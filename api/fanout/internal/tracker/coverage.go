@@ -125,21 +125,25 @@ func (c *Coverage) CompleteWithout(unresponsive []string, now time.Time) bool {
 	replicas := math.MaxInt
 	for i, met := range c.verdictOn(unresponsive) {
 		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
-		switch {
-		case met.frozen && !now.After(frozen.until):
-		case met.replicated && !now.After(replicated.until):
-			if replicated.replicas == 0 {
-				continue
-			}
-			replicas = min(replicas, replicated.replicas)
-			if !slices.Contains(failed, replicated.domain) {
-				failed = append(failed, replicated.domain)
-			}
-		default:
+		staysFrozen := met.frozen && !now.After(frozen.until)
+		if !staysFrozen && (!met.replicated || now.After(replicated.until)) {
 			return false
+		}
+		if replicated.replicas == 0 || staysFrozen && !c.isReleasing() {
+			continue
+		}
+		replicas = min(replicas, replicated.replicas)
+		if !slices.Contains(failed, replicated.domain) {
+			failed = append(failed, replicated.domain)
 		}
 	}
 	return len(failed) < replicas
+}
+
+// isReleasing reports whether a backend may have deleted a replica that its report still lists. The pool then has only the wanted number
+// of replicas, so even a frozen backend counts toward the limit on failures.
+func (c *Coverage) isReleasing() bool {
+	return slices.ContainsFunc(c.reports, func(h Holdings) bool { return h.Coverage.Releasing && !h.silent })
 }
 
 // verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check

@@ -161,3 +161,19 @@ func TestReplicasReplaceIngestingBackend(t *testing.T) {
 		})
 	}
 }
+
+func TestReleasingBackendDoesNotReplaceAllOtherReplicas(t *testing.T) {
+	for _, releasing := range []bool{false, true} {
+		now := time.Now()
+		spare, owner, frozen := replica("a", now, "p[..]@3"), replica("b", now, "p[..]@3"), replica("c", now, "p[..]@3")
+		spare.Coverage.Releasing = releasing
+		frozen.Coverage.Frozen, frozen.Coverage.HeldSeconds = true, 60
+		c := newCoverage([]Holdings{spare, owner, frozen}, new(Coverage), now)
+		if got := c.CompleteWithout([]string{"b", "c"}, now); got == releasing {
+			t.Errorf("with Releasing %v: got %v without both other replicas", releasing, got)
+		}
+		if !c.CompleteWithout([]string{"c"}, now) {
+			t.Errorf("with Releasing %v: lookups need the frozen backend", releasing)
+		}
+	}
+}
