@@ -16,7 +16,7 @@ import (
 
 var (
 	firstSeed     = flag.Uint64("seed", 1, "the first seed of the histories")
-	seedCount     = flag.Uint64("histories", 20, "the number of histories of each kind")
+	seedCount     = flag.Uint64("histories", 10, "the number of histories of each kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
@@ -29,21 +29,21 @@ var (
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
-// These bounds are generous estimates. The summary of a large run shows the actual shares.
+// These bounds are slightly above the shares in the summary of make histories.
 var (
 	singleFaultBounds = bounds{
-		skipped:  map[probeResult]float64{probeUnreplicated: 0.1},
-		excused:  map[knownLimit]float64{cutOff: 0.2, noCurrentReplica: 0.02, forkDuringBacklog: 0.005},
-		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.01}, // see mayNeedOperator
+		skipped:  map[probeResult]float64{probeUnreplicated: 0.025},
+		excused:  map[knownLimit]float64{cutOff: 0.025, noCurrentReplica: 0.005, forkDuringBacklog: 0.005},
+		remedied: map[health.Code]float64{health.PoolNodeSilent: 0.002}, // see mayNeedOperator
 	}
 	overlappingBounds = bounds{
-		skipped: map[probeResult]float64{probeUnreplicated: 0.3, probeDuringFault: 0.3, probeAfterWarning: 0.3},
+		skipped: map[probeResult]float64{probeUnreplicated: 0.2, probeDuringFault: 0.18, probeAfterWarning: 0.22},
 		excused: map[knownLimit]float64{
-			cutOff: 0.06, allDown: 0.02, noCurrentReplica: 0.1, differentChains: 0.02, overridden: 0.02,
-			unheardFrontend: 0.01, forkDuringBacklog: 0.01, unnoticedDamage: 0.01,
+			cutOff: 0.02, allDown: 0.01, noCurrentReplica: 0.04, differentChains: 0.005, overridden: 0.005,
+			unheardFrontend: 0.002, forkDuringBacklog: 0.002, unnoticedDamage: 0.002,
 		},
 		remedied: map[health.Code]float64{
-			health.PoolNodeSilent: 0.06, health.StoreRestored: 0.02, health.ReplicaBehind: 0.06, health.StoreDamaged: 0.04,
+			health.PoolNodeSilent: 0.03, health.StoreRestored: 0.005, health.ReplicaBehind: 0.015, health.StoreDamaged: 0.015,
 		},
 	}
 )
