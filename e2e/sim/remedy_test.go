@@ -51,7 +51,7 @@ func (w *world) mayNeedOperator(code health.Code) bool {
 // followRemedy reads the pool's health, and follows the remedy that gives up the least. It returns false if there is none.
 func (w *world) followRemedy() bool {
 	report, _ := w.primary().askHealth(membership.Pool) // settle tries again after an error
-	conditions := append(report.Conditions, w.unrelayedDamage()...)
+	conditions := append(report.Conditions, w.unrelayedDamage(report.Conditions)...)
 	for _, r := range knownRemedies {
 		for _, c := range conditions {
 			if c.Code != r.code || !strings.Contains(c.Remedy, r.givesUp) || !w.mayNeedOperator(c.Code) {
@@ -70,8 +70,8 @@ func (w *world) followRemedy() bool {
 }
 
 // unrelayedDamage asks each indexer for its own reports of damage. The assigner cannot poll one whose roles are unreadable. If an indexer
-// does not start at all, its error takes the place of the remedy.
-func (w *world) unrelayedDamage() (conditions []health.Condition) {
+// does not start at all, its error takes the place of the remedy. Under signpost serve, one of the relayed conditions has that error.
+func (w *world) unrelayedDamage(relayed []health.Condition) (conditions []health.Condition) {
 	for _, m := range w.members() {
 		report, _ := m.askHealth(membership.Admin)
 		w.locked(func() {
@@ -79,6 +79,12 @@ func (w *world) unrelayedDamage() (conditions []health.Condition) {
 				report.Conditions = []health.Condition{{Code: health.StoreDamaged, Remedy: m.exit.Error()}}
 			}
 		})
+		for _, c := range relayed {
+			_, cause, found := strings.Cut(c.Detail, m.poolAddress()+" is lost: the machine keeps trying to start its indexer")
+			if found && c.Code == health.PoolNodeSilent {
+				report.Conditions = []health.Condition{{Code: health.StoreDamaged, Remedy: cause}}
+			}
+		}
 		for _, c := range report.Conditions {
 			if c.Code == health.StoreDamaged {
 				c.From = m.poolAddress()
