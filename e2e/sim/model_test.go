@@ -47,6 +47,8 @@ type ad struct {
 	witnesses []witness
 	// skippedAt lists the indexers at which an operator has skipped it while they could not compare it with another replica.
 	skippedAt []*machine
+	// unreadAt lists those that gave it up with a gap, without knowing its CID. They can never compare it.
+	unreadAt []*machine
 }
 
 // record is the content of one advertisement. It is added once, may be updated, and is removed at most once.

@@ -245,7 +245,7 @@ func (w *world) recordDefect(r *record, s survey) (property, string) {
 	case got != found:
 	case r.update != nil && p.serves(r.update) && !slices.Equal(s.metadata[r], r.metadata):
 		return recovers, "has outdated metadata"
-	case len(w.holders(r)) < w.wantedReplicas(p):
+	case len(w.holders(r))+r.givenUpReplicas() < w.wantedReplicas(p):
 		return recovers, fmt.Sprintf("has fewer than %d replicas", w.wantedReplicas(p))
 	case zonesOf(w.holders(r)) < w.wantedZones(p):
 		return recovers, fmt.Sprintf("is in fewer than %d zones", w.wantedZones(p))

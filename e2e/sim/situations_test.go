@@ -50,6 +50,8 @@ func (w *world) explainMiss(f *machine, r *record, sent time.Time) knownLimit {
 		return noCurrentReplica
 	case slices.ContainsFunc(r.added.skippedAt, func(m *machine) bool { return m.responds() && !m.has(r) && !m.canCompare(r) }):
 		return overridden
+	case r.givenUpReplicas() > 0:
+		return overridden
 	case len(witnesses) > 0 && !slices.ContainsFunc(witnesses, hasOwnIdentity) && len(w.holders(r)) == 0:
 		return overridden
 	}
@@ -164,8 +166,16 @@ func (m *machine) noteSkip(skipped *ad) {
 	for _, a := range ads {
 		if !m.has(a.record) && !m.canCompare(a.record) {
 			a.skippedAt = append(a.skippedAt, m)
+			if a != skipped && !m.hasFetched(a) && len(m.w.holders(a.record)) == 0 {
+				a.unreadAt = append(a.unreadAt, m)
+			}
 		}
 	}
+}
+
+// givenUpReplicas returns the number of indexers that lack a record because an operator has skipped a gap that hid it.
+func (r *record) givenUpReplicas() int {
+	return len(slices.DeleteFunc(slices.Clone(r.added.unreadAt), func(m *machine) bool { return !m.responds() || m.has(r) }))
 }
 
 // canCompare reports whether an indexer has had the time to compare its advertisements with a working one that has the record.
