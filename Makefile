@@ -23,7 +23,7 @@ FLAGS   ?=
 SYSTEMS ?= serve,serve3,reference,floor
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
-# The commit that upgrade starts from: a release that does not repair replicas.
+# The commit that upgrade starts from. The default does not repair replicas, so they still differ at the upgrade.
 FROM    ?= b0803ca
 # The commit that operations upgrades from: the first release with signpost serve.
 FIRST_SERVE ?= 3c4fbf1b

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,7 +58,9 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	}
 	for _, c := range chains {
 		within(t, indexing, "the older pool reports "+c.name, func() error { return load.checkReported(c.stored()) })
-		if err := c.checkReplicas(); err != nil {
+		if p.repairsReplicas() {
+			c.looksEqual = c.looksEqual && p.checkOwners(c.ledger) != nil // a chain that is already repaired excuses no wrong answer
+		} else if err := c.checkReplicas(); err != nil {
 			t.Fatalf("before the upgrade, %s: %v", c.name, err)
 		}
 	}
@@ -132,6 +135,14 @@ func startOlderPool(t *testing.T, older string) *olderPool {
 		eventually(t, "the assigner sees "+ix.name, func() error { return p.checkActive(t, ix) })
 	}
 	return p
+}
+
+// repairsReplicas reports whether the older release may end a difference before the upgrade. Such a release keeps recent blocks.
+func (p *pool) repairsReplicas() bool {
+	return slices.ContainsFunc(p.indexers, func(ix *indexer) bool {
+		_, err := os.Stat(filepath.Join(ix.dir, "recent"))
+		return err == nil
+	})
 }
 
 // upgradeAll restarts each daemon with the current binary, following "Install another version" in doc/manual/upgrade.md.

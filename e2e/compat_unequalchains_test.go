@@ -180,7 +180,7 @@ func (c *unequalChain) awaitReplicas() {
 	})
 }
 
-// checkReplicas returns an error unless each owner returns exactly the content that c.has lists for it.
+// checkReplicas returns an error unless each owner returns exactly the content that c.has lists for it, or has been repaired.
 func (c *unequalChain) checkReplicas() error {
 	for ix, want := range c.has {
 		var got []int
@@ -193,11 +193,23 @@ func (c *unequalChain) checkReplicas() error {
 				got = append(got, n)
 			}
 		}
-		if !slices.Equal(got, want) {
+		isRepaired := c.pool.repairsReplicas() && slices.Equal(got, c.repaired())
+		if !slices.Equal(got, want) && !isRepaired {
 			return fmt.Errorf("%s has the content of advertisements %v, want %v", ix.name, got, want)
 		}
 	}
 	return nil
+}
+
+// repaired returns the advertisements whose content both owners have after a repair, as indexes into c.ads.
+func (c *unequalChain) repaired() (ads []int) {
+	for n, ad := range c.ads {
+		isStored := slices.Contains(c.has[c.ahead], n) || slices.Contains(c.has[c.behind], n)
+		if isStored && len(c.want[string(ad.mhs[0])]) > 0 {
+			ads = append(ads, n)
+		}
+	}
+	return ads
 }
 
 // stored returns the advertisements whose content at least one owner has.
