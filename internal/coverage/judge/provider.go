@@ -45,6 +45,9 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	case confirmed.Height == 0 && len(others) > 0 && mayReportPrevious(replicas, slices.MaxFunc(others, Newer)):
 		// After a handoff, report the previous owner's progress until the new owner's progress is confirmed.
 		previous := slices.MaxFunc(others, Newer)
+		if previous.Replica != nil { // it is a replica of another publisher, whose progress must be confirmed too
+			previous = new(Provider(others))
+		}
 		merged.LastAdvertisement, merged.LastAdvertisementTime = previous.LastAdvertisement, previous.LastAdvertisementTime
 		merged.FrozenAt, merged.FrozenAtTime = previous.FrozenAt, previous.FrozenAtTime
 		if !previous.FrozenAtTime.IsZero() {

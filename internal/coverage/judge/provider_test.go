@@ -48,6 +48,10 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.Replica.Partial = true
 		return info
 	}
+	otherPublisher := func(info *find.ProviderInfo) *find.ProviderInfo {
+		info.Publisher = &peer.AddrInfo{ID: "q"}
+		return info
+	}
 	// holder makes info look like the record of a former owner. Such an indexer keeps reading the chain, but stores no content after the
 	// advertisement at height stop.
 	holder := func(info *find.ProviderInfo, stop uint64) *find.ProviderInfo {
@@ -85,6 +89,7 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"a new publisher has just been handed off", []*find.ProviderInfo{record("a", 0, 3, 0), partial(record("b", 0, 3, 0)), reading(3)}, 0},
 		{"both owners have just handed off", []*find.ProviderInfo{partial(record("a", 0, 3, 0)), partial(record("b", 0, 3, 0)), reading(3)}, 3},
+		{"two publishers are unconfirmed", []*find.ProviderInfo{record("a", 0, 2, 0), otherPublisher(record("b", 0, 9, 1, 5, 15))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
 		for range 2 {
