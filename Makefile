@@ -47,7 +47,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -128,7 +128,7 @@ PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- 
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
 # compile time. Version control stamps are off because git refuses to read another user's checkout.
-SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories processes e2e kubernetes debian interop golden
+SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
@@ -185,6 +185,9 @@ single-fault-histories: ## test HISTORIES histories with one fault or planned op
 
 overlapping-histories: ## test HISTORIES histories with overlapping faults, starting at SEED
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+
+growth-histories: ## test HISTORIES histories in which a pool outgrows its machines and replaces one, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestGrowthHistories ./sim -growth -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

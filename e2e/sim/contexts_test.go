@@ -18,8 +18,8 @@ func (r *record) contextID() string { return cmp.Or(r.context, r.name) }
 func (r *record) provider() *publisher { return cmp.Or(r.onBehalfOf, r.publisher) }
 
 // addToContextOf appends an advertisement with new multihashes for the context of an earlier record, which may have been removed.
-func (p *publisher) addToContextOf(earlier *record) {
-	p.advertise(&record{context: earlier.contextID(), onBehalfOf: earlier.onBehalfOf, metadata: earlier.metadata}, 3)
+func (p *publisher) addToContextOf(earlier *record, multihashes int) {
+	p.advertise(&record{context: earlier.contextID(), onBehalfOf: earlier.onBehalfOf, metadata: earlier.metadata}, multihashes)
 }
 
 // addOnBehalfOf appends an advertisement for a new context of another publisher's provider.

@@ -2,7 +2,7 @@
 //
 // Real indexers, stores, assigners and frontends run in one testing/synctest bubble, on the network of package simnet
 // and the disks of package simdisk. A seed chooses the pool, the publishers and a history of faults and commands. Clients
-// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check eight properties:
+// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check these properties:
 //
 //  1. Content that was reported as indexed is never "not found".
 //  2. Content whose removal was reported as indexed is never returned, once caches have expired. A fault allows it for a minute
@@ -16,6 +16,11 @@
 //  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
 //  8. If a frontend would answer without some indexers, the stores of the others have all reported content. If an indexer deletes a
 //     replica, other stores have all of its content. Scripts and histories check this even while nothing fails (verdicts_test.go).
+//  9. If machines have sizes and the operator adds those that health asks for, the pool settles, and then stores at most 1.15 times
+//     the entries of all replicas (capacity_test.go).
+//  10. One empty machine of the same size replaces any machine, and the pool writes at most 1.2 times that machine's entries for it.
+//  11. An indexer does not freeze during a copy unless ingest has used its room, and then gives up that copy. A drain does not stop
+//     ingest, and its response says so if the other machines have no room.
 //
 // situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
@@ -25,6 +30,7 @@
 //
 //	go test -C e2e ./sim -v -run TestSingleFaultHistories -seed 1000 -histories 500 -timeout 0
 //	go test -C e2e ./sim -v -run TestOverlappingHistories -seed 1000 -histories 500 -timeout 0
+//	go test -C e2e ./sim -v -run TestGrowthHistories -growth -seed 1000 -histories 200 -timeout 0
 //	go test -C e2e ./sim -run Histories -serve -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
@@ -64,9 +70,9 @@
 //
 //	isolate Z              drop all connections between a zone or a host and the other machines
 //
-//	publish P N            advertise N new contexts
+//	publish P N [E]        advertise N new contexts, with E multihashes each; the default is 3
 //	stream P D             advertise one every D, until "heal" or "settle"
-//	extend P K             add multihashes to a context
+//	extend P K [E]         add multihashes to a context
 //	reuse P K              add multihashes to a context that was removed
 //	share P OTHER          advertise a new context for another publisher's provider; the pool then runs with --any-publisher
 //	withdraw P K           remove a context
@@ -77,7 +83,7 @@
 //	expire P               settle, be dead for over a week, and return; its content must disappear and come back
 //	move P                 move to another address
 //	slow P D               delay every response
-//	lose-ad P K [I]        stop serving an advertisement, except to I
+//	lose-ad P K [I]        stop serving an advertisement, except to I; K may be "first"
 //	lose-entries P K [I]   stop serving the entries of a context, except to I
 //
 //	crash M                kill the daemon, and lose its unsynced data
@@ -141,6 +147,22 @@
 //	restore-pool D         destroy all machines, restore the backup at new addresses, and start them D apart
 //
 // After "wipe", a machine starts with its usual flags. If it refuses to, "settle" gives it --join and the current token.
+//
+// # Machines with sizes
+//
+// With "sizes=1024,768" in the first line, the indexers get these disk quotas in turn, in KiB. An indexer freezes when its content has
+// used up the quota, which takes about 23,000 entries for 1024 KiB, and "settle" does not unfreeze it. "bandwidth=N" limits each
+// connection between indexers to N KiB per second. With "slow", a first sync stores the newest advertisements before it has read the chain.
+//
+//	add [SIZE [Z]]         add an empty indexer or machine of signpost serve, with the next unused name
+//	grow                   add machines whenever health asks for them, until the pool has settled (property 9)
+//	replace I WAY          replace I with one machine of its size and zone, settle, and check properties 10 and 11
+//	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too
+//
+// WAY is "lost" (destroy I, add a machine, remove I), "wiped", "drained" (add a machine, drain and remove I) or "drained-first" (request
+// the drain a minute before adding the machine). With zones, "grow" adds each machine to the zone with the least room.
+//
+// The scripts in testdata/growth need -script 'testdata/growth/*.txt'. Use -recover 10m to end a failing script sooner.
 //
 // # Scenarios
 //

@@ -86,7 +86,10 @@ func playSeeds(t *testing.T, b bounds, historyOf func(seed uint64, focus *regexp
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := historyOf(seed, focus).withVariedContexts()
+			s := historyOf(seed, focus)
+			if !s.shape.hasCapacity() { // growth histories extend and reuse contexts themselves
+				s = s.withVariedContexts()
+			}
 			w := s.play(t)
 			defer func() { counts.add(w, t.Failed()) }()
 			for _, v := range w.violations {

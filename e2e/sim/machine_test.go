@@ -65,6 +65,9 @@ type machine struct {
 	key  crypto.PrivKey
 	id   peer.ID
 
+	sizeKiB    int    // its disk quota, or 0
+	chosenZone string // overrides the zone that follows from its name
+
 	// These hooks can change the configuration at each start.
 	configureIndexer  func(*indexer.Config)
 	configureAssigner func(*assigner.Config)
@@ -154,6 +157,7 @@ func (w *world) machine(name string) *machine {
 	subnet := map[byte]byte{indexerKind: 0, assignerKind: 1, frontendKind: 2, serveKind: 4}[name[0]]
 	m := &machine{w: w, name: name, addr: netip.AddrFrom4([4]byte{127, 1, subnet, byte(n)})}
 	m.key, m.id = w.identity(name)
+	w.equip(m, int(n))
 	w.locked(func() { w.machines = append(w.machines, m) })
 	w.observe(m)
 	return m
@@ -315,9 +319,10 @@ const restoredMarker = "restored"
 // indexerConfig returns the settings that a separate indexer and signpost serve have in common.
 func (m *machine) indexerConfig(p *process, log *slog.Logger) indexer.Config {
 	return indexer.Config{
-		DataDir:     p.disk.Dir,
-		Zone:        m.zone(),
-		StoreMemory: 16 << 20,
+		DataDir:        p.disk.Dir,
+		Zone:           m.zone(),
+		StoreMemory:    16 << 20,
+		DiskQuotaBytes: int64(m.sizeKiB) << 10,
 		// Allow enough CPUs that a flush never has to wait for one. If it waited while a writer holds a mutex, the virtual clock would
 		// stop.
 		Processors: 64,

@@ -32,6 +32,9 @@ const (
 	plannedIsInvisible
 	blockedIsHidden
 	verdictIsTrue
+	spaceIsCapacity
+	oneReplacesOne
+	copiesFit
 )
 
 // ad is an advertisement.
@@ -97,6 +100,8 @@ type violation struct {
 	at    time.Duration
 	step  int
 	known knownLimit // the known limit that explains the violation, or empty for a new bug
+	// indexers describes the indexers at that time, for the first new bug in a pool whose machines have sizes.
+	indexers string
 }
 
 func (v violation) String() string {
@@ -110,6 +115,9 @@ func (v violation) String() string {
 	text += " " + strings.ReplaceAll(v.text, "\n", " ")
 	if v.known != "" {
 		text += " (known limit " + string(v.known) + ")"
+	}
+	if v.indexers != "" {
+		text += "\n" + v.indexers
 	}
 	return text
 }
@@ -125,6 +133,10 @@ func (w *world) report(v violation) {
 	}
 	isExpected := v.property == indexedIsFound && v.record.excused
 	if !isExpected && !slices.ContainsFunc(w.violations, v.sameKind) {
+		isNewBug := func(v violation) bool { return v.known == "" }
+		if w.shape.hasCapacity() && isNewBug(v) && !slices.ContainsFunc(w.violations, isNewBug) {
+			v.indexers = w.describeIndexers()
+		}
 		w.violations = append(w.violations, v)
 		w.log.printf("!!!", "%v", v)
 		w.logCoverage()

@@ -218,7 +218,7 @@ func (p *publisher) advertise(r *record, multihashes int) *record {
 	for n := range multihashes {
 		r.multihashes = append(r.multihashes, digest(fmt.Sprint(r.name, " ", n)))
 	}
-	for part := range slices.Chunk(r.multihashes, (multihashes+1)/2) {
+	for _, part := range p.entryChunks(r.multihashes) {
 		block, err := (&schema.EntryChunk{Entries: part, Next: r.entries}).Encode(schema.DagCBOR)
 		p.w.must(err)
 		r.entries = p.blocks.Put(block, schema.DagCBOR)
@@ -226,6 +226,15 @@ func (p *publisher) advertise(r *record, multihashes int) *record {
 	r.added = p.push(r, schema.Advertisement{Entries: r.entries, Metadata: r.metadata})
 	p.w.locked(func() { p.w.records = append(p.w.records, r) })
 	return r
+}
+
+// entryChunks divides the multihashes of an advertisement into chunks, starting with the one that is ingested last. An indexer with a
+// quota can freeze within a large chunk. The first multihash then gets its own chunk, because the model uses it to find complete records.
+func (p *publisher) entryChunks(all []multihash.Multihash) [][]multihash.Multihash {
+	if p.w.shape.hasCapacity() && len(all) > 3 {
+		return slices.AppendSeq([][]multihash.Multihash{all[:1]}, slices.Chunk(all[1:], len(all)/2))
+	}
+	return slices.Collect(slices.Chunk(all, (len(all)+1)/2))
 }
 
 // stream publishes a context at the given interval, until the pool is healed or the publisher stops.

@@ -46,7 +46,8 @@ func (w *world) heal() {
 	})
 }
 
-// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones.
+// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones. Machines with sizes
+// stay frozen.
 func (w *world) undoRestrictions() {
 	primary := w.primary().operator()
 	for _, m := range w.machines {
@@ -59,7 +60,7 @@ func (w *world) undoRestrictions() {
 		if m.cloneOf != nil {
 			m.replaceDisk(nil)
 			w.locked(func() { m.member = false })
-		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen {
+		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen && !w.shape.hasCapacity() {
 			w.logResult(primary.Unfreeze(w.ctx, m.url(adminPort), assigner.Wish{}))
 		}
 	}
@@ -202,6 +203,9 @@ func (w *world) defects() (defects []violation) {
 	}
 	if detail := w.underReplicated(); detail != "" {
 		defects = append(defects, violation{property: recovers, text: "health reports " + detail})
+	}
+	if w.shape.hasCapacity() && len(defects) == 0 {
+		defects = w.capacityDefects()
 	}
 	return defects
 }

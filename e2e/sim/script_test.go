@@ -31,6 +31,10 @@ type shape struct {
 	uncached bool
 	// overlapping says that faults may overlap. Lookups may then fail, and the pool may need the command that its health names.
 	overlapping bool
+	// sizesKiB has the disk quotas that the indexers get in turn. If it is empty, content never fills a disk.
+	sizesKiB []int
+	// bandwidthKiB limits each connection between two indexers that have sizes, in KiB per second. 0 means no limit.
+	bandwidthKiB int
 }
 
 // parseShape parses words such as "indexers=3".
@@ -38,7 +42,7 @@ func parseShape(words []string) (shape, error) {
 	s := shape{indexers: 3, replicas: 2, assigners: 1, frontends: 2}
 	counts := map[string]*int{
 		"indexers": &s.indexers, "replicas": &s.replicas, "assigners": &s.assigners, "frontends": &s.frontends, "zones": &s.zones,
-		"serve": &s.serve,
+		"serve": &s.serve, "bandwidth": &s.bandwidthKiB,
 	}
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
@@ -56,6 +60,10 @@ func parseShape(words []string) (shape, error) {
 			s.sameSettings = true
 		case word == "pool-file":
 			s.poolFile = true
+		case name == "sizes":
+			if s.sizesKiB, err = parseSizes(value); err != nil {
+				return s, err
+			}
 		case err == nil && name == "seed":
 			s.seed = n
 		case err == nil && counts[name] != nil:
@@ -103,6 +111,12 @@ func (s script) String() string {
 	}
 	if s.shape.zones > 0 {
 		pool += fmt.Sprint(" zones=", s.shape.zones)
+	}
+	if s.shape.hasCapacity() {
+		pool += " sizes=" + formatSizes(s.shape.sizesKiB)
+	}
+	if s.shape.bandwidthKiB > 0 {
+		pool += fmt.Sprint(" bandwidth=", s.shape.bandwidthKiB)
 	}
 	if s.shape.sameSettings {
 		pool += " same-settings"

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -68,8 +69,16 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		w.restorePool(w.duration(subject))
 	case verb == "serving":
 		w.checkServing()
+	case verb == "grow":
+		w.grow()
+	case verb == "add":
+		w.addMachine(w.number(cmp.Or(subject, "0")), args[0])
+	case verb == "usage":
+		w.locked(func() { w.log.printf("", "the indexers are:\n%s", w.describeIndexers()) })
 	case subject == "":
 		return false
+	case verb == "replace":
+		return w.replace(w.existing(subject), args[0])
 	case subject == "all":
 		for _, m := range w.members() {
 			if !w.dispatch(verb, m.name, args) {
@@ -132,17 +141,17 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 	switch verb {
 	case "publish":
 		for range w.number(args[0]) {
-			p.add(3)
+			p.add(w.number(cmp.Or(args[1], "3")))
 		}
 		p.announce()
 	case "extend":
 		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
-			p.addToContextOf(r)
+			p.addToContextOf(r, w.number(cmp.Or(args[1], "3")))
 			p.announce()
 		}
 	case "reuse":
 		if r := fromEnd(p.reusable(), w.number(args[0])); r != nil {
-			p.addToContextOf(r)
+			p.addToContextOf(r, 3)
 			p.announce()
 		}
 	case "share":
@@ -181,6 +190,9 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 		delay := w.duration(args[0])
 		w.locked(func() { p.delay = delay })
 	case "lose-ad":
+		if args[0] == "first" {
+			args[0] = fmt.Sprint(len(p.chain) - 1)
+		}
 		if a := fromEnd(p.chain, w.number(args[0])); a != nil {
 			p.restrict(a.cid, w.existing(args[1]))
 		}

@@ -98,6 +98,9 @@ func simulate(t *testing.T, s shape, body func(w *world)) *world {
 				ticks.Add(1)
 			}
 		})
+		if s.hasCapacity() {
+			w.tasks.Go(w.watchCopies)
+		}
 		w.startPool()
 		body(w)
 	})

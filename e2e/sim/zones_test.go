@@ -14,6 +14,9 @@ func (m *machine) zone() string {
 	if m.w.shape.zones == 0 {
 		return ""
 	}
+	if m.chosenZone != "" {
+		return m.chosenZone
+	}
 	n, _ := strconv.Atoi(m.name[1:]) // cannot fail, because world.machine has validated the name
 	return fmt.Sprint("z", (n-1)%m.w.shape.zones+1)
 }
