@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -64,8 +67,8 @@ type Cache struct {
 	chains   map[peer.ID]*chain
 	tails    map[peer.ID]*tail
 	bytes    int64         // on disk
-	version  uint64        // increases with each flush
-	changed  chan struct{} // closed and replaced when version increases
+	changes  changelog.Log // the publishers that have had new records, even if those were dropped
+	changed  chan struct{} // closed and replaced when changes grows
 	nextFile uint64
 
 	// Only Run uses these fields.
@@ -80,6 +83,8 @@ type queue struct {
 	data   []byte
 	spans  []span
 	forget []peer.ID
+	// active has the publishers of the spans, and those of the records that were dropped.
+	active map[peer.ID]bool
 }
 
 // span locates one record in queue.data.
@@ -100,7 +105,6 @@ func Open(dir string, pool Pool, log *slog.Logger, reg prometheus.Registerer) *C
 		urgent:      make(chan struct{}, 1),
 		chains:      make(map[peer.ID]*chain),
 		tails:       make(map[peer.ID]*tail),
-		version:     1,
 		writeBudget: rate.NewLimiter(rate.Limit(writeBytesPerHour/time.Hour.Seconds()), MaxBytes),
 		changed:     make(chan struct{}),
 		dropped: prometheus.NewCounter(prometheus.CounterOpts{
@@ -135,8 +139,8 @@ func (c *Cache) SetLimit(bytes int64) {
 	}
 }
 
-// accepts reports whether the cache keeps new records.
-func (c *Cache) accepts() bool { return c != nil && !c.disabled && !c.pool.Alone() }
+// accepts reports whether another member may be interested in new records.
+func (c *Cache) accepts() bool { return c != nil && !c.pool.Alone() }
 
 // AddBlock adds an advertisement or a block of entries. It copies the block.
 func (c *Cache) AddBlock(publisher peer.ID, id cid.Cid, block []byte) {
@@ -163,12 +167,20 @@ func (c *Cache) AddOutcome(publisher peer.ID, ad cid.Cid, applied bool) {
 }
 
 func (c *Cache) add(publisher peer.ID, k kind, id cid.Cid, data []byte) {
-	if !c.accepts() || id.ByteLen() > maxCIDBytes || len(data) > schema.MaxBlockBytes {
+	if !c.accepts() {
 		return
 	}
 	c.queueMu.Lock()
 	defer c.queueMu.Unlock()
 	q := &c.queue
+	if q.active == nil {
+		q.active = make(map[peer.ID]bool)
+		wait.Wake(c.queued)
+	}
+	q.active[publisher] = true
+	if c.disabled || id.ByteLen() > maxCIDBytes || len(data) > schema.MaxBlockBytes {
+		return
+	}
 	from := len(q.data)
 	if int64(from+len(data)) > min(maxQueueBytes, c.limit.Load()/2) {
 		c.dropped.Add(float64(len(data)))
@@ -176,9 +188,6 @@ func (c *Cache) add(publisher peer.ID, k kind, id cid.Cid, data []byte) {
 	}
 	q.data = appendRecord(q.data, k, id, data)
 	q.spans = append(q.spans, span{publisher, k, from, len(q.data)})
-	if from == 0 {
-		wait.Wake(c.queued)
-	}
 	if int64(len(q.data)) >= min(flushBytes, c.limit.Load()/8) {
 		wait.Wake(c.urgent)
 	}
@@ -255,36 +264,27 @@ func (c *Cache) flush() {
 	}
 	c.trimMemory(now)
 	c.evict(0)
-	if len(byPublisher) > 0 {
-		c.publish(byPublisher)
+	if len(q.active) > 0 {
+		c.publish(slices.Collect(maps.Keys(q.active)))
 	}
 }
 
-// publish tells the callers of Changes which publishers have new records.
-func (c *Cache) publish(added map[peer.ID][]span) {
+// publish tells the callers of Changes which publishers have had new records.
+func (c *Cache) publish(publishers []peer.ID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.version++
-	for publisher := range added {
-		c.tails[publisher].version = c.version
-	}
+	c.changes.Note(publishers...)
 	close(c.changed)
 	c.changed = make(chan struct{})
 }
 
-// Changes returns the publishers that have got records since the cache had the given version, up to ten minutes ago. It also returns
-// the current version, and a channel that is closed at the next change. Versions are comparable only within one Cache value.
-func (c *Cache) Changes(since uint64) (publishers []peer.ID, version uint64, changed <-chan struct{}) {
+// Changes returns the publishers for which records have been added since the given position, and a channel that is closed at the next
+// change. It includes the records that the cache has dropped or evicted, because a replica that has missed an announce learns from these
+// changes that it is behind. Positions are comparable only within one Cache value.
+func (c *Cache) Changes(since changelog.Position) (changes changelog.Changes, changed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if since != c.version {
-		for publisher, t := range c.tails {
-			if t.version > since {
-				publishers = append(publishers, publisher)
-			}
-		}
-	}
-	return publishers, c.version, c.changed
+	return c.changes.Since(since), c.changed
 }
 
 func (c *Cache) path(publisher peer.ID, number uint64) string {

@@ -144,3 +144,23 @@ func TestCacheDeletesOnlyOwnFiles(t *testing.T) {
 		}
 	})
 }
+
+func TestChangesIncludeDroppedRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := start(t, t.TempDir())
+		c.SetLimit(0) // as on a disk that is nearly full
+		before, changed := c.Changes(0)
+		block := add(c, small, "a", 100)
+		if has(t, c, small, block) {
+			t.Fatal("the cache has kept a block that exceeds its limit")
+		}
+		select {
+		case <-changed:
+		default:
+			t.Error("the cache has not signaled the change")
+		}
+		if changes, _ := c.Changes(before.Next); !slices.Equal(changes.Publishers, []peer.ID{small}) {
+			t.Errorf("got the changes %v, want only %v", changes.Publishers, small)
+		}
+	})
+}

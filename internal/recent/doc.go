@@ -1,8 +1,8 @@
 // Package recent keeps the blocks that an indexer has recently fetched from publishers. When a publisher fails, the other
 // members of the pool fetch from this cache what they have missed.
 //
-// A [Cache] promises nothing. It drops blocks when the disk is slow, evicts them when it is full, and never syncs. Readers
-// check every block against its CID, so a lost or damaged record costs only that block.
+// A [Cache] does not promise to keep anything. It drops blocks when the disk is slow, evicts them when it is full, and never syncs. Readers
+// check every block against its CID, so a lost or damaged record costs only that block. [Cache.Changes] is reliable nevertheless.
 //
 // # What is written
 //

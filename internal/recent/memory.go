@@ -26,9 +26,7 @@ const (
 
 // tail holds the records of one publisher that are only in memory. They are newer than those in its files.
 type tail struct {
-	// Cache.mu protects these two fields.
-	segments []segment // oldest first
-	version  uint64    // Cache.version at the last record
+	segments []segment // oldest first; protected by Cache.mu
 
 	bytes int64
 	// head is the last record of kindHead. It is repeated in each new segment, so that a long sync does not evict its own head.

@@ -43,8 +43,8 @@ func TestDemandDecidesWhenBlocksAreWritten(t *testing.T) {
 				dir, started := t.TempDir(), time.Now()
 				c, _ := startWithDemand(t, dir, test.demand)
 				block := add(c, small, "a", 100)
-				if changed, _, _ := c.Changes(1); len(changed) != 1 {
-					t.Errorf("got the changes %v, want one", changed)
+				if changes, _ := c.Changes(1); len(changes.Publishers) != 1 {
+					t.Errorf("got the changes %v, want one", changes)
 				}
 				for _, age := range []time.Duration{time.Second, 9 * time.Second, 12 * time.Second, 9 * time.Minute, time.Hour} {
 					time.Sleep(age - time.Since(started))

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/recent"
 )
 
@@ -75,7 +76,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(longPoll + requestTimeout))
 	w.Header().Set("Content-Type", "application/json")
-	publishers, version, changed := h.Cache.Changes(since)
+	fetched, changed := h.Cache.Changes(changelog.Position(since))
 	failed, failedChanged := h.failed.get()
 	hasNewFailures := func() bool {
 		known := r.FormValue("failures")
@@ -86,7 +87,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 			m.noteWatching()
 		}
 	}
-	if r.FormValue("process") == response.Process && version == since && !hasNewFailures() {
+	if r.FormValue("process") == response.Process && uint64(fetched.Next) == since && !hasNewFailures() {
 		_ = control.Flush() // an error also cancels the request
 		stopping := h.Stopping
 		if response.Stopping {
@@ -96,7 +97,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		case <-stopping:
 			response = h.emptyChanges()
 		case <-changed:
-			publishers, version, _ = h.Cache.Changes(since)
+			fetched, _ = h.Cache.Changes(changelog.Position(since))
 		case <-failedChanged:
 			failed, _ = h.failed.get()
 		case <-time.After(longPoll):
@@ -104,14 +105,15 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		case <-r.Context().Done():
 		}
 	}
-	if r.FormValue("process") != response.Process {
+	publishers := fetched.Publishers
+	if fetched.All || r.FormValue("process") != response.Process {
 		// Chains without recent blocks can differ too. The client then asks their publishers, and merges if that fails.
 		publishers = nil
 		for _, a := range h.Store.Assignments() {
 			publishers = append(publishers, a.Publisher)
 		}
 	}
-	response.Version = version
+	response.Version = uint64(fetched.Next)
 	if hasNewFailures() {
 		response.Failures = &failed
 	}
