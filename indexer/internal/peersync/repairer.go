@@ -108,10 +108,14 @@ type comparison struct {
 	theirs    progress
 	ours      state
 	notBefore time.Time
-	// unknown is an advertisement that the member reported at unknownSince, and that this indexer had not seen.
-	unknown      cid.Cid
-	unknownSince time.Time
-	synced       bool // the publisher was asked for it
+	awaited   awaitedAd // independent of the repairs
+}
+
+// awaitedAd is an advertisement that another member has reported, and that this indexer may not have heard of.
+type awaitedAd struct {
+	ad     cid.Cid
+	since  time.Time // when it was first reported
+	synced bool      // the publisher was asked for it
 }
 
 type result struct {
@@ -216,12 +220,13 @@ func (r *Repairer) compareAll() (due []result) {
 			if theirs.stopping && !last.theirs.stopping {
 				last.notBefore = time.Time{}
 			}
-			switch {
-			case ours.mark == theirs.newest && ours.rejected == 0 && ours.revisit == 0:
+			if ours.mark == theirs.newest && ours.rejected == 0 && ours.revisit == 0 {
 				continue // the usual case needs no entry
-			case !ours.failing && ours.rejected == 0 && !theirs.stopping:
-				last = r.awaitAnnounce(publisher, theirs.newest, last)
-			case (last.theirs != theirs || last.ours != ours) && !time.Now().Before(last.notBefore):
+			}
+			last.awaited = r.awaitAnnounce(publisher, theirs.newest, last.awaited)
+			mayNeedRepair := ours.failing || ours.rejected > 0 || theirs.stopping
+			changed := last.theirs != theirs || last.ours != ours
+			if mayNeedRepair && changed && !time.Now().Before(last.notBefore) {
 				due = append(due, result{p, comparison{theirs: theirs, ours: ours}})
 			}
 			r.compared[p] = last
@@ -256,21 +261,21 @@ func (r *Repairer) stateOf(publisher peer.ID) state {
 
 // awaitAnnounce starts a sync if another member has known an advertisement for a while, and this indexer has not heard of it.
 // If the publisher has died in the meantime, the sync fails, and that starts a repair.
-func (r *Repairer) awaitAnnounce(publisher peer.ID, newest cid.Cid, c comparison) comparison {
+func (r *Repairer) awaitAnnounce(publisher peer.ID, newest cid.Cid, a awaitedAd) awaitedAd {
 	isKnown := func(ad cid.Cid) bool {
 		known, err := r.cfg.Store.InChain(publisher, ad)
 		return known || err != nil
 	}
 	switch {
-	case c.unknown.Defined() && !c.synced && !isKnown(c.unknown):
-		if time.Since(c.unknownSince) >= announceWithin {
+	case a.ad.Defined() && !a.synced && !isKnown(a.ad):
+		if time.Since(a.since) >= announceWithin {
 			r.cfg.Liveness.Sync(peer.AddrInfo{ID: publisher})
-			c.synced = true
+			a.synced = true
 		}
-	case c.unknown != newest:
-		c.unknown, c.unknownSince, c.synced = newest, time.Now(), false
+	case a.ad != newest:
+		a = awaitedAd{ad: newest, since: time.Now()}
 	}
-	return c
+	return a
 }
 
 // repairAll starts the repairs that are due. It returns when the last one has started.
@@ -294,6 +299,7 @@ func (r *Repairer) repairAll(ctx context.Context, due []result) {
 
 func (r *Repairer) finish(done result) {
 	delete(r.running, done.publisher)
+	done.awaited = r.compared[done.pair].awaited
 	r.compared[done.pair] = done.comparison
 }
 
