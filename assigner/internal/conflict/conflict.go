@@ -53,6 +53,13 @@ func (r replica) progress() progress {
 	return progress{role: r.Role, mark: r.Mark, above: r.Above, pending: r.Pending, gaps: r.Gaps, unsure: r.Unsure}
 }
 
+// equals reports whether two replicas are known to have got equally far. Equal reports do not show that if their counts are only upper
+// bounds.
+func (r replica) equals(other replica) bool {
+	isUncounted := r.Unsure && r.Above > 0
+	return r.progress() == other.progress() && !isUncounted
+}
+
 func (r replica) isOwner() bool    { return r.Role == admin.RoleOwner }
 func (r replica) isDraining() bool { return r.member.State == pool.StateDraining }
 
@@ -84,7 +91,7 @@ func differing(replicas []replica, wanted int) []replica {
 	if !unavailable || len(replicas) < 2 || len(owners) == 0 || slices.ContainsFunc(replicas, replica.hasOtherRemedy) {
 		return nil
 	}
-	differs := func(r replica) bool { return r.progress() != owners[0].progress() || r.Unsure && r.Above > 0 }
+	differs := func(r replica) bool { return !r.equals(owners[0]) }
 	if slices.ContainsFunc(owners[1:], differs) {
 		return slices.Clone(replicas) // a new owner continues from a holder, if there is one, instead of copying the owner that is ahead
 	}
@@ -123,7 +130,7 @@ func (r replica) hasOnlyReplicaBeyondRanges(replicas []replica) bool {
 func choose(replicas []replica, wanted int, lastDiscard time.Time) (replica, bool) {
 	candidates := slices.DeleteFunc(differing(replicas, wanted), func(r replica) bool {
 		isRebuiltTwin := func(other replica) bool {
-			return !lastDiscard.IsZero() && other.isOwner() && other.Since.After(lastDiscard) && other.progress() == r.progress()
+			return !lastDiscard.IsZero() && other.isOwner() && other.Since.After(lastDiscard) && other.equals(r)
 		}
 		return slices.ContainsFunc(replicas, isRebuiltTwin) || r.checkDiscard(replicas) != nil
 	})

@@ -45,6 +45,7 @@ func tookOver(_ *pool.Seen, r *admin.PublisherRole) { r.Ranges[0].From = "2" }
 func imported(_ *pool.Seen, r *admin.PublisherRole) { r.OffChain = true }
 func rebuilt(_ *pool.Seen, r *admin.PublisherRole)  { r.Since = start.Add(time.Second) }
 func closed(_ *pool.Seen, r *admin.PublisherRole)   { r.Role, r.Ranges[0].To = admin.RoleHolder, "2" }
+func skipped(_ *pool.Seen, r *admin.PublisherRole)  { r.Unsure, r.Above = true, 3 }
 
 func twoReplicas(peer.ID) int { return 2 }
 
@@ -60,6 +61,7 @@ func TestWatchChoosesAReplica(t *testing.T) {
 		"a drain lacks a target": {[]pool.Seen{owner("a", 5), owner("c", 5, closed, draining)}, ""},
 		"a rebuild did not help": {[]pool.Seen{owner("a", 5), owner("b", 4, rebuilt), owner("c", 4)}, "a"},
 		"a rebuild got nothing":  {[]pool.Seen{owner("a", 5), owner("b", 0, rebuilt, empty)}, ""},
+		"a holder has resumed":   {[]pool.Seen{owner("a", 5, skipped), owner("b", 5, skipped, rebuilt)}, "a"},
 		"the publisher works":    {[]pool.Seen{owner("a", 5, fetching), owner("b", 4, fetching)}, ""},
 		"an indexer is down":     {[]pool.Seen{owner("a", 5), owner("b", 4, down)}, ""},
 		"an owner is frozen":     {[]pool.Seen{owner("a", 5), owner("b", 4, frozen)}, ""},
