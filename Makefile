@@ -47,7 +47,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal growth rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -252,6 +252,9 @@ rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a mach
 	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
 	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./rehearsal
 	bin/bench/rehearsal $(FLAGS)
+
+growth: ## ingest 1e8 entries on machines that each hold a third of them, then replace two; FLAGS='-entries 1e7' sets the size
+	@$(MAKE) rehearsal FLAGS='-growth -entries 1e8 -dir bin/growth $(FLAGS)'
 
 # build-older builds bin/signpost-older from the commit in its argument.
 define build-older

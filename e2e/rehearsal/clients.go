@@ -59,7 +59,7 @@ func newClients(w *mix.Workload, publishers *rig.Publishers, published int) *cli
 }
 
 // start starts the clients, which run until ctx is done.
-func (c *clients) start(ctx context.Context) {
+func (c *clients) start(ctx context.Context, adsPerSecond int) {
 	c.repeat(ctx, lookupsPerSecond, func(rnd *rand.Rand) {
 		key, filter := c.workload.NextLookup(rnd), mix.AnyProtocol
 		if rnd.Float64() < rig.RoutingShare {
@@ -70,8 +70,7 @@ func (c *clients) start(ctx context.Context) {
 			c.note(func(s *sample) { s.Lookups = append(s.Lookups, latency) })
 		})
 	})
-	c.repeat(ctx, emptyPerSecond, func(*rand.Rand) { c.running.Go(func() { c.callEmpty(ctx) }) })
-	c.repeat(ctx, liveAdsPerSecond, func(*rand.Rand) {
+	c.repeat(ctx, adsPerSecond, func(*rand.Rand) {
 		if n := int(c.published.Load()); n < len(c.workload.Ads) {
 			c.published.Add(1)
 			publisher := c.publishers.Publish(n)
@@ -88,6 +87,11 @@ func (c *clients) start(ctx context.Context) {
 			}
 		}
 	})
+}
+
+// startCallingEmpty starts the client of the empty handler, which runs until ctx is done.
+func (c *clients) startCallingEmpty(ctx context.Context) {
+	c.repeat(ctx, emptyPerSecond, func(*rand.Rand) { c.running.Go(func() { c.callEmpty(ctx) }) })
 }
 
 // repeat calls f at a fixed rate, in one goroutine.

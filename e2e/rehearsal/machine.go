@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -20,11 +21,12 @@ import (
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
-// machine is a process of signpost serve. Each has its own loopback address, and fixed ports, so that a rehearsal can continue.
+// machine is a process of signpost serve. Each has its own loopback address.
 type machine struct {
 	*rig.Daemon
 	number  int
 	dir     string
+	addrs   addresses
 	url     string // of the public port
 	checker *rig.Checker
 	// ready is whether a load balancer would use the machine.
@@ -33,7 +35,28 @@ type machine struct {
 	totals    sample // since the start of the process
 }
 
+// addresses are the addresses at which a machine listens.
+type addresses struct{ public, pool, metrics string }
+
 func machineAddr(number, port int) string { return fmt.Sprintf("127.2.0.%d:%d", number, port) }
+
+// fixedAddresses returns the addresses of a machine in a rehearsal, which must be the same when that continues.
+func fixedAddresses(number int) addresses {
+	return addresses{machineAddr(number, publicPort), machineAddr(number, poolPort), machineAddr(number, metricsPort)}
+}
+
+// freeAddresses returns addresses for a machine whose ports are not in use.
+func freeAddresses(number int) (a addresses, _ error) {
+	for _, addr := range []*string{&a.public, &a.pool, &a.metrics} {
+		listener, err := net.Listen("tcp", machineAddr(number, 0))
+		if err != nil {
+			return a, err
+		}
+		defer listener.Close() // only at the end, so that the ports differ
+		*addr = listener.Addr().String()
+	}
+	return a, nil
+}
 
 func machineDir(opts options, number int) string {
 	return filepath.Join(opts.dir, fmt.Sprintf("machine-%d", number))
@@ -45,19 +68,20 @@ const (
 	metricsPort = 13003
 )
 
-// startMachine starts a machine with the default settings, except for its addresses.
-func startMachine(opts options, number int, w *mix.Workload) (_ *machine, err error) {
-	m := &machine{number: number, dir: machineDir(opts, number), url: "http://" + machineAddr(number, publicPort)}
+// startMachine starts a machine with the default settings, except for its addresses and the given flags.
+func startMachine(opts options, number int, addrs addresses, w *mix.Workload, flags ...string) (_ *machine, err error) {
+	m := &machine{number: number, dir: machineDir(opts, number), addrs: addrs, url: "http://" + addrs.public}
 	m.checker = rig.NewChecker(w, m.url)
 	args := []string{
-		"serve", "--data", m.dir, "--listen", machineAddr(number, publicPort), "--listen-pool", machineAddr(number, poolPort),
-		"--listen-metrics", machineAddr(number, metricsPort), "--allow-private", "--follow", "http://" + followedAddr,
+		"serve", "--data", m.dir, "--listen", addrs.public, "--listen-pool", addrs.pool, "--listen-metrics", addrs.metrics, "--allow-private",
 	}
-	if joined, _ := membership.HasPeers(m.dir); number > 1 && !joined {
-		args = append(args, "--join", machineAddr(1, poolPort), "--token-file", filepath.Join(machineDir(opts, 1), membership.TokenFile))
-	}
-	m.Daemon, err = rig.StartDaemon(filepath.Base(m.dir), rig.Command(opts.dir, opts.binary, args...), m.dir+".log")
+	m.Daemon, err = rig.StartDaemon(filepath.Base(m.dir), rig.Command(opts.dir, opts.binary, append(args, flags...)...), m.dir+".log")
 	return m, err
+}
+
+// joinFlags returns the flags with which a new machine joins the member with the given pool address and data directory.
+func joinFlags(poolAddr, dir string) []string {
+	return []string{"--join", poolAddr, "--token-file", filepath.Join(dir, membership.TokenFile)}
 }
 
 // awaitListening waits until the machine responds. It may not be ready yet.
@@ -65,6 +89,13 @@ func (m *machine) awaitListening(ctx context.Context) error {
 	return rig.Poll(ctx, rig.Patience, "the start of "+m.url, func() (bool, error) {
 		_, _, err := rig.Get(ctx, m.url+"/health", "")
 		return err == nil, m.Alive()
+	})
+}
+
+func (m *machine) awaitReady(ctx context.Context) error {
+	return rig.Poll(ctx, rig.Patience, m.url+" to be ready", func() (bool, error) {
+		m.checkReady(ctx)
+		return m.ready.Load(), m.Alive()
 	})
 }
 
@@ -97,7 +128,7 @@ func (lines metrics) isPrimary() bool {
 
 // measure adds what the machine has used since the last call to s, and returns the machine's metrics.
 func (m *machine) measure(ctx context.Context, s *sample) (metrics, error) {
-	_, body, getErr := rig.Get(ctx, "http://"+machineAddr(m.number, metricsPort)+"/metrics", "")
+	_, body, getErr := rig.Get(ctx, "http://"+m.addrs.metrics+"/metrics", "")
 	cpu, cpuErr := m.CPU()
 	written, writtenErr := m.Written()
 	memory, memoryErr := m.Memory()
@@ -108,6 +139,8 @@ func (m *machine) measure(ctx context.Context, s *sample) (metrics, error) {
 	}
 	lines := metrics(strings.Split(string(body), "\n"))
 	totals := sample{CPU: cpu, Written: written, Ingested: int64(lines.sum("signpost_ingest_multihashes_total"))}
+	totals.Stored = int64(lines.sum("signpost_store_puts_total"))
+	s.Stored += totals.Stored - m.totals.Stored
 	s.CPU += totals.CPU - m.totals.CPU
 	s.Written += totals.Written - m.totals.Written
 	s.Ingested += totals.Ingested - m.totals.Ingested

@@ -5,6 +5,8 @@
 // rehearsal, that one continues. To repeat a phase with another binary, stop before it with -until, and copy the directory.
 //
 // The exit code is 1 if an answer was wrong, or a phase did not finish. Run it with "make rehearsal".
+//
+// With -growth, it instead runs the job in growth.go, in which the index outgrows its machines. Run that with "make growth".
 package main
 
 import (
@@ -27,8 +29,11 @@ type options struct {
 	binary, dir, until string
 	entries            float64
 	walk, timeout      time.Duration
-	profile            bool
+	profile, growth    bool
 }
+
+// longestWalk returns the value of -walk for the size of the backlog.
+func (o options) longestWalk() time.Duration { return time.Duration(float64(o.walk) * o.entries / 1e9) }
 
 func main() {
 	if os.Getenv(emptyServerEnv) != "" {
@@ -43,9 +48,14 @@ func main() {
 		"serve the old advertisements of long chains faster, so that no walk waits longer than this `time` per 10^9 entries; 0 for no limit")
 	flag.DurationVar(&opts.timeout, "timeout", 4*time.Hour, "the longest `time` for one phase")
 	flag.BoolVar(&opts.profile, "profile", false, "save CPU and heap profiles of each machine in the directory")
+	flag.BoolVar(&opts.growth, "growth", false, "use machines that each hold a third of a replica, add them as health asks, and replace two")
 	flag.Parse()
-	if flag.NArg() > 0 || opts.entries < 1e7 || opts.until != "" && !slices.Contains(phaseNames(), opts.until) {
-		log.Fatalf("want no arguments, at least 1e7 for -entries, and one of %v for -until", phaseNames())
+	job, minEntries := run, 1e7
+	if opts.growth {
+		job, minEntries = runGrowth, 1e6
+	}
+	if flag.NArg() > 0 || opts.entries < minEntries || opts.until != "" && !slices.Contains(phaseNames(), opts.until) {
+		log.Fatalf("want no arguments, at least %g for -entries, and one of %v for -until", minEntries, phaseNames())
 	}
 
 	// The clients must not wait for the publishers' goroutines, or for frequent collections of the large model.
@@ -53,7 +63,7 @@ func main() {
 	debug.SetGCPercent(300)
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, opts)
+	err := job(ctx, opts)
 	stop()
 	if err != nil {
 		log.Fatal(err)

@@ -22,9 +22,7 @@ const (
 )
 
 var phases = []phase{
-	{phaseSync, []int{1}, func(pool metrics, _ []sample) bool {
-		return pool.sum("signpost_follow_initial_sync_ratio") == 1 && pool.sum("signpost_follow_publishers", `"caught_up"`) > 0
-	}},
+	{phaseSync, []int{1}, func(pool metrics, _ []sample) bool { return hasFinishedSync(pool) }},
 	{"compact", []int{1}, hasStoppedWriting},
 	{phaseRest, []int{1}, lasts(time.Minute)},
 	{phaseJoin, []int{1, 2}, isReplicatedOn(2)},
@@ -41,6 +39,11 @@ func phaseNames() (names []string) {
 		names = append(names, p.name)
 	}
 	return names
+}
+
+// hasFinishedSync reports whether the pool has caught up with the followed index.
+func hasFinishedSync(pool metrics) bool {
+	return pool.sum("signpost_follow_initial_sync_ratio") == 1 && pool.sum("signpost_follow_publishers", `"caught_up"`) > 0
 }
 
 func lasts(d time.Duration) func(metrics, []sample) bool {

@@ -23,6 +23,7 @@ type sample struct {
 	// These are sums over all machines, for the interval.
 	CPU                           time.Duration
 	Ingested, Written, Downloaded int64
+	Stored                        int64 // entries from publishers and from other machines
 	// These are the values of the machine with the largest one. Memory and Disk are from the end of the interval.
 	Memory, PeakMemory, Disk int64
 
@@ -41,6 +42,7 @@ func merge(samples []sample) (sum sample) {
 		sum.Elapsed += s.Elapsed
 		sum.CPU += s.CPU
 		sum.Ingested += s.Ingested
+		sum.Stored += s.Stored
 		sum.Written += s.Written
 		sum.Downloaded += s.Downloaded
 		sum.Memory = max(sum.Memory, s.Memory)

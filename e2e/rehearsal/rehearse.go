@@ -41,7 +41,7 @@ func rehearse(ctx context.Context, opts options, rec *record, end int) error {
 		return err
 	}
 	rec.Entries, rec.Ads = w.Entries(w.Backlog), w.Backlog.To
-	publishers, err := startPublishers(w, time.Duration(float64(opts.walk)*opts.entries/1e9))
+	publishers, err := startPublishers(w, publisherPort, opts.longestWalk())
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func rehearse(ctx context.Context, opts options, rec *record, end int) error {
 	if err := rec.save(); err != nil {
 		return err
 	}
-	followed, err := startFollowed(publishers)
+	followed, err := startFollowed(publishers, followedAddr)
 	if err != nil {
 		return err
 	}
@@ -63,13 +63,7 @@ func rehearse(ctx context.Context, opts options, rec *record, end int) error {
 	defer empty.Kill()
 
 	ctx, cancel := context.WithCancel(ctx)
-	defer func() {
-		cancel()
-		r.clients.running.Wait()
-		for _, m := range r.machines {
-			m.Kill()
-		}
-	}()
+	defer r.stop(cancel)
 	if err := r.resume(ctx); err != nil {
 		return err
 	}
@@ -81,6 +75,15 @@ func rehearse(ctx context.Context, opts options, rec *record, end int) error {
 	return empty.Alive()
 }
 
+// stop ends the clients, by calling cancel, and kills the machines.
+func (r *rehearsal) stop(cancel func()) {
+	cancel()
+	r.clients.running.Wait()
+	for _, m := range r.machines {
+		m.Kill()
+	}
+}
+
 // resume starts the machines of the last sample, or else the first machine. It starts the clients once a machine is ready.
 func (r *rehearsal) resume(ctx context.Context) error {
 	last := phases[0]
@@ -90,12 +93,7 @@ func (r *rehearsal) resume(ctx context.Context) error {
 	if err := r.setMachines(ctx, last.machines); err != nil {
 		return err
 	}
-	err := rig.Poll(ctx, rig.Patience, "a machine to be ready", func() (bool, error) {
-		first := r.machines[0]
-		first.checkReady(ctx)
-		return first.ready.Load(), first.Alive()
-	})
-	if err != nil {
+	if err := r.machines[0].awaitReady(ctx); err != nil {
 		return err
 	}
 	for _, m := range r.machines {
@@ -104,7 +102,8 @@ func (r *rehearsal) resume(ctx context.Context) error {
 		}
 	}
 	r.sampled = time.Now()
-	r.clients.start(ctx)
+	r.clients.start(ctx, liveAdsPerSecond)
+	r.clients.startCallingEmpty(ctx)
 	return nil
 }
 
@@ -115,7 +114,11 @@ func (r *rehearsal) setMachines(ctx context.Context, numbers []int) error {
 		if slices.ContainsFunc(r.machines, func(m *machine) bool { return m.number == number }) {
 			continue
 		}
-		m, err := startMachine(r.opts, number, r.clients.workload)
+		flags := []string{"--follow", "http://" + followedAddr}
+		if joined, _ := membership.HasPeers(machineDir(r.opts, number)); number > 1 && !joined {
+			flags = append(flags, joinFlags(fixedAddresses(1).pool, machineDir(r.opts, 1))...)
+		}
+		m, err := startMachine(r.opts, number, fixedAddresses(number), r.clients.workload, flags...)
 		if err != nil {
 			return err
 		}
@@ -204,16 +207,20 @@ func (r *rehearsal) sample(ctx context.Context, phase string) (pool metrics, _ e
 
 // poolConditions returns what signpost health shows on a machine. A failure to get it is returned as a condition too.
 func poolConditions(ctx context.Context, m *machine) []health.Condition {
-	member, err := membership.NewClient(m.dir)
-	if err != nil {
-		return []health.Condition{{Code: "no-report", Detail: err.Error()}}
-	}
-	defer member.HTTP.CloseIdleConnections()
-	report, err := health.Ask(ctx, member.HTTP, member.Local.URL(membership.Pool), "")
+	report, err := poolHealth(ctx, m)
 	if err != nil {
 		return []health.Condition{{Code: "no-report", Detail: err.Error()}}
 	}
 	return report.Conditions
+}
+
+func poolHealth(ctx context.Context, m *machine) (health.Report, error) {
+	member, err := membership.NewClient(m.dir)
+	if err != nil {
+		return health.Report{}, err
+	}
+	defer member.HTTP.CloseIdleConnections()
+	return health.Ask(ctx, member.HTTP, member.Local.URL(membership.Pool), "")
 }
 
 func logProgress(s sample) {

@@ -29,8 +29,8 @@ const (
 
 // startPublishers serves the chains. An indexer reads one advertisement of a chain per round trip, so the longest chain would keep it
 // waiting for hours. Unless longestWalk is 0, such chains serve the advertisements of their backlog with less delay.
-func startPublishers(w *mix.Workload, longestWalk time.Duration) (*rig.Publishers, error) {
-	publishers, err := rig.StartPublishers(w, publisherPort, nil)
+func startPublishers(w *mix.Workload, port int, longestWalk time.Duration) (*rig.Publishers, error) {
+	publishers, err := rig.StartPublishers(w, port, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -50,8 +50,9 @@ func startPublishers(w *mix.Workload, longestWalk time.Duration) (*rig.Publisher
 	return publishers, nil
 }
 
-// startFollowed starts the index that the machines follow. Like storetheindex, it has no long poll.
-func startFollowed(publishers *rig.Publishers) (*http.Server, error) {
+// startFollowed starts the index that the machines follow. Like storetheindex, it has no long poll. The server's Addr has the port
+// that was chosen.
+func startFollowed(publishers *rig.Publishers, addr string) (*http.Server, error) {
 	type provider struct {
 		AddrInfo, Publisher peer.AddrInfo
 		LastAdvertisement   cid.Cid
@@ -66,11 +67,11 @@ func startFollowed(publishers *rig.Publishers) (*http.Server, error) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(list) // fails only if the client has disconnected
 	})
-	listener, err := net.Listen("tcp", followedAddr)
+	listener, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	server := &http.Server{Handler: mux}
+	server := &http.Server{Addr: listener.Addr().String(), Handler: mux}
 	go func() { _ = server.Serve(listener) }() // returns when the server is closed
 	return server, nil
 }

@@ -91,6 +91,7 @@ func (w *Workload) encodeChain(chain []int) error {
 		for chunk := range slices.Backward(ad.chunks) { // each chunk links to the next
 			buf = w.appendChunk(buf[:0], n, chunk)
 			ad.chunks[chunk] = schema.LinkOf(schema.DagJSON, buf)
+			ad.chunkBytes += len(buf)
 		}
 		block, err := w.encodeAd(n, head)
 		if err != nil {

@@ -82,6 +82,7 @@ type Ad struct {
 	firstSlot, slots uint64
 	block            []byte
 	chunks           []cid.Cid
+	chunkBytes       int // the size of all chunks
 }
 
 // Entries returns the number of multihashes in the advertisement.

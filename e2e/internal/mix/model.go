@@ -106,6 +106,22 @@ func (w *Workload) LiveEntries() int {
 	return total
 }
 
+// Needed returns what one replica needs after the given number of advertisements: the entries that it must store, and the bytes of the
+// blocks that it must download. Removed and withheld content counts for neither.
+func (w *Workload) Needed(published int) (entries, blockBytes int64) {
+	for n := range published {
+		ad := &w.Ads[n]
+		if !ad.withheld {
+			blockBytes += int64(len(ad.block))
+		}
+		if w.protocolAt(n, published) != absent {
+			entries += int64(ad.Entries())
+			blockBytes += int64(ad.chunkBytes)
+		}
+	}
+	return entries, blockBytes
+}
+
 // AdsOf returns the indexes of the advertisements that contain a key, in ascending order. The caller must not modify
 // the result.
 func (w *Workload) AdsOf(key Key) []int {

@@ -1,0 +1,345 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/mix"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+// This file is the job of -growth. Two machines follow an index with two replicas, but each has a quota for only a third of one replica.
+// The job has three phases, and in each of them the operator adds the machines that health asks for:
+//
+//  1. The pool ingests the backlog.
+//  2. A frozen machine is destroyed, and an empty one replaces it.
+//  3. An empty machine is added, and another frozen one is drained and removed.
+//
+// A phase ends when the pool has all replicas, and health asks for no machine. A sample of all published advertisements is then looked up.
+
+const (
+	growthReplicas     = 2
+	machinesPerReplica = 3
+	// A machine freezes when its quota has about quotaPerEntry bytes for each entry of the production mix, in addition to emptyQuota.
+	// That includes the reserve for compactions. The report shows how much the machines have really stored.
+	quotaPerEntry = 15
+	emptyQuota    = 1 << 20
+	// maxMachines ends a job in which health keeps asking for machines.
+	maxMachines = 16
+	// growthAdsPerSecond is low enough that the live advertisements do not dominate a small backlog.
+	growthAdsPerSecond = 1
+	// settledSamples is the number of consecutive samples in which the pool must be settled.
+	settledSamples = 2
+	// sweptAds is the number of advertisements that are looked up after each phase.
+	sweptAds = 2000
+)
+
+// growth runs the phases of -growth.
+type growth struct {
+	rehearsal
+	followed   string // the URL of the followed index
+	quotaBytes int64
+	started    int // the number of machines that were ever started
+	results    []growthResult
+}
+
+func runGrowth(ctx context.Context, opts options) error {
+	if files, _ := os.ReadDir(opts.dir); len(files) > 0 {
+		return fmt.Errorf("%s is not empty, and -growth cannot continue an earlier run: delete it, or use another -dir", opts.dir)
+	}
+	rec, err := openRecord(opts.dir, int(opts.entries))
+	if err != nil {
+		return err
+	}
+	g := &growth{rehearsal: rehearsal{opts: opts, record: rec}}
+	err = g.run(ctx)
+	if len(rec.samples) == 0 {
+		return err
+	}
+	text := g.report()
+	fmt.Print(text)
+	return errors.Join(err, g.brokenPromises(), os.WriteFile(filepath.Join(opts.dir, "report.md"), []byte(text), 0o644))
+}
+
+func (g *growth) run(ctx context.Context) error {
+	log.Printf("generating %g entries", g.opts.entries)
+	liveAds := 600 + g.record.Size/20_000 // enough for ten minutes, and for an hour and a half with 10^8 entries
+	w, err := mix.FirstSync(1, g.record.Size, liveAds)
+	if err != nil {
+		return err
+	}
+	g.record.Entries, g.record.Ads = w.Entries(w.Backlog), w.Backlog.To
+	replica, _ := w.Needed(w.Backlog.To)
+	g.quotaBytes = emptyQuota + quotaPerEntry*replica/machinesPerReplica
+
+	publishers, err := startPublishers(w, 0, g.opts.longestWalk())
+	if err != nil {
+		return err
+	}
+	defer publishers.Stop()
+	g.clients = newClients(w, publishers, w.Backlog.To)
+	followed, err := startFollowed(publishers, "127.2.1.1:0")
+	if err != nil {
+		return err
+	}
+	defer followed.Close()
+	g.followed = "http://" + followed.Addr
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer g.stop(cancel)
+	g.sampled = time.Now()
+	for range growthReplicas {
+		if err := g.addMachine(ctx); err != nil {
+			return err
+		}
+		if err := g.machines[0].awaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	g.clients.start(ctx, growthAdsPerSecond)
+	if err := g.runGrowthPhase(ctx, "grow", nil); err != nil {
+		return err
+	}
+	if err := g.runGrowthPhase(ctx, "replace", g.destroy); err != nil {
+		return err
+	}
+	return g.runGrowthPhase(ctx, "retire", g.retire)
+}
+
+// addMachine starts an empty machine, and puts it behind the load balancer. All but the first join the pool.
+func (g *growth) addMachine(ctx context.Context) error {
+	if len(g.machines) == maxMachines {
+		return fmt.Errorf("the pool has %d machines, and health asks for more: %v", maxMachines, poolConditions(ctx, g.machines[0]))
+	}
+	g.started++
+	addrs, err := freeAddresses(g.started)
+	if err != nil {
+		return err
+	}
+	flags := []string{
+		"--follow", g.followed, "--replication", fmt.Sprint(growthReplicas), "--disk-quota", fmt.Sprintf("%dKiB", g.quotaBytes>>10),
+		"--store-memory", "128MiB", "--ingest-memory", "64MiB", // all machines share one computer
+		"--grace", "10s",
+	}
+	if len(g.machines) > 0 {
+		flags = append(flags, joinFlags(g.machines[0].addrs.pool, g.machines[0].dir)...)
+	}
+	m, err := startMachine(g.opts, g.started, addrs, g.clients.workload, flags...)
+	if err != nil {
+		return err
+	}
+	log.Printf("machine %d starts", m.number)
+	g.machines = append(g.machines, m)
+	if g.opts.profile {
+		go m.saveProfiles(ctx)
+	}
+	if err := m.awaitListening(ctx); err != nil {
+		return err
+	}
+	g.clients.machines.Store(new(slices.Clone(g.machines)))
+	return nil
+}
+
+// leave takes a machine out of the load balancer, and stops measuring it.
+func (g *growth) leave(m *machine) {
+	g.machines = slices.DeleteFunc(g.machines, func(other *machine) bool { return other == m })
+	g.clients.machines.Store(new(slices.Clone(g.machines)))
+	m.destroyed.Store(true)
+}
+
+// runGrowthPhase runs a phase, and records its result. If remove is not nil, it is called first with the fullest frozen machine.
+func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(context.Context, string, *machine) error) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("phase %s: %w", name, err)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, g.opts.timeout)
+	defer cancel()
+	result := growthResult{phase: name}
+	if remove != nil {
+		before := g.results[len(g.results)-1]
+		result.publishedBefore = before.published
+		if result.removed, err = before.fullestFrozen(); err != nil {
+			return err
+		}
+		log.Printf("%s: machine %d, which has %d entries", name, result.removed.machine.number, result.removed.entries)
+		if err := remove(ctx, name, result.removed.machine); err != nil {
+			return err
+		}
+	}
+	if err := g.awaitSettled(ctx, name); err != nil {
+		return err
+	}
+	g.clients.noteReported(g.clients.workload.Backlog)
+	if err := g.sweep(ctx); err != nil {
+		return err
+	}
+	if _, err := g.sample(ctx, name); err != nil {
+		return err
+	}
+	result.published = int(g.clients.published.Load())
+	if result.stores, err = g.measureStores(ctx); err != nil {
+		return err
+	}
+	g.results = append(g.results, result)
+	return nil
+}
+
+// awaitSettled waits until the pool has the backlog and all replicas, and needs no machine. It logs what it is waiting for.
+func (g *growth) awaitSettled(ctx context.Context, phase string) error {
+	settled, awaited := 0, ""
+	return g.operateUntil(ctx, phase, func(pool metrics, report health.Report) bool {
+		var missing []string
+		if len(g.results) == 0 && !hasFinishedSync(pool) {
+			missing = append(missing, "the initial sync")
+		}
+		if pool.sum("signpost_assigner_survives_indexer_loss") != 1 {
+			missing = append(missing, "redundancy ("+report.Survival+")")
+		}
+		if machinesWanted(report) > 0 {
+			missing = append(missing, "machines")
+		}
+		if len(missing) == 0 {
+			settled++
+			return settled == settledSamples
+		}
+		if text := strings.Join(missing, ", "); text != awaited {
+			log.Printf("%s: waiting for %s", phase, text)
+			awaited = text
+		}
+		settled = 0
+		return false
+	})
+}
+
+// operateUntil takes samples, and adds the machines that health asks for, until done returns true. The metrics that it passes to done
+// are those of the primary assigner's machine.
+func (g *growth) operateUntil(ctx context.Context, phase string, done func(metrics, health.Report) bool) error {
+	for {
+		if err := rig.Sleep(ctx, time.Until(g.sampled.Add(sampleEvery))); err != nil {
+			return err
+		}
+		pool, err := g.sample(ctx, phase)
+		if err != nil {
+			return err
+		}
+		report, err := poolHealth(ctx, g.machines[0])
+		if err != nil { // the assigner's machine may have been destroyed
+			log.Printf("%s: no health report: %v", phase, err)
+			continue
+		}
+		wanted := machinesWanted(report)
+		if wanted > 0 {
+			log.Printf("%s: health asks for %d more machines", phase, wanted)
+		}
+		for range wanted {
+			if err := g.addMachine(ctx); err != nil {
+				return err
+			}
+		}
+		if done(pool, report) {
+			return nil
+		}
+	}
+}
+
+// machinesWanted returns the number of machines that health asks the operator to add.
+func machinesWanted(report health.Report) int {
+	if slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return strings.Contains(c.Remedy, "add a machine") }) {
+		return 1
+	}
+	return 0
+}
+
+// destroy kills a machine and deletes its data. It then adds another, and removes the first from the pool.
+func (g *growth) destroy(ctx context.Context, phase string, m *machine) error {
+	g.leave(m)
+	m.Kill()
+	if err := os.RemoveAll(m.dir); err != nil {
+		return err
+	}
+	if err := g.addMachine(ctx); err != nil {
+		return err
+	}
+	return g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+		return c.Remove(ctx, m.addrs.pool, false, assigner.Wish{})
+	})
+}
+
+// retire adds a machine, drains m, and removes it as soon as the pool allows that.
+func (g *growth) retire(ctx context.Context, phase string, m *machine) error {
+	if err := g.addMachine(ctx); err != nil {
+		return err
+	}
+	err := g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+		return c.Drain(ctx, m.addrs.pool, assigner.Wish{})
+	})
+	if err != nil {
+		return err
+	}
+	err = g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+		return c.Remove(ctx, m.addrs.pool, true, assigner.Wish{})
+	})
+	if err != nil {
+		return err
+	}
+	g.leave(m)
+	defer m.Kill()
+	err = g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+		return c.Remove(ctx, m.addrs.pool, false, assigner.Wish{})
+	})
+	if err != nil {
+		return err
+	}
+	return g.operateUntil(ctx, phase, func(metrics, health.Report) bool { return m.Alive() != nil }) // a removed machine exits
+}
+
+// awaitCommand sends an operator's command after each sample, until the pool accepts it.
+func (g *growth) awaitCommand(ctx context.Context, phase string, command func(*assigner.Client) (assigner.Done, error)) error {
+	var refusal error
+	err := g.operateUntil(ctx, phase, func(metrics, health.Report) bool {
+		refusal = sendCommand(g.machines[0], command)
+		return refusal == nil
+	})
+	return errors.Join(err, refusal)
+}
+
+func sendCommand(at *machine, command func(*assigner.Client) (assigner.Done, error)) error {
+	member, err := membership.NewClient(at.dir)
+	if err != nil {
+		return err
+	}
+	defer member.HTTP.CloseIdleConnections()
+	client, err := assigner.NewClient(member.Local.URL(membership.Pool), member.HTTP, "")
+	if err != nil {
+		return err
+	}
+	done, err := command(client)
+	if err == nil && !done.DryRun {
+		log.Println(done.Text, done.Note)
+	}
+	return err
+}
+
+// sweep looks up the effect of evenly spaced advertisements. The other lookups follow Zipf's law, and could overlook a missing range.
+func (g *growth) sweep(ctx context.Context) error {
+	if err := rig.Sleep(ctx, cachedFor); err != nil {
+		return err
+	}
+	published := int(g.clients.published.Load())
+	for n := 0; n < published; n += published/sweptAds + 1 {
+		g.clients.check(ctx, g.clients.workload.KeyShowing(n), mix.AnyProtocol)
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,176 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/rig"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+const (
+	// maxStoredRatio limits the entries of all stores, relative to those of all replicas.
+	maxStoredRatio = 1.15
+	// maxCopiedRatio limits the entries that the pool writes to replace a machine, relative to those of that machine.
+	maxCopiedRatio = 1.2
+)
+
+// storeSize is the size of a machine's store. The entries do not include removed ones.
+type storeSize struct {
+	machine        *machine
+	frozen         bool
+	entries, bytes int64
+}
+
+// growthResult describes the pool at the end of a phase.
+type growthResult struct {
+	phase string
+	// publishedBefore and published are the numbers of published advertisements at the end of the previous phase and of this one.
+	publishedBefore, published int
+	removed                    storeSize // the store that the phase has replaced, if any
+	stores                     []storeSize
+}
+
+func (g *growth) measureStores(ctx context.Context) (stores []storeSize, _ error) {
+	for _, m := range g.machines {
+		size, err := m.measureStore(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("measure the store of machine %d: %w", m.number, err)
+		}
+		stores = append(stores, size)
+	}
+	return stores, nil
+}
+
+func (m *machine) measureStore(ctx context.Context) (storeSize, error) {
+	member, err := membership.NewClient(m.dir)
+	if err != nil {
+		return storeSize{}, err
+	}
+	defer member.HTTP.CloseIdleConnections()
+	client, err := admin.NewClient(member.Local.URL(membership.Admin), member.HTTP, "")
+	if err != nil {
+		return storeSize{}, err
+	}
+	node, nodeErr := client.Node(ctx)
+	store, storeErr := client.Store(ctx)
+	return storeSize{m, node.Frozen, int64(store.Postings), store.Bytes.Total}, errors.Join(nodeErr, storeErr)
+}
+
+func (r growthResult) fullestFrozen() (fullest storeSize, _ error) {
+	for _, s := range r.stores {
+		if s.frozen && s.entries > fullest.entries {
+			fullest = s
+		}
+	}
+	if fullest.machine == nil {
+		return fullest, errors.New("no machine is frozen")
+	}
+	return fullest, nil
+}
+
+// amount is a measured quantity with the least that it could be.
+type amount struct{ got, minimum float64 }
+
+func (a amount) ratio() float64 { return a.got / a.minimum }
+
+// String formats the amount in millions.
+func (a amount) String() string { return fmt.Sprintf("%.1f (%.2f×)", a.got/1e6, a.ratio()) }
+
+// growthCosts are the costs of a phase. The stored amounts are totals at its end. The copied ones are zero if it has replaced no machine.
+type growthCosts struct {
+	storedEntries, storedBytes, downloadedBytes, copiedEntries, copiedBytes amount
+}
+
+func (g *growth) costs(r growthResult) (c growthCosts) {
+	w, samples := g.clients.workload, merge(g.record.of(r.phase))
+	entries, blockBytes := w.Needed(r.published)
+	bytesPerEntry := math.Inf(1)
+	for _, s := range r.stores {
+		c.storedEntries.got += float64(s.entries)
+		c.storedBytes.got += float64(s.bytes)
+		bytesPerEntry = min(bytesPerEntry, float64(s.bytes)/float64(s.entries))
+	}
+	c.storedEntries.minimum = float64(growthReplicas * entries)
+	c.storedBytes.minimum = c.storedEntries.minimum * bytesPerEntry
+
+	for _, earlier := range g.results {
+		c.downloadedBytes.got += float64(merge(g.record.of(earlier.phase)).Downloaded)
+		if earlier.phase == r.phase {
+			break
+		}
+	}
+	c.downloadedBytes.minimum = float64(blockBytes)
+
+	if r.removed.machine != nil {
+		copied := samples.Stored
+		for n := r.publishedBefore; n < r.published; n++ {
+			copied -= int64(growthReplicas * w.Ads[n].Entries())
+		}
+		c.copiedEntries = amount{float64(copied), float64(r.removed.entries)}
+		c.copiedBytes = amount{c.copiedEntries.ratio() * float64(r.removed.bytes), float64(r.removed.bytes)}
+	}
+	return c
+}
+
+// brokenPromises returns an error if an answer was wrong, or the pool has stored or copied too much.
+func (g *growth) brokenPromises() (err error) {
+	if wrong := merge(g.record.samples).Wrong; wrong > 0 {
+		err = fmt.Errorf("%d answers were wrong", wrong)
+	}
+	for _, r := range g.results {
+		c := g.costs(r)
+		if ratio := c.storedEntries.ratio(); ratio > maxStoredRatio {
+			err = errors.Join(err, fmt.Errorf("phase %s: the pool stores %.2f times the minimum, want at most %g", r.phase, ratio, maxStoredRatio))
+		}
+		if ratio := c.copiedEntries.ratio(); r.removed.machine != nil && ratio > maxCopiedRatio {
+			err = errors.Join(err, fmt.Errorf("phase %s: the pool has copied %.2f times the minimum, want at most %g", r.phase, ratio, maxCopiedRatio))
+		}
+	}
+	return err
+}
+
+const growthLegend = `
+The figures in parentheses are relative to the minimum. Stored and downloaded amounts are totals since the start. The least that can be
+stored is two replicas of the content that is served and not removed, with the bytes per entry of the most compact store. The least that
+can be downloaded is that content once, so the ratio is 2 if each replica fetches it. The copied entries are all that the stores have
+written in the phase, less two replicas of its new advertisements. Their minimum is the removed machine's store, and their bytes assume
+its bytes per entry.
+`
+
+// report returns the results as Markdown.
+func (g *growth) report() string {
+	var b strings.Builder
+	all := merge(g.record.samples)
+	replica, _ := g.clients.workload.Needed(g.record.Ads)
+	fmt.Fprintf(&b, "The backlog has %d entries in %d advertisements, and one replica needs %d. Each machine has a quota of %.1f MB.\n",
+		g.record.Entries, g.record.Ads, replica, float64(g.quotaBytes)/1e6)
+	fmt.Fprintf(&b, "%d lookups were timed, and %d answers had to contain a provider. %d answers were wrong, and %d requests failed.\n",
+		len(all.Lookups), all.Required, all.Wrong, all.Failed)
+	fmt.Fprintf(&b, "CPU: %s.\n\n", rig.Processor())
+
+	b.WriteString("| phase | time | machines | failed requests | stored, million entries | stored, MB | downloaded, MB | ")
+	b.WriteString("copied, million entries | copied, MB |\n" + strings.Repeat("|---", 9) + "|\n")
+	for _, r := range g.results {
+		c, s := g.costs(r), merge(g.record.of(r.phase))
+		copied := " | "
+		if r.removed.machine != nil {
+			copied = fmt.Sprint(c.copiedEntries, " | ", c.copiedBytes)
+		}
+		fmt.Fprintf(&b, "| %s | %v | %d | %d | %v | %v | %v | %s |\n",
+			r.phase, s.Elapsed.Round(time.Second), len(r.stores), s.Failed, c.storedEntries, c.storedBytes, c.downloadedBytes, copied)
+	}
+	b.WriteString(growthLegend)
+	if len(g.results) > 0 {
+		b.WriteString("\n| machine at the end | frozen | share of one replica of the backlog | MB |\n|---|---|---|---|\n")
+		for _, s := range g.results[len(g.results)-1].stores {
+			fmt.Fprintf(&b, "| %d | %v | %.2f | %.1f |\n", s.machine.number, s.frozen, float64(s.entries)/float64(replica), float64(s.bytes)/1e6)
+		}
+	}
+	return b.String()
+}
