@@ -114,7 +114,7 @@ func (a *Assigner) openOperating() error {
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
 		Setup: a.cfg.host.Advice, AdvertiseURL: a.cfg.AdvertiseURL,
 		Settings: a.cfg.settings(), Frontends: &a.frontends,
-		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
+		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication, WantedReplicas: a.cfg.host.WantedReplicas,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
 	if err != nil {

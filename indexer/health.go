@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/store"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
-	checks := append(ix.disk.Checks(), []health.Check{
+	checks := append(ix.disk.Checks(ix.isRelieved), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
@@ -69,7 +71,7 @@ func (ix *Indexer) newBoard() *health.Board {
 func (ix *Indexer) remedies() map[health.Code]func() string {
 	return map[health.Code]func() string{
 		health.DiskFilling:      ix.disk.FillingRemedy,
-		health.Frozen:           ix.disk.FrozenRemedy,
+		health.Frozen:           ix.frozenRemedy,
 		health.PublisherGap:     ix.lag.GapRemedy,
 		health.PublisherLagging: ix.lag.LaggingRemedy,
 		health.StoreDamaged:     ix.damage.Remedy,
@@ -78,6 +80,20 @@ func (ix *Indexer) remedies() map[health.Code]func() string {
 				advice.StoreMarkWhole.With()
 		},
 	}
+}
+
+// isRelieved reports whether the indexer is a member of a pool, and owns no publisher. A frozen member remains the owner of a publisher
+// until another one takes over, so no content waits for it then.
+func (ix *Indexer) isRelieved() bool {
+	isOwner := func(a store.Assignment) bool { return a.Role == store.RoleOwner }
+	return ix.cfg.AssignedOnly && !slices.ContainsFunc(ix.store.Assignments(), isOwner)
+}
+
+func (ix *Indexer) frozenRemedy() string {
+	if ix.isRelieved() {
+		return "no action is needed, because no publisher waits for this indexer; optionally, " + ix.disk.FrozenRemedy()
+	}
+	return ix.disk.FrozenRemedy()
 }
 
 func errorString(err error) string {

@@ -103,6 +103,9 @@ type NodeStatus struct {
 	// StoredBytes is the size of the store on disk. QuotaBytes is the limit of the data directory, or 0 if there is none.
 	StoredBytes int64
 	QuotaBytes  int64 `json:",omitzero"`
+	// QuotaUsage is the usage of the quota that is compared with FreezePercent. It includes the space that is reserved for
+	// compactions. Older releases omit it.
+	QuotaUsage float64 `json:",omitzero"`
 	// MultihashesPerSecond is the ingest rate over the last minute.
 	MultihashesPerSecond float64
 	// Publishers is the number of publishers with recorded progress. PendingAds is the total number of their

@@ -49,6 +49,8 @@ const (
 type Check struct {
 	Code Code
 	Look func(now time.Time) string
+	// Harmless, if not nil, is called while the condition is present. If it returns true, the condition has the severity Info.
+	Harmless func() bool
 }
 
 // Condition is a current problem of a daemon.
@@ -82,6 +84,8 @@ type Report struct {
 	// Survival is set by an assigner. It says whether the pool would survive the loss of any one indexer or, if the
 	// indexers have zones, of any one zone. If not, it says why.
 	Survival string `json:",omitempty"`
+	// Needed is set by an assigner whose pool has run out of room, or is about to. Adding these machines gives it enough.
+	Needed *Machines `json:",omitempty"`
 }
 
 // Config configures a Board. Logger and Registerer may be nil.
@@ -185,6 +189,7 @@ func (b *Board) runChecks(now time.Time) {
 		switch {
 		case detail != "" && !was:
 			c = check.Code.Since(now)
+			c.Severity = check.severity()
 			b.cfg.Logger.Log(context.Background(), levels[c.Severity], "condition begins",
 				"code", c.Code, "severity", c.Severity, "detail", detail, "remedy", b.remedy(check.Code))
 		case detail == "" && was:
@@ -194,9 +199,18 @@ func (b *Board) runChecks(now time.Time) {
 		case detail == "":
 			continue
 		}
-		c.Detail, c.Remedy = detail, b.remedy(check.Code)
+		c.Severity, c.Detail, c.Remedy = check.severity(), detail, b.remedy(check.Code)
 		b.present[check.Code] = c
 	}
+}
+
+// severity returns the current severity of the check's condition, which must be present.
+func (c Check) severity() Severity {
+	if c.Harmless != nil && c.Harmless() {
+		return Info
+	}
+	d, _ := Of(c.Code)
+	return d.Severity
 }
 
 func (b *Board) remedy(code Code) string {
@@ -277,11 +291,11 @@ func (b *Board) Collect(ch chan<- prometheus.Metric) {
 	present := b.Report().Conditions
 	for _, check := range b.cfg.Checks {
 		d, _ := Of(check.Code)
-		v := 0.0
-		if slices.ContainsFunc(present, func(c Condition) bool { return c.Code == d.Code }) {
-			v = 1
+		v, severity := 0.0, d.Severity
+		if i := slices.IndexFunc(present, func(c Condition) bool { return c.Code == d.Code }); i >= 0 {
+			v, severity = 1, present[i].Severity
 		}
-		ch <- prometheus.MustNewConstMetric(conditionDesc, prometheus.GaugeValue, v, string(d.Code), string(d.Severity))
+		ch <- prometheus.MustNewConstMetric(conditionDesc, prometheus.GaugeValue, v, string(d.Code), string(severity))
 	}
 }
 

@@ -21,7 +21,7 @@ func board(t *testing.T, codes ...Code) (b *Board, now *time.Time, found map[Cod
 	found = make(map[Code]string)
 	var checks []Check
 	for _, c := range codes {
-		checks = append(checks, Check{c, func(time.Time) string { return found[c] }})
+		checks = append(checks, Check{Code: c, Look: func(time.Time) string { return found[c] }})
 	}
 	b = New(Config{Checks: checks})
 	b.now = func() time.Time { return at }

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -102,6 +103,8 @@ type Vitals struct {
 	// others can ingest content.
 	FullNow  int  `json:",omitzero"`
 	PoolFull bool `json:",omitzero"`
+	// Needed describes the machines to add if the pool has run out of room, or is about to. Otherwise it is nil.
+	Needed *health.Machines `json:",omitempty"`
 	// Survives is true if the pool is known to survive the loss of any one indexer. Survival says so, or else gives the cause
 	// and the progress of the repair.
 	Survives bool   `json:",omitzero"`

@@ -19,6 +19,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
@@ -388,7 +389,7 @@ func TestTimeUntilFull(t *testing.T) {
 	for want, p := range map[string]*Pool{
 		"No forecast":              {Nodes: []Node{node}},
 		"Unknown":                  {Nodes: []Node{plain}},
-		"Full now 1 of 2 indexers": {Nodes: []Node{node, node}, Vitals: Vitals{FullNow: 1, FirstFullIn: time.Hour}},
+		"Full now 1 of 2 indexers": {Nodes: []Node{node, node}, Vitals: Vitals{FullNow: 1, FirstFullIn: time.Hour, Needed: &health.Machines{Machines: 1}}},
 		"Full now no indexer can":  {Nodes: []Node{node}, Vitals: Vitals{FullNow: 1, PoolFull: true}},
 	} {
 		if _, got, _ := strings.Cut(visibleText(t, p), "Time until full "); !strings.HasPrefix(got, want) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
@@ -28,6 +29,7 @@ var templateFuncs = template.FuncMap{
 	"comma":       func(n int) string { return humanize.Comma(int64(n)) },
 	"count":       text.Count,
 	"bytes":       bytesText,
+	"machines":    machinesText,
 	"rate":        text.Rate,
 	"remedy":      remedy,
 	"cut":         cut,
@@ -119,11 +121,11 @@ func (p *Pool) Doubt() string {
 		return "No indexers yet"
 	case p.Lagging > 0:
 		return text.Count(p.Lagging, "publisher") + " not findable yet"
-	case p.FullNow > 0:
+	case p.FullNow > 0 && p.Needed != nil:
 		return text.Count(p.FullNow, "indexer") + " full"
 	case p.AtRisk > 0:
 		return text.Count(p.AtRisk, "publisher") + " not replicated yet"
-	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour:
+	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour && p.AllFullIn < 24*time.Hour:
 		return "An indexer will be full " + formatTimeUntil(p.FirstFullIn)
 	}
 	return ""
@@ -245,6 +247,9 @@ func buttons(p *Pool, problem Problem) []Action {
 			all = append(all, a)
 		}
 	}
+	if problem.Severity == string(health.Info) {
+		return all
+	}
 	switch health.Code(problem.Code) {
 	case health.DiskFilling, health.Frozen, health.NoSpace, health.AssignerNoRoom, health.UnderReplicated:
 		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // the first action adds an indexer
@@ -320,4 +325,8 @@ func figure(n float64, unit string) string {
 		return humanize.FtoaWithDigits(n, 1) + " %"
 	}
 	return text.Rate(n)
+}
+
+func machinesText(m *health.Machines) string {
+	return keepUnits(advice.Machines("machine", m.Machines, m.BytesEach, m.Zones))
 }

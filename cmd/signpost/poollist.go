@@ -184,6 +184,8 @@ func vitalLines(v page.Vitals, verdict string) string {
 	switch {
 	case v.PoolFull:
 		t.Line("disks      full now: no indexer can ingest new content")
+	case v.FullNow > 0 && v.Needed == nil:
+		t.Line("disks      %s full; the others have room", text.Count(v.FullNow, "indexer"))
 	case v.FullNow > 0:
 		t.Line("disks      full now: %s", text.Count(v.FullNow, "indexer"))
 	case v.FirstFullIn > 0:
@@ -191,6 +193,9 @@ func vitalLines(v page.Vitals, verdict string) string {
 	}
 	if v.AllFullIn > 0 {
 		t.Line("           the whole pool is full: %s", v.AllFull())
+	}
+	if m := v.Needed; m != nil {
+		t.Line("capacity   add %s", advice.Machines("machine", m.Machines, m.BytesEach, m.Zones))
 	}
 	return t.String()
 }

@@ -18,8 +18,11 @@ groups:
     interval: 30s
     rules:
       # Conditions that the daemons report. signpost health URL shows the details.
+      # The first two stay silent while an assigner reports that other indexers have room.
+      # If this Prometheus also scrapes other pools or standalone indexers, add a label that
+      # identifies the pool to "on (code)".
       - alert: SignpostDiskFilling
-        expr: signpost_health_condition{code="disk-filling"} == 1
+        expr: signpost_health_condition{code="disk-filling"} == 1 unless on (code) signpost_assigner_room_elsewhere == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -28,7 +31,7 @@ groups:
           summary: "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left"
           remedy: "free disk space, raise the limit, or add an indexer; for the exact command, run signpost health"
       - alert: SignpostFrozen
-        expr: signpost_health_condition{code="frozen"} == 1
+        expr: signpost_health_condition{code="frozen"} == 1 unless on (code) signpost_assigner_room_elsewhere == 1
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -248,6 +249,31 @@ func TestRestoreWaitsForAnAdThatTheOtherReplicaHasSkipped(t *testing.T) {
 		w.do("publish p1 1; wait 20s; lose-entries p1 0; crash i1; at a1 unfreeze i2; wait 1m; restore i1; wait 10s")
 		w.throughout(2*time.Minute, func() error {
 			return expect(w.lookUpAll(w.machine("f1")).err != nil, "the lost content is reported as not found")
+		})
+	})
+}
+
+func TestFrozenIndexersAreNormalOnceThePoolHasRoom(t *testing.T) {
+	run(t, "indexers=2 replicas=2", func(w *world) {
+		a1, i1 := w.machine("a1"), w.machine("i1")
+		needs := func(want int) {
+			w.t.Helper()
+			w.within(time.Minute, "health asks for machines", func() error {
+				got := a1.health().Needed.Count()
+				return expect(got == want, "got a request for %d machines, want %d", got, want)
+			})
+		}
+		w.do("publish p1 3; wait 10s")
+		w.must(errors.Join(i1.admin().Freeze(w.ctx), w.machine("i2").admin().Freeze(w.ctx)))
+		w.do("wait 10s")
+		needs(2)
+		w.must(errors.Join(a1.reports(health.Frozen, health.Warning), i1.reports(health.Frozen, health.Warning)))
+		w.do("add")
+		needs(1)
+		w.do("add")
+		needs(0)
+		w.within(time.Minute, "nothing warns", func() error {
+			return errors.Join(a1.isGreen(), i1.reports(health.Frozen, health.Info))
 		})
 	})
 }

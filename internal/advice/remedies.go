@@ -2,19 +2,67 @@ package advice
 
 import (
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/signpost-index/signpost/internal/text"
 )
 
 // AddIndexer says how to add an indexer to the pool. member is the pool port of any machine, if the pool has one. withToken reports
 // whether the lines of the pool file name token files.
 func (s Setup) AddIndexer(member string, withToken bool) string {
+	return s.AddIndexers(1, 0, nil, member, withToken)
+}
+
+// AddIndexers is like AddIndexer, for the indexers that Machines describes.
+func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, member string, withToken bool) string {
 	if s.Joined() {
-		return "add a machine: copy join-token from a member's data directory to it, and there run " + Join.With("NEW_DIR", member)
+		target := "it"
+		if n > 1 {
+			target = "each"
+		}
+		return "add " + Machines("machine", n, bytesEach, zones) + ": copy join-token from a member's data directory to " + target +
+			", and there run " + Join.With("NEW_DIR", member)
 	}
+	command := PoolAdd
 	if withToken {
-		return "add an indexer with " + PoolAddWithToken.With()
+		command = PoolAddWithToken
 	}
-	return "add an indexer with " + PoolAdd.With()
+	return "add " + Machines("indexer", n, bytesEach, zones) + ": run " + command.With()
+}
+
+// Machines describes new machines, as in "2 machines with 1.0 TiB of space each (1 in zone a, 1 in zone b)". The noun is "machine" or
+// "indexer". It omits a size of 0. zones has the zone of each machine, sorted, or is empty.
+func Machines(noun string, n int, bytesEach int64, zones []string) string {
+	description, each := text.Count(n, noun), " each"
+	if n == 1 {
+		description, each = "a "+noun, ""
+		if noun == "indexer" {
+			description = "an indexer"
+		}
+	}
+	if bytesEach > 0 {
+		description += " with " + humanize.IBytes(uint64(bytesEach)) + " of space" + each
+	}
+	var places []string
+	for len(zones) > 0 {
+		same := 1
+		for same < len(zones) && zones[same] == zones[0] {
+			same++
+		}
+		place := "in zone " + zones[0]
+		if n > 1 {
+			place = strconv.Itoa(same) + " " + place
+		}
+		places = append(places, place)
+		zones = zones[same:]
+	}
+	if len(places) > 0 {
+		description += " (" + strings.Join(places, ", ") + ")"
+	}
+	return description
 }
 
 // Quarantine returns the command that sets aside the damaged files in the data directory of this machine's stopped indexer.

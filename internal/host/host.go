@@ -28,6 +28,9 @@ type Host struct {
 	Detour func(announceURL string) (via string, linkFails bool)
 	// Advice says how an operator's commands on this machine reach the daemon.
 	Advice advice.Setup
+	// WantedReplicas is set for an assigner whose number of replicas is limited to the number of machines. It is the number that
+	// applies once the pool has enough machines.
+	WantedReplicas int
 }
 
 // Network returns the machine's network.

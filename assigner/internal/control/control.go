@@ -98,6 +98,7 @@ type Config struct {
 	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool
 	Replication    int // default number of replicas per publisher
+	WantedReplicas int // see host.Host.WantedReplicas
 	PollInterval   time.Duration
 	CallTimeout    time.Duration
 	// Healthy returns an error unless the server at baseURL is ready to serve lookups.

@@ -21,19 +21,21 @@ func (ctl *Controller) Remedies() map[health.Code]func() string {
 		health.AssignerNoRoom: ctl.noRoomRemedy,
 		health.DrainStuck:     ctl.stuckDrainRemedy,
 		health.UnderReplicated: func() string {
-			return "wait if the replicas are being restored; otherwise restart or unfreeze indexers, or " + ctl.AddIndexer()
+			return "wait if the replicas are being restored; otherwise restart or unfreeze indexers, or " + ctl.addNeededIndexers()
 		},
 	}
 }
 
 // AddIndexer says how to add an indexer to this pool.
-func (ctl *Controller) AddIndexer() string {
-	member := "MEMBER"
+func (ctl *Controller) AddIndexer() string { return ctl.Setup.AddIndexer(ctl.joinArguments()) }
+
+// joinArguments returns the arguments of advice.Setup.AddIndexer for this pool.
+func (ctl *Controller) joinArguments() (member string, withToken bool) {
+	member = "MEMBER"
 	if u, err := url.Parse(ctl.AdvertiseURL); err == nil && u.Host != "" {
 		member = u.Host
 	}
-	withToken := slices.ContainsFunc(ctl.Roster.Lines(), func(l admin.PoolLine) bool { return l.TokenFile != "" })
-	return ctl.Setup.AddIndexer(member, withToken)
+	return member, slices.ContainsFunc(ctl.Roster.Lines(), func(l admin.PoolLine) bool { return l.TokenFile != "" })
 }
 
 // noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.
@@ -41,7 +43,7 @@ func (ctl *Controller) noRoomRemedy() string {
 	var remedies []string
 	members := ctl.Pool.Registry.Members(time.Now())
 	for _, id := range ctl.Pool.Planner.Outcome().Homeless {
-		remedy := cmp.Or(ctl.unpinRemedy(id, members), ctl.AddIndexer())
+		remedy := cmp.Or(ctl.unpinRemedy(id, members), ctl.addNeededIndexers())
 		if !slices.Contains(remedies, remedy) {
 			remedies = append(remedies, remedy)
 		}
@@ -63,9 +65,14 @@ func (ctl *Controller) unpinRemedy(publisher peer.ID, members []pool.Seen) strin
 
 func (ctl *Controller) stuckDrainRemedy() string {
 	var remedies []string
-	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
+	members := ctl.Pool.Registry.Members(time.Now())
+	fix := "fix the cause in the detail, or"
+	if needed := ctl.Needed(members); needed != nil {
+		fix = ctl.AddIndexers(needed) + "; or"
+	}
+	for _, m := range members {
 		if ctl.stuckDrain(m) != "" {
-			remedies = append(remedies, "fix the cause in the detail, or cancel the drain with "+advice.PoolUndrain.With(m.Host()))
+			remedies = append(remedies, fix+" cancel the drain with "+advice.PoolUndrain.With(m.Host()))
 		}
 	}
 	if len(remedies) == 0 {

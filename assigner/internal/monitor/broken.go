@@ -3,7 +3,6 @@ package monitor
 import (
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -68,9 +67,6 @@ func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen, waiting backlog) (
 		}
 		if excused {
 			c.Severity, c.Remedy = health.Info, publisherRemedy
-		}
-		if c.Code == health.DiskFilling && !strings.Contains(c.Remedy, "add an indexer") { // earlier releases say so themselves
-			c.Remedy += "; or " + mon.AddIndexer()
 		}
 		c.From, c.Detail, c.Remedy = m.Host(), m.Direct(c.Detail), m.Direct(c.Remedy)
 		all = append(all, c)

@@ -31,6 +31,11 @@ var (
 	publisherFault = prometheus.NewDesc("signpost_assigner_publisher_fault",
 		"1 if only dead and broken publishers cause the pool's health condition with this code, and otherwise 0. "+
 			"The alert for the code then stays silent.", []string{"code"}, nil)
+	hasRoom = prometheus.NewDesc("signpost_assigner_room_elsewhere",
+		"1 if the pool's health condition with this code (frozen or disk-filling) needs no action, because other indexers have room, "+
+			"and otherwise 0. The alert for the code then stays silent.", []string{"code"}, nil)
+	machinesNeeded = prometheus.NewDesc("signpost_assigner_machines_needed",
+		"Machines to add so that all replicas of new and stored content have room. signpost health gives their size and zones.", nil, nil)
 	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",
 		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; "+
 			"absent while no indexer's disk usage is growing.",
@@ -44,7 +49,9 @@ var (
 // Describe implements prometheus.Collector. The metrics come from the same data as the pool page, so that dashboards
 // agree with the page.
 func (mon *Monitor) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, survivesZone, problems, publisherFault, allFull, slowest} {
+	for _, d := range []*prometheus.Desc{
+		notFindable, fewReplicas, survives, survivesZone, problems, publisherFault, hasRoom, machinesNeeded, allFull, slowest,
+	} {
 		ch <- d
 	}
 }
@@ -64,10 +71,12 @@ func (mon *Monitor) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(p.Severities()[s]), string(s))
 	}
 	for _, code := range []health.Code{health.PublisherGap, health.PublisherLagging, health.PublishersUnreachable} {
-		excused := func(q page.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) }
-		value := oneIf(slices.ContainsFunc(p.Problems, excused))
-		ch <- prometheus.MustNewConstMetric(publisherFault, prometheus.GaugeValue, value, string(code))
+		ch <- prometheus.MustNewConstMetric(publisherFault, prometheus.GaugeValue, oneIf(isExcused(p, code)), string(code))
 	}
+	for _, code := range []health.Code{health.Frozen, health.DiskFilling} {
+		ch <- prometheus.MustNewConstMetric(hasRoom, prometheus.GaugeValue, oneIf(isExcused(p, code)), string(code))
+	}
+	ch <- prometheus.MustNewConstMetric(machinesNeeded, prometheus.GaugeValue, float64(p.Needed.Count()))
 	if p.AllFullIn > 0 || p.PoolFull {
 		ch <- prometheus.MustNewConstMetric(allFull, prometheus.GaugeValue, p.AllFullIn.Seconds())
 	}
@@ -75,6 +84,11 @@ func (mon *Monitor) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(slowest, prometheus.GaugeValue, p.LongestIndex, id.String(),
 			strings.ToValidUTF8(cmp.Or(p.Called[id], id.String()), ""))
 	}
+}
+
+// isExcused reports whether the pool has a problem with the given code that needs no action.
+func isExcused(p *page.Pool, code health.Code) bool {
+	return slices.ContainsFunc(p.Problems, func(q page.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) })
 }
 
 func oneIf(condition bool) float64 {

@@ -61,6 +61,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
 	summary := mon.publishers.summary(state, mon.Admission)
 	p.Vitals = vitals(p.Nodes, summary)
+	p.Needed = mon.Needed(known)
 	p.UnderReplicated = mon.Replicas.current().publishers
 	survival := mon.Replicas.survival()
 	p.Survives, p.SurvivesZone, p.Survival = survival.survives, survival.survivesZone, survival.text

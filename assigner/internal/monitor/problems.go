@@ -9,7 +9,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
@@ -58,6 +57,7 @@ type card struct {
 // of the frontends. The second result maps some of the conditions to their descriptions on the page.
 func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(mon.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
+	room := mon.roomOf(known, all)
 	urgent := false
 	if operator {
 		var reported []health.Condition
@@ -78,13 +78,20 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 		}
 		if k.Up {
 			for _, c := range mon.relayed(k, known, backlogs[k.ID()]) {
+				if c.Code == health.DiskFilling {
+					mon.rateFilling(&c, room)
+				}
 				if c.Code != health.Frozen {
 					all = append(all, c)
 				}
 			}
 		}
 		if c, texts := conditionOf(k, urgent); c.Code != "" {
-			texts.Remedy = mon.remedyFor(k, texts.problemText)
+			if c.Code == health.Frozen {
+				c.Severity, texts.Remedy = mon.rateFrozen(k, texts.problemText, room)
+			} else {
+				texts.Remedy = mon.remedyFor(k, texts.problemText)
+			}
 			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k)
 			all, cards[c] = append(all, c), texts
 		}
@@ -92,17 +99,11 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 	return all, cards
 }
 
-// remedyFor returns the remedy for a member to which conditionOf has given these texts.
+// remedyFor returns the remedy for an unusable member to which conditionOf has given these texts.
 func (mon *Monitor) remedyFor(k pool.Seen, texts problemText) string {
-	unfreeze, remove := advice.PoolUnfreeze.With(k.Host()), advice.PoolRemove.With(k.Host())
+	remove := advice.PoolRemove.With(k.Host())
 	switch {
 	case texts == joining:
-	case texts == frozenFull && k.Facts.Node.FrozenBy == admin.FrozenByQuota: // the indexer resumes automatically
-		return advice.MakeRoom(string(admin.FrozenByQuota)) + "; or " + mon.AddIndexer()
-	case texts == frozenFull:
-		return advice.MakeRoom(string(k.Facts.Node.FrozenBy)) + ", and then run " + unfreeze + "; or " + mon.AddIndexer()
-	case texts == frozenByOperator, texts == frozenWithRoom:
-		return "to resume ingestion, run " + unfreeze
 	case k.LostDisk:
 		return "wait while other indexers fetch its content; if they cannot, give up the content that only it had with " + remove
 	case k.State == pool.StateDown:
@@ -154,8 +155,10 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 // Health returns the assigner's health report for the whole pool. The command "signpost health" groups the report's
 // conditions into the same problems that the pool page shows.
 func (mon *Monitor) Health(now time.Time) health.Report {
-	all, _ := mon.conditions(now, mon.Pool.Registry.Members(now), true)
+	members := mon.Pool.Registry.Members(now)
+	all, _ := mon.conditions(now, members, true)
 	r := health.ReportOf(all)
+	r.Needed = mon.Needed(members)
 	r.Doubt = mon.Page(false).Doubt()
 	r.Survival = mon.Replicas.survival().text
 	return r

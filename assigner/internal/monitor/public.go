@@ -3,6 +3,7 @@ package monitor
 import (
 	"reflect"
 
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
@@ -12,7 +13,8 @@ var public = newAllowlist(map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
 		"Broken MoreSteps Vitals Worst Events Actions Names Assigners Problems",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
-		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces",
+		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces Needed",
+	reflect.TypeFor[health.Machines](): "Machines BytesEach Zones",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
 		"FullIn NearFull QuotaUsage StoredBytes " +
 		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -163,26 +164,11 @@ func HidesContent(r *admin.PublisherRole) bool {
 
 // Room returns the number of bytes that the indexer can store before it freezes, or -1 if that is unknown.
 func (f *Facts) Room() int64 {
-	room := int64(-1)
-	least := func(n float64) {
-		if r := int64(max(n, 0)); room < 0 || r < room {
-			room = r
-		}
+	v, ok := fullness.Tightest(f.Node)
+	if !ok {
+		return -1
 	}
-	for _, d := range f.Node.Disks {
-		least(d.Room(f.Node.FreezePercent))
-	}
-	if f.Node.QuotaBytes > 0 {
-		percent := 100.0
-		if f.Node.FreezePercent >= 0 {
-			percent = f.Node.FreezePercent
-		}
-		least(float64(f.Node.QuotaBytes)*percent/100 - float64(f.Node.StoredBytes))
-		if f.Node.UsageOf() == "quota" { // this usage includes the space that is reserved for compactions
-			least(float64(f.Node.QuotaBytes) * (percent - f.Node.Usage) / 100)
-		}
-	}
-	return room
+	return v.Room
 }
 
 // PlainFacts builds the Facts of an indexer without the roles API from its status and assignments. The progress of each

@@ -96,20 +96,23 @@ func (w *Watch) Describe(status *admin.NodeStatus) {
 		status.FreezeSeconds = new(r.left.Seconds())
 	}
 	for _, v := range r.volumes {
-		if !v.quota {
-			status.Disks = append(status.Disks, admin.Disk{
-				Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
-				Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
-			})
+		if v.quota {
+			status.QuotaUsage = v.percent()
+			continue
 		}
+		status.Disks = append(status.Disks, admin.Disk{
+			Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
+			Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
+		})
 	}
 }
 
-// Checks returns the health checks for a disk that is filling up or cannot be measured, and for a frozen indexer.
-func (w *Watch) Checks() []health.Check {
+// Checks returns the health checks for a disk that is filling up or cannot be measured, and for a frozen indexer. relieved reports
+// whether other indexers ingest what this one would, so that its freeze needs no action.
+func (w *Watch) Checks(relieved func() bool) []health.Check {
 	return []health.Check{
 		{Code: health.DiskFilling, Look: w.checkFilling},
-		{Code: health.Frozen, Look: w.checkFrozen},
+		{Code: health.Frozen, Look: w.checkFrozen, Harmless: relieved},
 		{Code: health.DiskUnmeasured, Look: w.checkMeasured},
 	}
 }

@@ -174,7 +174,9 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	}
 	list := &memberList{member: r.member, applied: cfg.Members}
 	cfg.Operating.Directory = list
-	if list.assigner, err = assigner.OpenOn(r.member.Host(), cfg); err != nil {
+	host := r.member.Host()
+	host.WantedReplicas = current.settings.wantedReplicas
+	if list.assigner, err = assigner.OpenOn(host, cfg); err != nil {
 		return err
 	}
 

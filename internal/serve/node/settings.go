@@ -26,6 +26,8 @@ type Settings struct {
 	Moves          int           `json:"rebalance-moves"` // as in assigner.Config
 	AllowPrivate   bool          `json:"allow-private"`
 	AnyPublisher   bool          `json:"any-publisher"`
+
+	wantedReplicas int // Replication before settingsOf has limited it
 }
 
 // Given returns the value of membership.Config.Settings: the settings whose flags are set.
@@ -47,6 +49,7 @@ func settingsOf(d *membership.Directory) (Settings, error) {
 	if err != nil {
 		return s, fmt.Errorf("read the settings of the pool: %w", err)
 	}
+	s.wantedReplicas = s.Replication
 	s.Replication = max(min(s.Replication, len(d.Indexers())), 1)
 	return s, nil
 }
