@@ -32,8 +32,8 @@ const (
 	machinesPerReplica = 3
 	// A machine freezes when its quota has about quotaPerEntry bytes for each entry of the production mix, in addition to emptyQuota.
 	// That includes the reserve for compactions. The report shows how much the machines have really stored.
-	quotaPerEntry = 15
-	emptyQuota    = 1 << 20
+	quotaPerEntry = 13
+	emptyQuota    = 2 << 20
 	// maxMachines ends a job in which health keeps asking for machines.
 	maxMachines = 16
 	// growthAdsPerSecond is low enough that the live advertisements do not dominate a small backlog.
@@ -207,7 +207,7 @@ func (g *growth) awaitSettled(ctx context.Context, phase string) error {
 		if pool.sum("signpost_assigner_survives_indexer_loss") != 1 {
 			missing = append(missing, "redundancy ("+report.Survival+")")
 		}
-		if machinesWanted(report) > 0 {
+		if report.Needed.Count() > 0 {
 			missing = append(missing, "machines")
 		}
 		if len(missing) == 0 {
@@ -239,7 +239,10 @@ func (g *growth) operateUntil(ctx context.Context, phase string, done func(metri
 			log.Printf("%s: no health report: %v", phase, err)
 			continue
 		}
-		wanted := machinesWanted(report)
+		wanted := report.Needed.Count()
+		if slices.ContainsFunc(g.machines, func(m *machine) bool { return !m.ready.Load() }) {
+			wanted = 0 // health may not count that machine yet
+		}
 		if wanted > 0 {
 			log.Printf("%s: health asks for %d more machines", phase, wanted)
 		}
@@ -252,14 +255,6 @@ func (g *growth) operateUntil(ctx context.Context, phase string, done func(metri
 			return nil
 		}
 	}
-}
-
-// machinesWanted returns the number of machines that health asks the operator to add.
-func machinesWanted(report health.Report) int {
-	if slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return strings.Contains(c.Remedy, "add a machine") }) {
-		return 1
-	}
-	return 0
 }
 
 // destroy kills a machine and deletes its data. It then adds another, and removes the first from the pool.

@@ -160,7 +160,7 @@
 //	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too
 //
 // WAY is "lost" (destroy I, add a machine, remove I), "wiped", "drained" (add a machine, drain and remove I) or "drained-first" (request
-// the drain a minute before adding the machine). With zones, "grow" adds each machine to the zone with the least room.
+// the drain a minute before adding the machine). With zones, "grow" adds the machines to the zones that health names.
 //
 // The scripts in testdata/growth need -script 'testdata/growth/*.txt'. Use -recover 10m to end a failing script sooner.
 //

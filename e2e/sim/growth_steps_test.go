@@ -1,16 +1,13 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -64,18 +61,8 @@ func (w *world) addMachine(sizeKiB int, zone string) *machine {
 	return m
 }
 
-// machinesWanted returns the number of machines that health asks the operator to add.
-func machinesWanted(report health.Report) int {
-	asks := func(c health.Condition) bool {
-		return strings.Contains(c.Remedy, "add a machine") || strings.Contains(c.Remedy, "add an indexer")
-	}
-	if slices.ContainsFunc(report.Conditions, asks) {
-		return 1
-	}
-	return 0
-}
-
-// grow adds the machines that health asks for, until it asks for none and the pool has settled.
+// grow adds the machines that health asks for, until it asks for none and the pool has settled. The machines have the pool's sizes
+// in turn, which may be less than health assumes.
 func (w *world) grow() {
 	start, lastAddition := time.Now(), time.Now()
 	for {
@@ -85,13 +72,17 @@ func (w *world) grow() {
 		}
 		report, err := w.primary().askHealth(membership.Pool)
 		w.must(err)
-		wanted := machinesWanted(report)
+		wanted := report.Needed.Count()
 		obstacle := ""
 		w.locked(func() { obstacle = w.whyNotAdd() })
 		if wanted > 0 && obstacle == "" {
 			w.log.printf("", "health asks for %d machines: %v", wanted, report.Conditions)
-			for range min(wanted, maxIndexers) {
-				w.addMachine(0, w.fullestZone())
+			for n := range min(wanted, maxIndexers) {
+				zone := ""
+				if n < len(report.Needed.Zones) {
+					zone = report.Needed.Zones[n]
+				}
+				w.addMachine(0, zone)
 			}
 			w.wakeClients()
 			lastAddition = time.Now()
@@ -135,20 +126,6 @@ func (w *world) whyNotAdd() string {
 		return fmt.Sprint("the pool has ", len(w.members()))
 	}
 	return ""
-}
-
-// fullestZone returns the zone with the least room, and the smallest of those that have none. It returns "" if the pool has no zones.
-func (w *world) fullestZone() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	room, size := make(map[string]float64), make(map[string]int)
-	for _, u := range w.usages() {
-		room[u.machine.zone()] += u.roomKiB()
-		size[u.machine.zone()] += u.machine.sizeKiB
-	}
-	return slices.MinFunc(slices.Sorted(maps.Keys(room)), func(a, b string) int {
-		return cmp.Or(cmp.Compare(room[a], room[b]), cmp.Compare(size[a], size[b]))
-	})
 }
 
 // replace replaces a running member with one empty machine of the same size in the same zone, lets the pool settle, and checks how much

@@ -25,7 +25,8 @@ func TestGrowthHistories(t *testing.T) {
 	if !*runGrowth {
 		t.Skip("needs -growth")
 	}
-	playSeeds(t, growthBounds, func(seed uint64, _ *regexp.Regexp) script { return generateGrowth(seed, *onlyServe || seed%4 == 0) })
+	// Few histories run signpost serve, whose cost grows with the square of the number of machines.
+	playSeeds(t, growthBounds, func(seed uint64, _ *regexp.Regexp) script { return generateGrowth(seed, *onlyServe || seed%8 == 0) })
 }
 
 // entriesThatFit returns about the number of entries with which a machine freezes. The step "usage" shows the figures.
