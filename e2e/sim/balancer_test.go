@@ -96,7 +96,8 @@ func (w *world) observeBalancer() {
 			err := w.lookUpThroughBalancer(round)
 			w.locked(func() {
 				if err != nil && w.ctx.Err() == nil && w.mustServe(sent) {
-					w.report(violation{property: plannedIsInvisible, text: "a lookup has failed without a fault: " + err.Error()})
+					text := "a lookup has failed without a fault: " + err.Error()
+					w.report(violation{property: plannedIsInvisible, text: text, known: w.explainOutage(err)})
 				}
 			})
 		})
@@ -116,10 +117,13 @@ func (w *world) lookUpThroughBalancer(round int) error {
 	for turn := range w.backends() {
 		err = errors.Join(err, w.balance(turn, func(m *machine) error {
 			resp, err := w.get(m.url(findPort) + "/multihash/" + uncached.B58String())
-			if err == nil && resp.status != http.StatusNotFound {
-				return fmt.Errorf("a miss returns %d: %s", resp.status, resp.body)
+			switch {
+			case err != nil || resp.status == http.StatusNotFound:
+				return err
+			case resp.status == http.StatusServiceUnavailable:
+				return &inconclusiveError{m, fmt.Sprintf("a miss returns 503: %s", resp.body)}
 			}
-			return err
+			return fmt.Errorf("a miss returns %d: %s", resp.status, resp.body)
 		}))
 	}
 	return err

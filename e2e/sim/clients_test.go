@@ -197,6 +197,15 @@ type survey struct {
 	err      error // not nil if any answer was an error or partial
 }
 
+// inconclusiveError means that a frontend has responded, and has found what the indexers that it reaches have, but cannot rule out other
+// results.
+type inconclusiveError struct {
+	frontend *machine
+	text     string
+}
+
+func (e *inconclusiveError) Error() string { return e.text }
+
 // neverPublished is a multihash that every frontend must report as not found.
 var neverPublished = digest("never published")
 
@@ -217,8 +226,8 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 			s.err = err
 			continue
 		}
-		if len(batch.Missing)+len(batch.Unknown) > 0 {
-			s.err = fmt.Errorf("%d lookups are inconclusive, without %v", len(batch.Unknown), batch.Missing)
+		if s.err == nil && len(batch.Missing)+len(batch.Unknown) > 0 {
+			s.err = &inconclusiveError{f, fmt.Sprintf("%d lookups are inconclusive, without %v", len(batch.Unknown), batch.Missing)}
 		}
 		outcomes := make(map[string]outcome)
 		for _, mh := range batch.Unknown {
@@ -240,8 +249,23 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 					}
 				}
 				w.judge(f, r, sent, s.outcomes[r])
+				if s.outcomes[r] == inconclusive && f.canFind(r, sent) {
+					s.err = fmt.Errorf("the lookup of %s is inconclusive without %v, although it is on %v", r.name, batch.Missing, w.holders(r))
+				}
 			}
 		})
 	}
 	return s
+}
+
+// canFind reports whether a lookup that was sent at the given time could get a record from an indexer without a fault. The caller must
+// hold world.mu.
+func (f *machine) canFind(r *record, sent time.Time) bool {
+	if r.removal != nil || !r.visible() || !r.added.reportedBefore(sent) {
+		return false
+	}
+	return slices.ContainsFunc(r.added.witnesses, func(x witness) bool {
+		m := x.machine
+		return m.member && x.since.Before(sent) && f.hasReachedFor(m, polledWithin) && !f.w.isFaulty(m) && m.has(r)
+	})
 }

@@ -12,10 +12,8 @@ func (w *world) explain(v violation) knownLimit {
 		return w.explainMiss(v.machine, v.record, v.sent)
 	case removedIsGone:
 		return w.explainStaleHit(v.machine, v.record, v.sent)
-	case healthyIsRedundant:
-		return v.known // the probe decides that before it crashes anything
-	case plannedIsInvisible:
-		return w.explainOutage()
+	case healthyIsRedundant, plannedIsInvisible:
+		return v.known // only the caller has the error, and a probe decides before it crashes anything
 	}
 	return ""
 }

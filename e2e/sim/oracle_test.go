@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -56,6 +58,35 @@ func TestOracleExcusesOnlyWhatAFaultExplains(t *testing.T) {
 				if got := w.explain(v); got != tc.want {
 					w.t.Errorf("got the excuse %q, want %q", got, tc.want)
 				}
+			})
+		})
+	}
+}
+
+// Each case invents a failed lookup after some steps, and checks whether the model blames the fork of a broken chain.
+func TestForkExcusesOnlyInconclusiveAnswersSoonAfterIt(t *testing.T) {
+	const broken = "publish p1 3; lose-entries p1 1; wait 10s; "
+	for _, tc := range []struct {
+		name, steps string
+		timesOut    bool
+		want        knownLimit
+	}{
+		{name: "fork during the absence", steps: broken + "crash i1; fork p1 3; wait 2m", want: forkDuringBacklog},
+		{name: "fork just before the absence", steps: broken + "fork p1 3; wait 10s; crash i1", want: forkDuringBacklog},
+		{name: "fork long before the absence", steps: broken + "fork p1 3; wait 70s; crash i1"},
+		{name: "fork without an absence", steps: broken + "fork p1 3; wait 10s"},
+		{name: "another lookup times out", steps: broken + "crash i1; fork p1 3", timesOut: true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+				w.do(tc.steps)
+				var err error = &inconclusiveError{w.existing("f1"), "a miss returns 503"}
+				if tc.timesOut {
+					err = errors.Join(err, context.DeadlineExceeded)
+				}
+				var got knownLimit
+				w.locked(func() { got = w.explainOutage(err) })
+				w.must(expect(got == tc.want, "got the excuse %q, want %q", got, tc.want))
 			})
 		})
 	}

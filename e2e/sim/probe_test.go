@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -23,6 +25,9 @@ const (
 	// unnoticedDamage means that a remaining indexer had a damaged file that it had not read yet, and thus fails too.
 	unnoticedDamage knownLimit = "unnoticed-damage"
 )
+
+// forkFollowedWithin is how long after a fork the failure of an indexer can still cause 503, according to doc/manual/guarantees.md.
+const forkFollowedWithin = time.Minute
 
 // probeResult says whether a probe has crashed its machines, or else why not.
 type probeResult string
@@ -135,21 +140,43 @@ func (m *machine) mayOvercount(p *publisher) bool {
 	return slices.ContainsFunc(p.forks, wasLonger) && slices.ContainsFunc(p.chain, wasPending)
 }
 
-// explainOutage returns the limit that lets lookups fail during a single fault or operation, or "". An absent indexer must have read a
-// broken branch that was abandoned since the pool last settled. The caller must hold world.mu.
-func (w *world) explainOutage() knownLimit {
-	for _, p := range w.publishers {
-		for _, f := range p.forks {
-			isMissed := func(m *machine) bool {
-				isAbsent := !m.responds() || w.isFaulty(m) || time.Since(m.started) < polledWithin
-				return isAbsent && slices.ContainsFunc(f.abandoned, m.hasFetched)
-			}
-			if f.wasBroken && !f.settled && slices.ContainsFunc(w.members(), isMissed) {
-				return forkDuringBacklog
-			}
+// explainOutage returns the limit that lets lookups fail in this way during a single fault or operation, or "". If err joins several
+// errors, the limit must explain each. The caller must hold world.mu.
+func (w *world) explainOutage(err error) knownLimit {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		if slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return w.explainOutage(err) == "" }) {
+			return ""
+		}
+		return forkDuringBacklog
+	}
+	answer, ok := errors.AsType[*inconclusiveError](err)
+	if !ok {
+		return ""
+	}
+	f := answer.frontend
+	for _, m := range w.members() {
+		isAbsent := !f.hasReachedFor(m, polledWithin) || w.isFaulty(m)
+		if isAbsent && slices.ContainsFunc(w.publishers, func(p *publisher) bool { return f.mayRelyOnAbandonedTail(m, p) }) {
+			return forkDuringBacklog
 		}
 	}
 	return ""
+}
+
+// mayRelyOnAbandonedTail reports whether the frontend's last report of an indexer may count advertisements of a broken branch that p has
+// abandoned since the pool last settled. That ends once the frontend has polled the indexer for forkFollowedWithin after the indexer has
+// fetched the current branch. The caller must hold world.mu.
+func (f *machine) mayRelyOnAbandonedTail(m *machine, p *publisher) bool {
+	hasRead := func(k fork) bool { return k.wasBroken && !k.settled && slices.ContainsFunc(k.abandoned, m.hasFetched) }
+	if !slices.ContainsFunc(p.forks, hasRead) {
+		return false
+	}
+	followed, hasFollowed := p.fetched[m.addr][p.forks[len(p.forks)-1].first.cid]
+	hasOutlasted := func(c contact) bool {
+		start := slices.MaxFunc([]time.Time{c.start, followed}, time.Time.Compare)
+		return cmp.Or(c.end, time.Now()).Sub(start) >= forkFollowedWithin
+	}
+	return !hasFollowed || !slices.ContainsFunc(f.w.contacts[route{f, m}], hasOutlasted)
 }
 
 // settleForks ends the excuses of explainOutage. The caller must hold world.mu.
@@ -172,7 +199,8 @@ func (w *world) checkServing() {
 	check := func(f *machine, err error) {
 		if err != nil {
 			w.locked(func() {
-				w.report(violation{property: healthyIsRedundant, machine: f, text: "the fault is visible: " + err.Error(), known: w.explainOutage()})
+				text := "the fault is visible: " + err.Error()
+				w.report(violation{property: healthyIsRedundant, machine: f, text: text, known: w.explainOutage(err)})
 			})
 		}
 	}
