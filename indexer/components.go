@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
@@ -105,10 +106,17 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		},
 		Incomplete: ix.damage.Incomplete,
 		Untried:    ix.ingester.FirstAttemptPending,
+		Space:      ix.space,
+		IsFull:     func() bool { return ix.disk.IsFull() },
 		Repaired:   ix.repaired,
 		Log:        ix.log,
 		Registerer: ix.registry,
 	})
+}
+
+// space returns the size of the store, and how much it can grow.
+func (ix *Indexer) space() diskwatch.Space {
+	return ix.disk.Space(ix.store.DiskUsage(), storeapi.Of(ix.store).Inventory.Quota())
 }
 
 func (ix *Indexer) openRestored() *restore.Tracker {

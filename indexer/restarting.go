@@ -125,16 +125,20 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	for _, m := range m.Members {
 		for _, p := range m.Publishers {
 			if m.ID != ix.id {
-				others[p.Publisher] = append(others[p.Publisher], holdings.Part{Ranges: p.Ranges, LacksContent: len(p.LeansOn) > 0})
+				others[p.Publisher] = append(others[p.Publisher], holdings.Part{
+					Ranges: p.Ranges, Spans: p.Spans, Borrowed: p.Borrowed, LacksContent: len(p.LeansOn) > 0,
+				})
 			}
 		}
 	}
 	for _, a := range ix.store.Assignments() {
 		lacks := func(r admin.Range) bool { return holdings.Copies(others[a.Publisher], r, 0, 1) == 0 }
-		if ctx.Err() != nil || !lacks(admin.Range{}) || !slices.ContainsFunc(apiform.Ranges(a.Ranges), lacks) {
+		if ctx.Err() != nil || !lacks(admin.Range{}) {
 			continue
 		}
-		if st, _, err := ix.store.RoleState(a.Publisher); err == nil && (st.Ad.Defined() || max(st.Height, st.Top) > 0) {
+		st, _, err := ix.store.RoleState(a.Publisher)
+		hasContent := st.Ad.Defined() || max(st.Height, st.Top) > 0 || len(st.Spans) > 0
+		if err == nil && hasContent && slices.ContainsFunc(apiform.Ranges(slices.Concat(st.Ranges, st.Spans)), lacks) {
 			publishers = append(publishers, a.Publisher)
 		}
 	}

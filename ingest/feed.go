@@ -65,6 +65,9 @@ type feed struct {
 	pass       backlogPass
 	missed     bool // the backlog must be read again, because it changed after the current pass started
 	hurried    bool // the next pass ignores retry times
+	// overflowed is true from when fresh has been too long until the lanes have caught up with the backlog. The older batches of a long
+	// walk then go only to disk. Otherwise the lanes would apply a few ads of each batch, and a freeze would leave too many small ranges.
+	overflowed bool
 	err        error
 }
 
@@ -135,9 +138,13 @@ func (f *feed) push(jobs []job, atFront bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = false
-	if atFront {
+	switch {
+	case atFront:
 		f.fresh = slices.Insert(f.fresh, 0, jobs...)
-	} else {
+	case f.overflowed:
+		f.missed = f.missed || len(jobs) > 0
+		jobs = nil
+	default:
 		f.fresh = append(f.fresh, jobs...)
 	}
 	for _, j := range jobs {
@@ -147,7 +154,7 @@ func (f *feed) push(jobs []job, atFront bool) {
 		last := len(f.fresh) - 1
 		f.freshBytes -= f.fresh[last].bytes
 		f.fresh = slices.Delete(f.fresh, last, last+1)
-		f.missed = true
+		f.missed, f.overflowed = true, true
 	}
 	f.wakeLanes()
 }
@@ -304,6 +311,7 @@ func (f *feed) fromBacklog() (job, bool, error) {
 			return job{PendingAd: a}, true, nil
 		}
 		if f.writing || f.pass.ended && !f.missed {
+			f.overflowed = f.overflowed && f.writing
 			return job{}, false, nil
 		}
 		if f.pass.ended {

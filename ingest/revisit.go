@@ -71,6 +71,10 @@ type revisit struct {
 	missing     cid.Cid           // the ad that could not be loaded, if that made the walk restart
 	jumped      bool              // the walk has left out a section of the chain; see jumpOverUnread
 	gap         *openedGap        // set while the walk is behind a gap; see revisitgap.go
+	fill        *fetchedRange     // set if the request is for one range; see revisitfill.go
+	// hasFilled is true if the store has filled a range. It can then have content that is older than ads which it has skipped.
+	hasFilled bool
+	sameAd    func(a, b cid.Cid) bool // see storeapi.Spans
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -84,8 +88,11 @@ func (s *session) dueRevisit() (*revisit, error) {
 		wish.Fill = false
 	}
 	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
-	needsContent := wish.Skipped || wish.Fill || wish.All && !wish.Follow
-	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || s.i.diskQuota.Full() {
+	spans := storeapi.Of(st).Bulk
+	fill, fillsRange := spans.FillOf(s.publisher)
+	fillsRange = fillsRange && wish.Fill
+	needsContent := wish.Skipped || wish.Fill && !fillsRange || wish.All && !wish.Follow
+	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || fillsRange && st.Frozen() || s.i.diskQuota.Full() {
 		s.w.revisit = nil
 		return nil, nil
 	}
@@ -103,9 +110,19 @@ func (s *session) dueRevisit() (*revisit, error) {
 			newest.Pos = 0
 		}
 		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow,
-			entireChain: wish.Fill || wish.All && wish.Depth == 0,
+			entireChain: wish.Fill && !fillsRange || wish.All && wish.Depth == 0,
 			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
-			removed: make(map[[16]byte]bool)}
+			removed: make(map[[16]byte]bool), sameAd: spans.SameAd}
+		if fillsRange {
+			rv.fill = &fetchedRange{stops: fill.Stops}
+		}
+		if wish.Follow {
+			role, _, err := st.RoleState(s.publisher)
+			if err != nil {
+				return nil, err
+			}
+			rv.hasFilled = role.Filled
+		}
 		for _, ad := range wish.Ads {
 			if ad == rejected.ByPolicy {
 				rv.readmit = s.countReadmitted()
@@ -157,6 +174,9 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 			return false, err
 		}
 	}
+	if err := rv.trackRange(s); err != nil {
+		return false, err
+	}
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}
@@ -186,7 +206,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 			return false, err
 		}
 	}
-	at.bare = ad.IsRm || ad.Entries == schema.NoEntries
+	at.bare, at.removal = ad.IsRm || ad.Entries == schema.NoEntries, ad.IsRm
 	if err := rv.examine(s, at, ad); err != nil {
 		return false, err
 	}
@@ -241,6 +261,8 @@ type visitedAd struct {
 	state store.AdState
 	known bool // the store has a state for the ad
 	bare  bool // the ad has no multihashes: it is a removal or a metadata update
+
+	removal bool
 }
 
 // maySelectOlder reports whether the walk must continue, because the request may include older ads. The request's flags
@@ -250,7 +272,7 @@ func (rv *revisit) maySelectOlder() bool {
 	w := &rv.request
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
 	w.Skipped = w.Skipped && rv.above > w.Floor.Pos+1
-	w.Follow = w.Follow && rv.next != w.Until.Ad
+	w.Follow = w.Follow && rv.next != w.Until.Ad && !rv.sameAd(rv.next, w.Until.Ad)
 	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0 || rv.readmit > 0
 }
 
@@ -263,11 +285,16 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
 	settled := verdict == store.Applied || verdict == store.Superseded || verdict == store.Rejected
+	mayUpdate := at.bare || verdict == store.MarkedDone || verdict == store.Pending || rv.hasFilled && verdict == store.SkippedFrozen
+	filled := at.pos <= w.Top.Pos
+	if rv.fill != nil {
+		// The store's other content already reflects the removals in the range, and the walk omits the ads that they supersede.
+		filled = rv.fill.reached && !at.removal
+	}
 	return w.All ||
 		w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen ||
-		w.Follow && at.pos <= w.Since.Pos &&
-			(elsewhere || at.bare || verdict == store.MarkedDone || verdict == store.Pending) ||
-		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
+		w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate) ||
+		w.Fill && filled && (elsewhere || !settled)
 }
 
 // position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that
@@ -276,7 +303,7 @@ func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
 	switch w := rv.request; {
 	case w.Follow && at.ad == w.Since.Ad:
 		return w.Since.Pos
-	case w.Fill && at.ad == w.Top.Ad:
+	case w.Fill && rv.sameAd(at.ad, w.Top.Ad):
 		return w.Top.Pos
 	case at.known && at.state.Publisher == publisher:
 		// Ads that were copied from another indexer all have the same stored position. Keep each below its successor.
@@ -323,6 +350,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 				return err
 			}
 		}
+	case rv.fill != nil: // the store requests the updates when it has the range
 	case rv.request.Fill && at.bare && !ad.IsRm && !superseded && at.state.Verdict == store.Applied && at.state.Publisher == s.publisher:
 		// This update may concern content that the backfill fetches. If the ad was copied from another indexer, the store does not have
 		// its effect, because a copy includes only the records with content.

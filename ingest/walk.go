@@ -296,18 +296,22 @@ func (w *walk) record(jobs []job, done bool) error {
 	return nil
 }
 
-// applyRemovals applies the removals and returns the other jobs.
+// applyRemovals applies the removals and returns the other jobs. It also applies the ads whose content a previous owner has, because
+// they need no entries either.
 func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
 	defer w.lane.releaseCPU()
+	spans := storeapi.Of(w.s.i.cfg.Store).Bulk
+	others := jobs[:0]
 	for _, j := range jobs {
-		if !j.ad.IsRm {
+		if !j.ad.IsRm && !spans.Borrows(w.s.publisher, uint64(j.Pos)) {
+			others = append(others, j)
 			continue
 		}
 		if err := w.lane.apply(ctx, j); err != nil {
 			return nil, fmt.Errorf("apply removal %s: %w", j.Ad, err)
 		}
 	}
-	return slices.DeleteFunc(jobs, func(j job) bool { return j.ad.IsRm }), nil
+	return others, nil
 }
 
 // handleLoadError ends a walk at an ad that could not be loaded. It returns an error if the failure is local or the

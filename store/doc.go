@@ -97,7 +97,7 @@
 //	row changes ─┤                      ├─► rows      a Pebble database without its own log
 //	Puts ────────┘                      └─► postings  keyed hash → record IDs
 //
-//	FORMAT    the line "signpost-store 9\n"; written and synced before the databases are created
+//	FORMAT    the line "signpost-store 10\n"; written and synced before the databases are created
 //	LOCK      locked while a process has the store open
 //	rows/     a Pebble database; see store/internal/rows for its schema
 //	postings/ see package store/postings

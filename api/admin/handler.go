@@ -20,6 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -168,6 +169,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))
 		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Backfill)}))
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
+		if f, ok := k.(rangeFiller); ok {
+			mux.HandleFunc(fill.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[fill.Request], f.Fill)}))
+		}
 	}
 	if cfg.PoolState != nil {
 		mux.Handle(PoolStatePath, cfg.PoolState)

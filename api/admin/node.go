@@ -77,6 +77,8 @@ type NodeStatus struct {
 	Damaged bool `json:",omitzero"`
 	// Compares is true if the indexer compares the ads that it has given up with other members; see PublisherRole.GivenUp.
 	Compares bool `json:",omitzero"`
+	// Fills is true if the indexer can store single ranges of a chain; see PublisherRole.Spans.
+	Fills bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 )
 
 // Role is an indexer's role for a publisher.
@@ -57,6 +59,16 @@ type PublisherRole struct {
 	// ingestion was stopped (RoleKeeper.Close) and later resumed. The last range is open while the indexer owns the
 	// publisher and is not frozen.
 	Ranges []Range
+	// Spans lists the closed ranges that the indexer stores in addition to Ranges, in no particular order. It had applied them beyond its
+	// checkpoint when it froze, or has filled them to restore a replica. Filled is true if the latter holds for one of them.
+	Spans  []Range `json:",omitempty"`
+	Filled bool    `json:",omitzero"`
+	// Borrowed lists the parts of an owner's open range whose content it leaves to other indexers. Above includes their ads. The open
+	// range counts toward a replica only if other indexers have all of them.
+	Borrowed []Range `json:",omitempty"`
+	// UnfilledTo is the end of a range for which the indexer has recently had no room, and UnfilledBytes is its estimated size.
+	UnfilledTo    string `json:",omitempty"`
+	UnfilledBytes int64  `json:",omitzero"`
 	// Mark is the checkpoint: the newest ad such that it and all older ads are processed and durable. Height is the
 	// number of ads in the chain up to and including Mark. It also counts the ads that previous owners stored.
 	Mark   string `json:",omitempty"`
@@ -189,8 +201,9 @@ type Offer struct {
 	// They are the same on all indexers; see find.Position.
 	Chain       []byte `json:",omitempty"`
 	ChainHeight uint64 `json:",omitzero"`
-	// Applied is always empty, and is ignored in offers from older indexers. The next owner fetches everything after
-	// Mark.
+	// Spans lists ranges after Mark that this indexer or an earlier owner stores. The next owner borrows them, and fetches the rest.
+	Spans []Range `json:",omitempty"`
+	// Applied is always empty, and is ignored in offers from older indexers.
 	Applied []string `json:",omitempty"`
 	// Providers lists the publisher's providers, in the format of GET /providers.
 	Providers []json.RawMessage `json:",omitempty"`
@@ -286,6 +299,9 @@ type MappedPublisher struct {
 	Addr          string   `json:",omitempty"`
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
+	Spans         []Range  `json:",omitempty"`
+	Filled        bool     `json:",omitzero"`
+	Borrowed      []Range  `json:",omitempty"`
 }
 
 // Coverage is the response to GET /signpost/v1/coverage. It describes the parts of publishers' chains that an indexer
@@ -342,6 +358,9 @@ type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
 	Ranges    []Range
+	// Spans and Borrowed are the same as in PublisherRole.
+	Spans    []Range `json:",omitempty"`
+	Borrowed []Range `json:",omitempty"`
 	// Mark is the checkpoint: the newest ad in Ranges such that it and all older ads are processed. Height is the
 	// number of ads from the start of the chain up to Mark.
 	Mark   string `json:",omitempty"`
@@ -371,7 +390,9 @@ type CoveredPublisher struct {
 	// Ahead is the number of ads beyond Height that the indexer has read, whether or not it has their content.
 	Ahead uint64 `json:",omitzero"`
 	// Walking is true if the indexer has yet to read a part of the chain. Ahead may then omit the oldest ads beyond Height.
+	// Reading is true if it is still making progress with one of those parts.
 	Walking bool `json:",omitzero"`
+	Reading bool `json:",omitzero"`
 	// Following is true if the indexer has yet to apply removals and updates that are older than its checkpoint. That happens if it
 	// takes a publisher over at a checkpoint that it had not reached, or copies content from an indexer that was behind.
 	Following bool `json:",omitzero"`
@@ -440,6 +461,11 @@ type RoleKeeper interface {
 	// PoolMap returns the stored pool map, or ErrNotFound. SetPoolMap stores m unless the stored map is newer.
 	PoolMap(ctx context.Context) (PoolMap, error)
 	SetPoolMap(ctx context.Context, m PoolMap) error
+}
+
+// rangeFiller is a RoleKeeper that can store single ranges of a chain. The work runs in the background.
+type rangeFiller interface {
+	Fill(ctx context.Context, requests []fill.Request) ([]Outcome, error)
 }
 
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.

@@ -19,6 +19,8 @@ import (
 // Several methods deal with off-chain content. This is content that can no longer be fetched from the publisher's chain,
 // such as that of an abandoned branch. The fields of [ChainPart] call it "left", because their names are part of the wire format.
 type Bulk interface {
+	Spans
+
 	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
 	// in use at a time.
 	//
@@ -59,6 +61,9 @@ type Bulk interface {
 	// if no complete section ends there. If offChainOnly is true, the result covers only content that the publisher no
 	// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
 	PartTo(publisher peer.ID, lastAd, checkpoint cid.Cid, offChainOnly bool) (p ChainPart, ok bool, err error)
+	// SectionTo is like PartTo, but also finds content beyond the store's ranges. The section starts after the nearest of the stops, if it
+	// includes one. The result has no older content and no off-chain parts.
+	SectionTo(publisher peer.ID, lastAd, checkpoint cid.Cid, stops []cid.Cid) (p ChainPart, ok bool, err error)
 	// NameOffChain gives a unique name to each part of the publisher's off-chain content that has none. A store that copies
 	// such a part also gets its name, so that the pool can count the replicas of the part. The names are durable when
 	// NameOffChain returns.
@@ -168,6 +173,8 @@ type ChainPart struct {
 	// Life is a version number that changes whenever the publisher's content is removed by anything other than an
 	// advertisement.
 	Life uint64
+	// Divisible is true if the store knows the order of the part's advertisements; see Spans.Cut.
+	Divisible bool
 
 	// Has reports whether a record's multihashes belong to this part of the chain. The arguments are the positions of
 	// the first and the last advertisement that added those multihashes.

@@ -1,11 +1,13 @@
 package control
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/capacity"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 )
@@ -47,7 +49,67 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 		}
 		p.Indexers = append(p.Indexers, ix)
 	}
+	unfilled := ctl.Pool.Planner.Outcome().Unfilled
+	unfilled.Bytes = int64(float64(unfilled.Bytes) * usagePerByte(members))
+	p.Unplaced = unplacedRanges(unfilled, p.Indexers)
 	return p
+}
+
+// usagePerByte returns by how much a stored byte reduces the room of the members. That is more than one under a quota, which includes a
+// reserve for compactions.
+func usagePerByte(members []pool.Seen) float64 {
+	var used, stored int64
+	for _, m := range members {
+		if m.Facts == nil {
+			continue
+		}
+		if v, ok := fullness.Tightest(m.Facts.Node); ok {
+			used += v.IndexBytes
+			stored += m.Facts.Node.StoredBytes
+		}
+	}
+	return max(float64(used)/float64(max(stored, 1)), 1)
+}
+
+// unplacedRanges divides the content that fits on no indexer into ranges that are small enough for any machine. A copy can start and end
+// at any advertisement, so the content needs no machine that is larger than the members.
+func unplacedRanges(unfilled plan.Unfilled, members []capacity.Indexer) (ranges []capacity.Range) {
+	const rangesPerMachine = 4
+	if unfilled.Publishers == 0 {
+		return nil
+	}
+	bytes, size := max(unfilled.Bytes, 1), int64(0)
+	for _, ix := range members {
+		if ix.Size > 0 && (size == 0 || ix.Size < size) {
+			size = ix.Size
+		}
+	}
+	step := cmp.Or(size/rangesPerMachine, bytes)
+	for ; bytes > 0 && len(ranges) < rangesPerMachine*len(members); bytes -= step {
+		ranges = append(ranges, capacity.Range{Bytes: min(bytes, step), Missing: 1, Zones: unfilled.OtherZones})
+	}
+	return ranges
+}
+
+// missingRoom returns how many bytes of an indexer's content the other members have no room for.
+func missingRoom(members []pool.Seen, leaving pool.Seen) int64 {
+	own, ok := fullness.Tightest(leaving.Facts.Node)
+	if !ok {
+		return 0
+	}
+	missing := own.IndexBytes
+	for _, m := range members {
+		isLeaving := m.ID() == leaving.ID() || m.State == pool.StateLost || m.State == pool.StateDraining
+		if m.Facts == nil || isLeaving || m.Facts.Frozen && !m.Resting {
+			continue
+		}
+		v, ok := fullness.Tightest(m.Facts.Node)
+		if !ok {
+			return 0
+		}
+		missing -= v.Room
+	}
+	return max(missing, 0)
 }
 
 // AddIndexers says how to add the given machines to this pool. If needed is nil, it says how to add one.

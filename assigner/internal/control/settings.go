@@ -60,6 +60,10 @@ func drain(r *request) setting {
 	if m.Publishers() > 0 {
 		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; %s shows when it is drained",
 			m.Name(), text.Count(m.Publishers(), "publisher"), r.ctl.describeDrain(m.ID()), advice.PoolList)
+		if missing := missingRoom(r.ctl.Pool.Registry.Members(time.Now()), m); missing > 0 {
+			s.summary += fmt.Sprintf(". The other indexers lack room for about %s of its content, so the drain waits until you %s",
+				humanize.IBytes(uint64(missing)), r.ctl.AddIndexer())
+		}
 	}
 	return s
 }

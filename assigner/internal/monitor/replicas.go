@@ -71,7 +71,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				r = new(replicas)
 				all[role.Publisher] = r
 			}
-			r.hasContent = r.hasContent || role.Mark != ""
+			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
 			if m.Missing && !m.Resting {
 				continue
 			}
@@ -79,7 +79,9 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				r.owners++
 			}
 			r.plain = r.plain || m.Facts.Plain
-			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, LacksContent: len(role.LeansOn) > 0})
+			r.parts = append(r.parts, holdings.Part{
+				Ranges: role.Ranges, Spans: role.Spans, Borrowed: role.Borrowed, LacksContent: len(role.LeansOn) > 0,
+			})
 			r.deleted = r.deleted || role.Obstacles.Deleted
 			r.hidden = r.hidden || pool.HidesContent(role)
 			if role.OffChain {
@@ -140,7 +142,7 @@ func wantedReplicas(members []pool.Seen, replication int, requests intents.Reque
 func storedReplicas(parts []holdings.Part, desired int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
-		for _, r := range p.Ranges {
+		for _, r := range slices.Concat(p.Ranges, p.Spans) {
 			continued[r.From]++
 		}
 	}

@@ -255,6 +255,9 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 		if c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost) || c.on == from && c.Filling {
 			return false
 		}
+		if c.on == from && c.beyondGap != "" && t.fillsRanges(p) {
+			return false // the next owner would store the content beyond the checkpoint again
+		}
 		if t.owns(c) {
 			owners++
 		}

@@ -20,13 +20,16 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Height: r.Height, Top: r.Top, Unsure: r.Unsure || noRolesAPI && r.Mark != "", Mark: r.Mark, passed: r.Passed,
 		Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
 		Above:   r.Above, aboveHeight: r.AboveHeight, beyondGap: r.BeyondGap,
-		Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
+		Loose: r.Mark == "" && (r.Multihashes > 0 || len(r.Borrowed) > 0), Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, stranded: r.Stranded,
 		Stalled: r.Obstacles.Unreachable || r.Obstacles.Denied,
 		blocked: r.Obstacles.Blocked, denied: r.Obstacles.Denied, deleted: r.Obstacles.Deleted,
 		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,
+		spans: r.Spans, borrowed: r.Borrowed, filled: r.Filled, multihashes: r.Multihashes,
+		unfilledTo: r.UnfilledTo, unfilledBytes: r.UnfilledBytes,
+		reading: r.Obstacles.Walking && r.Gaps == 0,
 	}
 }
 
@@ -41,6 +44,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
 			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared, ExtraAds: h.extraAds, HasExtraAds: h.hasExtraAds,
+			Spans: h.spans, Borrowed: h.borrowed, Reading: h.reading,
 		},
 		Frozen: ix.Frozen, FromAssigner: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -32,7 +33,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 
 // part returns the ranges and the height of h in the form that holdings.Copies needs to count replicas.
 func (h Held) part() holdings.Part {
-	return holdings.Part{Ranges: h.Ranges, Height: h.Height}
+	return holdings.Part{Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Height: h.Height}
 }
 
 // hasCompleteReplica reports whether this indexer alone stores the complete chain.
@@ -49,13 +50,16 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// backfill appends Backfill steps for owners that are missing the start of the chain. It stops as soon as the planned
-// backfills will produce enough replicas.
+// backfill appends the Backfill steps that restore missing replicas. In a pool with older members, owners that are missing the start of
+// the chain get all of it, until the planned backfills will produce enough replicas.
 func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
 	if s.stale || !lacks() {
 		return steps
+	}
+	if t.fillsRanges(p) {
+		return t.fillHoles(s, steps)
 	}
 	var eligible []*placement
 	for i, c := range t.placements[p] {
@@ -88,8 +92,14 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// backfillForMerge appends a Backfill step if an owner needs one to become the source of a merge; see mergeSource.
+// backfillForMerge appends a Backfill step if an owner is stranded. The step either lets it skip ahead (see strandedOwner), or makes
+// another owner the source of a merge (see mergeSource).
 func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
+	if c := t.strandedOwner(s.publisher); c != nil && !s.stale {
+		c.Filling = true
+		request := &fill.Request{Publisher: s.publisher, SkipsAhead: true}
+		return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonHole, fill: request})
+	}
 	c := t.mergeSource(s.publisher)
 	if c == nil || s.stale {
 		return steps
@@ -112,7 +122,7 @@ func (t *tally) mergeSource(p peer.ID) *placement {
 	}
 	for n, c := range cs {
 		isAhead := n != i && c.Height+c.Above > applied
-		if isAhead && t.owns(c) && c.on.Reachable && !c.on.refused[p] && len(c.Ranges) > 0 && !c.hasCompleteReplica() {
+		if isAhead && t.owns(c) && c.on.Reachable && !c.on.refused[p] && len(c.Ranges) > 0 && !c.hasCompleteReplica() && t.mayCopyAll(c) {
 			return &cs[n]
 		}
 	}
@@ -144,7 +154,7 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 		case result.Enough(), empty && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
 		case s.owned < s.desired || t.beginningLost(p) || result.Cause == holdings.OffChain && !isFilling(t.placements[p]),
-			result.Cause == holdings.Damaged:
+			result.Cause == holdings.Damaged, s.waiting == WaitsRoom:
 			stuck[c.on.ID]++
 		}
 	}
@@ -195,5 +205,5 @@ func (h *Held) isEmpty(noRolesAPI bool) bool {
 	if noRolesAPI {
 		return !h.Unsure
 	}
-	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
+	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose && len(h.spans) == 0
 }

@@ -72,7 +72,8 @@ func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name 
 
 // canCopyOffChain reports whether c is an owner that can copy off-chain content now. That requires a checkpoint.
 func (t *tally) canCopyOffChain(c placement) bool {
-	return c.reported != nil && c.Mark != "" && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[c.Publisher]
+	return c.reported != nil && c.Mark != "" && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[c.Publisher] &&
+		t.mayCopyAll(c)
 }
 
 // needsAnotherReplica reports whether too few indexers have the named off-chain part of source.

@@ -10,7 +10,8 @@
 //
 // A replica need not be on one indexer. After a handoff, the former owner is a holder: it keeps the older range of
 // the chain, and the new owner ingests the rest. Adjoining ranges that cover the chain form one replica, and no range
-// counts toward two replicas. Identifiers call a replica a "copy".
+// counts toward two replicas. An owner can also borrow ranges beyond its checkpoint, and any indexer can hold a range that it has
+// copied (holes.go). Identifiers call a replica a "copy".
 //
 // # Design
 //
@@ -43,6 +44,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
@@ -143,6 +145,10 @@ type Indexer struct {
 	Lag int
 
 	branches branch.Known // see SetBranches
+
+	// See SetFills.
+	fills        bool
+	refusedFills []peer.ID
 }
 
 // Held describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer stores.
@@ -199,7 +205,14 @@ type Held struct {
 	aboveHeight uint64
 	stranded    bool
 
+	spans, borrowed []admin.Range
+	filled          bool
+	unfilledTo      string
+	unfilledBytes   int64
+	multihashes     uint64
+
 	// These are the same as in admin.Obstacles.
+	reading bool // Walking is set, and no walk has failed
 	blocked bool
 	denied  bool
 	deleted bool
@@ -217,7 +230,7 @@ const (
 	Handoff
 	// Close tells a surplus owner to stop ingesting new content. The indexer keeps the content that it has.
 	Close
-	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores.
+	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores, or one range; see FillOf.
 	Backfill
 	// Release unassigns the publisher from the indexer, which then deletes the publisher's content.
 	Release
@@ -267,6 +280,8 @@ type Step struct {
 	Indexer   peer.ID // the indexer that is called
 	From      peer.ID // for a Handoff, the previous owner; otherwise empty
 	Why       Reason
+
+	fill *fill.Request // see FillOf
 }
 
 // Plan returns the steps that give every wanted publisher the configured number of owners and of complete replicas, and
@@ -287,9 +302,9 @@ type Step struct {
 //  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
 //     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
 //     once those in other zones have caught up.
-//  5. If the indexers that are neither lost nor draining have too few complete replicas, an owner that is missing
-//     the start of the chain backfills it. If they have too few replicas of content that the publisher no longer serves,
-//     an owner that is missing this content copies it.
+//  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room fills a missing
+//     range (fill.go). In a pool with older members, an owner that is missing the start of the chain backfills all of it instead.
+//     If they have too few replicas of content that the publisher no longer serves, an owner that is missing this content copies it.
 //  6. A Release step is planned in only two cases: for a draining indexer, once the other indexers have enough complete
 //     replicas in different zones, and for a publisher that never had an advertisement.
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
@@ -316,6 +331,8 @@ type Decision struct {
 	Stuck map[peer.ID]int
 	// Waits says, for each draining indexer, why it keeps some publishers after Steps.
 	Waits map[peer.ID]Wait
+	// Unfilled describes the content that lacks a replica because no indexer has room for it.
+	Unfilled Unfilled
 }
 
 // maxHomeless is the maximum length of Decision.Homeless.
@@ -351,5 +368,6 @@ func Decide(v View) Decision {
 	d.Waits = t.drainWaits(short, releases)
 	d.Steps = slices.Concat(d.Steps, closes, fills, releases, spreading)
 	d.Steps = t.balance(t.spreadMoves(d.Steps))
+	d.Unfilled = t.unfilled
 	return d
 }

@@ -31,6 +31,7 @@ const (
 	waitsBusy     Reason = "a step is in progress"
 	WaitsTarget   Reason = "no indexer can accept the publisher"
 	WaitsOwner    Reason = "the publisher has too many owners, and one of them is unreachable"
+	WaitsRoom     Reason = "no indexer has room for a range that lacks a replica"
 	waitsDenied   Reason = "the policy denies the publisher"
 	waitsFilling  Reason = "older ads are being fetched"
 	waitsReplicas Reason = "other indexers do not have all content of the draining indexer yet"
@@ -48,7 +49,7 @@ func (t *tally) shortages() []shortage {
 		}
 		s := t.shortageOf(p)
 		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0
-		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil
+		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil || t.strandedOwner(p) != nil
 		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
 		}
@@ -101,6 +102,11 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 	}
 	s.surplus -= s.desired
 	slices.SortFunc(s.sources, highestFirst)
+	if hasSpans(copies) { // only the last owner knows all ranges that its successor can borrow
+		slices.SortStableFunc(s.sources, func(a, b placement) int {
+			return falseFirst(a.Role != admin.RoleOwner, b.Role != admin.RoleOwner)
+		})
+	}
 	return s
 }
 
@@ -134,7 +140,7 @@ func (t *tally) isStale(p peer.ID) bool {
 func (t *tally) handoffReason(c placement) Reason {
 	_, holds := c.last()
 	switch {
-	case c.on.Lost || !holds && !c.on.Plain:
+	case c.on.Lost || !holds && !c.on.Plain && !c.canLend():
 		return ""
 	case c.on.Plain && !c.on.Frozen:
 		return "" // an indexer without the roles API cannot be told to stop
@@ -154,7 +160,8 @@ func (t *tally) handoffReason(c placement) Reason {
 //
 // An indexer with the roles API reports the ad after which it started to ingest. It has therefore taken over from an
 // indexer that stopped at that ad. If several indexers stopped at the same ad, each needs a different successor. An
-// indexer without the roles API reports no ad, only the ID of the indexer that it took over from.
+// indexer without the roles API reports no ad, only the ID of the indexer that it took over from. That ID also decides if ranges are
+// lent, because successive owners can then stop at the same ad, or have no range at all.
 func withSuccessor(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -185,9 +192,11 @@ func withSuccessor(copies []placement) map[*entry]bool {
 			}
 		}
 	}
+	lends := hasSpans(copies)
 	for _, c := range sorted {
 		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, func(d placement) bool {
-			return d.on != c.on && !d.on.Lost && (c.on.Plain || d.on.Plain) && d.Continued == c.on.ID
+			byName := c.on.Plain || d.on.Plain || lends && c.Role == admin.RoleHolder
+			return d.on != c.on && !d.on.Lost && byName && d.Continued == c.on.ID
 		})
 	}
 	return done
@@ -230,18 +239,20 @@ func findPredecessor(ends []*rangeEnd, successor *entry, predecessorID peer.ID) 
 }
 
 func (t *tally) handOff(s *shortage, steps []Step) []Step {
-	for _, from := range s.sources {
-		if s.missing <= 0 {
+	sources := slices.Clone(s.sources)
+	for s.missing > 0 {
+		// This plan may have made a previous owner an owner again.
+		sources = slices.DeleteFunc(sources, func(c placement) bool { return t.ownsNow(c.on, s.publisher) })
+		if len(sources) == 0 {
 			break
 		}
-		if t.ownsNow(from.on, s.publisher) {
-			continue // this plan has already made the previous owner an owner again
-		}
-		e := t.choose(s.publisher, from.on)
+		n, e := t.matchSource(s.publisher, sources)
 		if e == nil {
 			s.waiting = WaitsTarget
 			break
 		}
+		from := sources[n]
+		sources = slices.Delete(sources, n, n+1)
 		why := t.handoffReason(from)
 		// Assign instead of handing off in two cases:
 		//   - The new owner is the previous owner, which resumes where it stopped.
@@ -255,6 +266,22 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		steps = append(steps, Step{Kind: Handoff, Publisher: s.publisher, Indexer: e.ID, From: from.on.ID, Why: why})
 	}
 	return steps
+}
+
+// matchSource returns the index of the next source of a handoff, and its successor, which is nil if no indexer can accept the publisher.
+// That is the first source, unless its successor belongs to the zone or the replica of another stopped owner.
+func (t *tally) matchSource(p peer.ID, sources []placement) (int, *entry) {
+	first := sources[0].on
+	e := t.choose(p, first)
+	if e == nil || !t.fillsRanges(p) {
+		return 0, e
+	}
+	for n, other := range sources {
+		if other.Role == admin.RoleOwner && other.on != e && t.rankOf(e, p, other.on).less(t.rankOf(e, p, first)) {
+			return n, e
+		}
+	}
+	return 0, e
 }
 
 func (t *tally) ownsNow(e *entry, p peer.ID) bool {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -88,6 +89,14 @@ func (t *tally) startBackfill(target *placement) (Step, bool) {
 	if target == nil {
 		return Step{}, false
 	}
+	if p := target.Publisher; t.fillsRanges(p) && !t.hasReplicaIn(target.on.domain, p) {
+		step, ok := t.fillWithinZone(target)
+		t.moved[p] = t.moved[p] || ok
+		return step, ok
+	}
+	if !t.mayCopyAll(*target) {
+		return Step{}, false
+	}
 	target.Filling, t.moved[target.Publisher] = true, true
 	return Step{Kind: Backfill, Publisher: target.Publisher, Indexer: target.on.ID, Why: ReasonZone}, true
 }
@@ -114,7 +123,7 @@ func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target 
 	for i, c := range t.placements[p] {
 		available := t.owns(c) && c.on.Reachable && !c.on.refused[p]
 		better := target == nil || len(c.Ranges) < len(target.Ranges)
-		if available && better && len(c.Ranges) > 0 && !c.hasCompleteReplica() && wanted(c) {
+		if available && better && len(c.Ranges) > 0 && (!c.hasCompleteReplica() || len(c.borrowed) > 0) && wanted(c) {
 			target = &t.placements[p][i]
 		}
 	}
@@ -187,13 +196,13 @@ func (t *tally) crowdedOwner(p peer.ID) *entry {
 
 // hasReplicaIn reports whether the indexers of one domain will have a complete replica of publisher p.
 func (t *tally) hasReplicaIn(d holdings.Domain, p peer.ID) bool {
-	var within Held
+	var within []holdings.Part
 	for _, c := range t.placements[p] {
 		if c.on.domain == d && c.countsAsReplica() {
-			within.Ranges = append(within.Ranges, c.Ranges...)
+			within = append(within, c.part())
 		}
 	}
-	return within.hasCompleteReplica()
+	return holdings.Copies(within, admin.Range{}, 0, 1) > 0
 }
 
 // falseFirst compares two booleans like cmp.Compare.

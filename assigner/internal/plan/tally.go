@@ -30,6 +30,8 @@ type tally struct {
 	zoned      bool             // some indexer has a zone
 	moves      int              // what is left of View.Moves
 	moved      map[peer.ID]bool // the publishers for which this plan has a move
+	allFill    bool             // see fillsRanges
+	unfilled   Unfilled
 	// unprovenQuota is how many more publishers may be assigned under View.MaxStrangers. A negative value means no
 	// limit.
 	unprovenQuota int
@@ -47,6 +49,9 @@ type entry struct {
 	load       int64   // total load of its publishers, including planned ones; see loadUnit
 	publishers int
 	index      float64 // see loadIndex
+
+	multihashes uint64 // of all its publishers
+	promised    int64  // the estimated bytes of the ranges that this plan gives it
 }
 
 // placement describes one indexer's role for one publisher. The indexer is either an owner, or a former owner that
@@ -97,6 +102,7 @@ func newTally(v View) *tally {
 		e.domain = holdings.DomainOf(e.ID, e.Zone)
 		t.zoned = t.zoned || e.Zone != ""
 		for i, h := range e.Held {
+			e.multihashes += h.multihashes
 			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
 		}
 		for _, p := range e.Expected {
@@ -109,6 +115,8 @@ func newTally(v View) *tally {
 			t.pinnedTo[p] = append(t.pinnedTo[p], e)
 		}
 	}
+	t.allFill = slices.ContainsFunc(t.indexers, func(e *entry) bool { return e.fills }) &&
+		!slices.ContainsFunc(t.indexers, func(e *entry) bool { return e.Reachable && !e.Plain && !e.fills })
 	t.setUnprovenQuota()
 	t.weigh()
 	return t
@@ -199,6 +207,7 @@ func (t *tally) addOwner(e *entry, p, previousOwner peer.ID) {
 	if i := slices.IndexFunc(cs, func(c placement) bool { return c.on == e }); i >= 0 {
 		c := &cs[i]
 		h.Height, h.Filling, h.Load, h.Weight = c.Height, c.Filling, c.Load, c.Weight
+		h.spans, h.filled = c.spans, c.filled
 		h.Ranges = append(slices.Clone(c.Ranges), admin.Range{From: end})
 		if last, ok := c.last(); ok && previousOwner == "" {
 			// The indexer had this publisher before, and resumes where it stopped.

@@ -77,7 +77,7 @@ func (t *tally) drainReason(e *entry, w Wait, short []shortage) Reason {
 		case s.publisher != w.Example:
 		case s.stepped:
 			return waitsBusy
-		case s.owned < s.desired:
+		case s.owned < s.desired, s.waiting == WaitsRoom:
 			return s.waiting
 		}
 	}

@@ -63,14 +63,17 @@ type zoneRank struct {
 	// shared is 1 if the domain has older content, and is not that of the previous owner. The content probably belongs to another
 	// replica, so a backfill would be needed to separate the two.
 	shared int
+	// mixed is true if the indexer itself has filled a range of another replica. It is the only field that is set without zones.
+	mixed bool
 }
 
 func (r zoneRank) less(o zoneRank) bool {
-	return r.owners < o.owners || r.owners == o.owners && r.shared < o.shared
+	return cmp.Or(cmp.Compare(r.owners, o.owners), falseFirst(r.mixed, o.mixed), cmp.Compare(r.shared, o.shared)) < 0
 }
 
 // rankOf rates indexer e as a new owner of publisher p. previous is the source of the handoff, or nil.
 func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
+	r.mixed = t.joinsOtherReplica(e, p, previous)
 	if !t.usesZones(p) {
 		return r
 	}
@@ -90,9 +93,9 @@ func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *e
 		if slices.Contains(failed, c.on.domain) || !c.countsAsReplica() {
 			continue
 		}
-		part := holdings.Part{Ranges: c.Ranges, Empty: c.on == stopping}
+		part := holdings.Part{Ranges: c.Ranges, Spans: c.spans, Borrowed: c.borrowed, Empty: c.on == stopping}
 		if c.on.Plain && c.Continued == "" || c.Filling && t.owns(c) {
-			part.Ranges = []admin.Range{{}}
+			part.Ranges, part.Borrowed = []admin.Range{{}}, nil
 		}
 		parts = append(parts, part)
 	}
@@ -139,6 +142,8 @@ func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
 // staysSpread reports whether a move leaves publisher p at least as well spread as it is.
 func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	switch {
+	case t.joinsOtherReplica(to, p, from):
+		return false
 	case !t.usesZones(p):
 		return true
 	case t.moved[p]:

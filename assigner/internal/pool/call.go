@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 )
 
 // call is a batch of steps of one kind for one indexer. If the steps are handoffs, they all have the same source.
@@ -24,6 +25,8 @@ type call struct {
 	From Client
 	// Handoff is the request that is sent if the previous or the new owner has no roles API.
 	Handoff admin.Handoff
+	// Lends is true if the new owner in a handoff may borrow ranges; see admin.Offer.Spans.
+	Lends bool
 }
 
 // Do executes the call. It returns one error per step, in order, with nil for success. The second result is an error
@@ -54,6 +57,14 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 		offers, err := ix.Close(ctx, ids)
 		return offerErrors(ids, offers), err
 	case plan.Backfill:
+		if filler, ok := ix.(rangeFiller); ok && plan.FillOf(c.Steps[0]) != nil {
+			requests := make([]fill.Request, len(c.Steps))
+			for n, s := range c.Steps {
+				requests[n] = *plan.FillOf(s)
+			}
+			done, err := filler.Fill(ctx, requests)
+			return outcomesOf(ids, done), err
+		}
 		return batch(ix.Backfill, nil)
 	case plan.Release:
 		return batch(ix.Release, func(ctx context.Context, id peer.ID) error {
@@ -84,7 +95,11 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 			out[n] = &sourceError{out[n]}
 			continue
 		}
-		good = append(good, offers[slices.IndexFunc(offers, func(o admin.Offer) bool { return o.Publisher == id })])
+		offer := offers[slices.IndexFunc(offers, func(o admin.Offer) bool { return o.Publisher == id })]
+		if !c.Lends {
+			offer.Spans = nil
+		}
+		good = append(good, offer)
 	}
 	if len(good) == 0 {
 		return out, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
@@ -52,8 +53,22 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 
-// The pool finds this optional interface with a type assertion.
-var _ branch.Witness = httpClient{}
+// rangeFiller is a Client that can ask its indexer for single ranges of chains.
+type rangeFiller interface {
+	Fill(ctx context.Context, requests []fill.Request) ([]admin.Outcome, error)
+}
+
+// The pool finds these optional interfaces with type assertions.
+var (
+	_ branch.Witness = httpClient{}
+	_ rangeFiller    = httpClient{}
+)
+
+// Fill implements rangeFiller.
+func (c httpClient) Fill(ctx context.Context, requests []fill.Request) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: fill.Path, Body: requests, Limit: 1 << 20}, &done)
+	return done, err
+}
 
 // Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.
 func (c httpClient) Progress(ctx context.Context, ads []string) ([]branch.Progress, error) {

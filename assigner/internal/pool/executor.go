@@ -36,9 +36,12 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			byID[n.facts.ID] = n
 		}
 	}
+	// Older members would count an owner's open range as complete although it has borrowed some of it.
+	lends := !slices.ContainsFunc(ex.registry.members, func(n *Member) bool { return n.up() && !n.facts.Plain && !n.facts.Node.Fills })
 	type group struct {
 		kind     plan.Kind
 		on, from peer.ID
+		fills    bool
 	}
 	open := make(map[group]*call)
 	var calls []*call
@@ -54,7 +57,7 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			continue
 		}
 		single := n.facts.Plain || s.Kind == plan.Handoff && from.facts.Plain
-		g := group{s.Kind, s.Indexer, s.From}
+		g := group{s.Kind, s.Indexer, s.From, plan.FillOf(s) != nil}
 		t := open[g]
 		if t == nil || single || len(t.Steps) == admin.MaxBatch {
 			if n.steps.queued >= maxCalls {
@@ -62,6 +65,7 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			}
 			n.steps.queued++
 			t = newCall(s, from)
+			t.Lends = lends
 			open[g] = t
 			calls = append(calls, t)
 		}
@@ -256,7 +260,7 @@ func (ex *Executor) refuse(n *Member, s plan.Step, err error, now time.Time) {
 		n.steps.refused[s.Publisher] = r
 	}
 	r.times++
-	r.why = err.Error()
+	r.why, r.onlyFills = err.Error(), plan.FillOf(s) != nil
 	r.until = now.Add(wait.Backoff(r.times, ex.cfg.PollInterval, maxRefusal))
 }
 

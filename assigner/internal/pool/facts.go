@@ -101,7 +101,8 @@ func (f *Facts) Same(g *Facts) bool {
 			}
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
-				slices.Equal(a.OffChainParts, b.OffChainParts)
+				slices.Equal(a.OffChainParts, b.OffChainParts) && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Borrowed, b.Borrowed) &&
+				a.UnfilledTo == b.UnfilledTo
 		})
 }
 
@@ -197,6 +198,9 @@ func FactsOf(m admin.MappedMember) *Facts {
 			Role:          p.Role,
 			Continued:     p.Continued,
 			Ranges:        p.Ranges,
+			Spans:         p.Spans,
+			Filled:        p.Filled,
+			Borrowed:      p.Borrowed,
 			Mark:          p.Mark,
 			Height:        p.Height,
 			LeansOn:       p.LeansOn,
@@ -239,6 +243,9 @@ func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
 		Role:          r.Role,
 		Continued:     r.Continued,
 		Ranges:        r.Ranges,
+		Spans:         r.Spans,
+		Filled:        r.Filled,
+		Borrowed:      r.Borrowed,
 		Mark:          r.Mark,
 		Height:        r.Height,
 		Top:           r.Top,

@@ -266,7 +266,7 @@ func (f *Facts) wasEmpty(r *admin.PublisherRole) bool {
 
 // HoldsNothing reports whether the indexer gave up a publisher before it had any of its content.
 func (f *Facts) HoldsNothing(r *admin.PublisherRole) bool {
-	return r.Role == admin.RoleHolder && len(r.Ranges) == 0 && r.Above == 0 && !r.OffChain && f.wasEmpty(r)
+	return r.Role == admin.RoleHolder && len(r.Ranges)+len(r.Spans) == 0 && r.Above == 0 && !r.OffChain && f.wasEmpty(r)
 }
 
 // wasStarting reports whether the indexer has probably ingested a chain after its last poll. That is the case if it had not failed to

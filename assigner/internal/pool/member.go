@@ -183,10 +183,19 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	}
 	ix.Crashing = n.crashes.Looping(now)
 	ix.Unwritable = n.up() && n.unwritable()
+	var refusedFills []peer.ID
 	for publisher, r := range n.steps.refused {
-		if now.Before(r.until) {
+		switch {
+		case !now.Before(r.until):
+		case r.onlyFills:
+			refusedFills = append(refusedFills, publisher)
+		default:
 			ix.Refused = append(ix.Refused, publisher)
 		}
+	}
+	if _, ok := n.indexer.(rangeFiller); ok && f.Node.Fills {
+		slices.Sort(refusedFills)
+		plan.SetFills(&ix, refusedFills)
 	}
 	for publisher, u := range n.steps.underway {
 		if plan.Gives(u.Kind) && !n.shouldStopWaiting(u, now) && !f.owns(publisher) {

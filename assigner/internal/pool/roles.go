@@ -68,6 +68,12 @@ func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
+		if len(r.Spans) > maxRanges {
+			r.Spans = r.Spans[:maxRanges]
+		}
+		if len(r.Borrowed) > maxRanges { // omitting some would hide that content is missing
+			r.Borrowed = []admin.Range{{To: "more ranges than an indexer can borrow"}}
+		}
 		r.LeansOn = r.LeansOn[:min(len(r.LeansOn), maxRanges)]
 		if len(r.OffChainParts) > maxRanges {
 			r.OffChainParts = nil

@@ -59,6 +59,8 @@ type refusal struct {
 	times int
 	until time.Time
 	why   string
+	// onlyFills is true if the indexer has rejected a request for a range. That must not delay a handoff.
+	onlyFills bool
 }
 
 // becameOwner reports whether a successful step has made the member the publisher's owner, even if no poll has shown that

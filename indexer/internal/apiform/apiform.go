@@ -35,6 +35,14 @@ func Ranges(ranges []store.Range) []admin.Range {
 	return out
 }
 
+// Spans is like Ranges, but returns nil for an empty list.
+func Spans(ranges []store.Range) []admin.Range {
+	if len(ranges) == 0 {
+		return nil
+	}
+	return Ranges(ranges)
+}
+
 // PublisherRole converts a stored role to its API representation. awaited is the result of Ingester.Awaited.
 func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 	role := admin.PublisherRole{
@@ -44,6 +52,7 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
 		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
 		Awaited: awaited, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, BeyondGap: CID(st.BeyondGap),
+		Spans: Spans(st.Spans), Filled: st.Filled, Borrowed: Spans(st.Borrowed),
 	}
 	if len(st.Also()) > 0 {
 		role.Top = cmp.Or(st.AlsoHeight, st.Height)

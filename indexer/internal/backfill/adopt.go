@@ -1,7 +1,9 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -18,46 +20,71 @@ import (
 // Adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
 // adopted publishers.
 func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID) map[peer.ID]bool {
-	var wanted []copies.Part
+	var wanted []peer.ID
 	view := c.cfg.PoolMap.View()
 	for _, id := range ids {
 		if ctx.Err() != nil || c.cfg.Store.Frozen() { // stop early during shutdown, because the list may be long
 			return nil
 		}
 		if _, known, err := c.cfg.Store.Newest(id); err == nil && !known && view.MayHave(id) {
-			wanted = append(wanted, copies.Part{Publisher: id})
+			wanted = append(wanted, id)
 		}
 	}
 	if len(wanted) == 0 {
 		return nil
 	}
-	best, from := make(map[peer.ID]*admin.Offer), make(map[peer.ID]peer.ID)
-	all, _ := c.AskMembers(ctx, timeout, wanted)
-	for _, s := range all {
-		for _, p := range s.Parts {
-			if known := best[p.Publisher]; p.Offer != nil && (known == nil || p.Offer.Height > known.Height) {
-				best[p.Publisher], from[p.Publisher] = p.Offer, s.ID
-			}
-		}
-	}
 	var batch []store.Takeover
 	var infos []peer.AddrInfo
-	for id, o := range best {
-		if t, info, err := c.cfg.Handover.ParseOffer(from[id], *o); err == nil {
+	handedOff := make(map[peer.ID]bool)
+	for _, o := range c.bestOffers(ctx, timeout, wanted) {
+		own, _ := c.cfg.Store.Assignment(o.Publisher)
+		handedOff[o.Publisher] = own.Continued != ""
+		if t, info, err := c.cfg.Handover.ParseOffer(cmp.Or(own.Continued, o.from), *o.Offer); err == nil {
 			batch, infos = append(batch, t), append(infos, info)
 		}
 	}
 	var taken []peer.ID
+	adopted := make(map[peer.ID]bool)
 	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
-		if err == nil {
-			taken = append(taken, batch[n].Publisher)
+		switch id := batch[n].Publisher; {
+		case err != nil:
+		case handedOff[id]: // its previous owners have some of the older content, and the assigner knows which
+			adopted[id] = true
+		default:
+			taken = append(taken, id)
 		}
 	}
-	adopted := make(map[peer.ID]bool)
 	for id, err := range c.RequestBackfills(taken) {
 		adopted[id] = err == nil
 	}
 	return adopted
+}
+
+// memberOffer is the offer of another member.
+type memberOffer struct {
+	*admin.Offer
+	from peer.ID
+}
+
+// bestOffers returns, for each of the publishers that another member stores, the offer with the highest checkpoint.
+func (c *Copier) bestOffers(ctx context.Context, timeout time.Duration, publishers []peer.ID) map[peer.ID]memberOffer {
+	if len(publishers) == 0 {
+		return nil
+	}
+	wanted := make([]copies.Part, len(publishers))
+	for n, id := range publishers {
+		wanted[n].Publisher = id
+	}
+	best := make(map[peer.ID]memberOffer)
+	all, _ := c.AskMembers(ctx, timeout, wanted)
+	for _, s := range all {
+		for _, p := range slices.Concat(s.Parts, s.Checkpoints) {
+			if known, ok := best[p.Publisher]; p.Offer != nil && (!ok || p.Offer.Height > known.Height) {
+				best[p.Publisher] = memberOffer{p.Offer, s.ID}
+			}
+		}
+	}
+	return best
 }
 
 // offers returns a function that builds an admin.Offer for a publisher. The offer lets another indexer resume the

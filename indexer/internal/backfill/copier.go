@@ -1,7 +1,7 @@
 // Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
-// chain. It decides what to copy, and from which member of the pool. It also merges the replicas of other members when
-// a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package copies implements the
-// transfers. An interrupted copy is resumed.
+// chain, and fills single ranges that lack a replica (fill.go). It decides what to copy, and from which member of the pool. It also
+// merges the replicas of other members when a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package
+// copies implements the transfers. An interrupted copy is resumed.
 package backfill
 
 import (
@@ -22,6 +22,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
@@ -61,7 +62,9 @@ type Config struct {
 	CurrentFor  func(copies.Part) time.Duration // see copies.Handler
 	Incomplete  func() bool                     // see copies.Handler
 	Untried     func(peer.ID) bool              // see ingest.Ingester.FirstAttemptPending
-	Repaired    prometheus.Counter              // counts the ads that merges supply
+	Space       func() diskwatch.Space
+	IsFull      func() bool        // see diskwatch.Watch.IsFull
+	Repaired    prometheus.Counter // counts the ads that merges supply
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
 }
@@ -73,7 +76,8 @@ type Config struct {
 // Each backfill request asks for one part of a chain, that is, a run of consecutive ads. Requests are stored durably
 // (requests.go). A single goroutine repeats these steps:
 //
-//  1. planCopy asks all members which requested parts they have, and selects the member with the most (plan.go).
+//  1. planCopy asks all members which requested parts they have, and selects the member with the most (plan.go). It limits
+//     the copy to what fits (room.go).
 //  2. runCopy transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy resumes
 //     after a restart (transfer.go).
 //  3. Finish marks the requests as fulfilled, except those that have changed in the meantime.
@@ -89,6 +93,7 @@ type Copier struct {
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
 	unavailable    *changelog.Subset       // assigned publishers for which PublisherUnavailable is true; only Run uses it
+	unfilled       unfilledRanges
 	merger         merger
 	skipMerges     skipMerges
 	aligner        aligner
@@ -112,6 +117,7 @@ func New(cfg Config) *Copier {
 	c.served = &copies.Handler{
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
 		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
+		Bytes: func() int64 { return cfg.Space().Used },
 	}
 	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
@@ -156,6 +162,7 @@ func Token(secret []byte) string {
 func (c *Copier) Run(ctx context.Context) error {
 	defer c.client.HTTP.CloseIdleConnections()
 	for pause := recheckInterval; ctx.Err() == nil; {
+		c.expireUnfilled()
 		cp := new(copies.Copy)
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)

@@ -46,7 +46,7 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	for n, from := range all {
 		slow := c.cfg.Costs.slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
-			if slow && p.Left == 0 && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
+			if slow && p.Left == 0 && !p.OneRange && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
 				continue // fetching from the publisher is faster than copying
 			}
 			if had[p.Publisher] = true; n == 0 {
@@ -72,6 +72,15 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 			failed = true
 			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelError),
 				"cannot plan the backfill of older content; will retry", "publisher", w.Publisher, "err", err)
+		}
+	}
+	if len(cp.Parts) > 0 {
+		if err := c.limitToRoom(ctx, cp, all[0].Bytes); err != nil && ctx.Err() == nil {
+			failed = true
+			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelWarn), "cannot determine how much of a copy fits; will retry", "err", err)
+		}
+		if len(cp.Parts) == 0 && !failed {
+			c.Wake() // another source may have smaller parts
 		}
 	}
 	if !failed {

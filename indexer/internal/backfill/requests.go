@@ -66,10 +66,14 @@ func (c *Copier) PendingBackfills() (all []copies.Part) {
 	for _, id := range ids {
 		w, _, err := st.Revisit(id)
 		a, ok := st.Assignment(id)
-		if err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.PublisherUnavailable(id)) {
-			mark := st.ProgressSummary(id).Mark
-			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: IsCompleteChain(a.Ranges)})
+		fill, oneRange := storeapi.Of(st).Bulk.FillOf(id)
+		if err != nil || !ok || a.Role != store.RoleOwner && !oneRange || !w.Fill || !w.Copied && !c.PublisherUnavailable(id) {
+			continue
 		}
+		all = append(all, copies.Part{
+			Publisher: id, Top: w.Top.Ad, Pos: uint64(w.Top.Pos), Since: st.ProgressSummary(id).Mark, Opened: a.Time,
+			OnlyLeft: !oneRange && IsCompleteChain(a.Ranges), OneRange: oneRange, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom,
+		})
 	}
 	return all
 }

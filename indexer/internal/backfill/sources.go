@@ -92,6 +92,7 @@ func (c *Copier) sortSources(all []Source) {
 			cmp.Compare(rank[a.ID], rank[b.ID]),
 			cmp.Compare(len(b.Parts), len(a.Parts)),
 			cmp.Compare(a.partsBehind(), b.partsBehind()),
+			cmp.Compare(b.divisibleParts(), a.divisibleParts()),
 			cmp.Compare(a.ID, b.ID),
 		)
 	})
@@ -102,6 +103,16 @@ func (c *Copier) sortSources(all []Source) {
 func (s Source) partsBehind() (n int) {
 	for _, p := range s.Parts {
 		if p.Behind {
+			n++
+		}
+	}
+	return n
+}
+
+// divisibleParts counts the parts that the source can shorten if they do not fit.
+func (s Source) divisibleParts() (n int) {
+	for _, p := range s.Parts {
+		if p.Divisible {
 			n++
 		}
 	}

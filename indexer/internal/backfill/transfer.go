@@ -32,9 +32,19 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	log.Info("copying content from another indexer", "publishers", len(cp.Parts))
 	had, moved := uint64(0), time.Now()
 	var failures wait.Streak
+	planned := slices.Clone(cp.Parts)
 	for tries := 1; ; tries++ {
-		for c.cfg.Store.Frozen() && wait.For(ctx, recheckInterval) {
+		for c.cfg.Store.Frozen() && !c.cfg.IsFull() && wait.For(ctx, recheckInterval) {
 			moved = time.Now()
+		}
+		if c.cfg.IsFull() {
+			log.Warn("copy abandoned, because this indexer is full; deleting the copied content")
+			if err := c.abandonForRoom(ctx, cp, planned); ctx.Err() != nil {
+				return
+			} else if err != nil {
+				log.Error("cannot delete the content of an abandoned copy", "err", err)
+			}
+			break
 		}
 		cp.Parts = slices.DeleteFunc(cp.Parts, c.requestEnded)
 		if len(cp.Parts) == 0 {

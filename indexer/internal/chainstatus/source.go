@@ -78,7 +78,7 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
-			out[n].Early = out[n].Indexed && st.Pos > mark.checkpoint
+			out[n].Early = (out[n].Indexed || st.Durable && st.Reason == storeapi.BorrowedReason) && st.Pos > mark.checkpoint
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}

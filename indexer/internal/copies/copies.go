@@ -54,16 +54,25 @@ const (
 	maxRequest      = 64 << 20
 )
 
-// Part identifies a run of consecutive ads in a publisher's chain. The target indexer sets Publisher, Top, Since,
-// Opened, OnlyLeft and Failing in its request, and the source fills in the other fields.
+// Part identifies a run of consecutive ads in a publisher's chain. The target indexer sets the fields before Offer in its request, and
+// the source fills in the others.
 type Part struct {
 	Publisher peer.ID
-	Top       cid.Cid      // newest ad to copy; if undefined, the source indexer uses its checkpoint
-	Since     store.AdRef  // the target's checkpoint
-	Opened    time.Time    // when the target became the publisher's owner
-	OnlyLeft  bool         // copy only content that the publisher no longer serves
-	Failing   []cid.Cid    // ads that the target had failed to fetch when its snapshot was taken
-	Offer     *admin.Offer // how to resume the chain; set only if Top was undefined in the request
+	Top       cid.Cid     // newest ad to copy; if undefined, the source indexer uses its checkpoint
+	Pos       uint64      // the target's position of Top
+	Since     store.AdRef // the target's checkpoint
+	Opened    time.Time   // when the target got its role
+	OnlyLeft  bool        // copy only content that the publisher no longer serves
+	Failing   []cid.Cid   // ads that the target had failed to fetch when its snapshot was taken
+	// OneRange is true if the target wants no older content than the part, which starts after the nearest of the Stops. KeepsRoom is the
+	// same as in storeapi.FillRequest.
+	OneRange  bool
+	Stops     []cid.Cid
+	KeepsRoom bool
+	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content.
+	WantsReadPoint bool
+
+	Offer *admin.Offer // how to resume the chain; set only if Top was undefined in the request
 	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
 	// chain, or has advertisements left to apply. It is set together with Offer.
 	CurrentFor time.Duration
@@ -80,6 +89,8 @@ type Request struct {
 	Parts []Part
 	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
+	// Room limits the answer to the parts that fit into that many bytes; see measure.go. It is 0 for no limit, and requires Ask.
+	Room int64
 	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
 	// each publisher to the chain position up to which the target indexer now has that content.
 	//
@@ -107,6 +118,20 @@ type Answer struct {
 	// Empty lists the requested publishers of which the source has nothing to copy, although its replica is up to date. Only the
 	// fields Publisher, Top and CurrentFor are set.
 	Empty []Part
+	// Bytes is the space that the source's whole store takes up. Older releases omit it and the following fields.
+	Bytes int64
+	// TooLarge has the estimated bytes of the available parts that exceed Request.Room.
+	TooLarge   map[peer.ID]int64
+	ReadPoints []ReadPoint
+	// Checkpoints has the offers of the requested publishers that the source owns, if other members have the content at its checkpoint.
+	Checkpoints []Part
+}
+
+// ReadPoint tells a new holder from where to follow a chain.
+type ReadPoint struct {
+	Publisher peer.ID
+	Addrs     []string
+	storeapi.ReadPoint
 }
 
 // frame is one message in the response stream.

@@ -31,6 +31,9 @@ type Copy struct {
 	Find   string    // base URL of the source's find API
 	Parts  []Part    // the chain parts to copy, as the source first reported them
 	Begun  bool      // the source indexer has sent its first response
+	Room   int64     // the bytes that the target had left at the start
+	// HasLedger is true if all postings are durable, so that the store may have ledger entries of the parts.
+	HasLedger bool
 }
 
 // Client copies content from other indexers into a store.
@@ -193,6 +196,12 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	}
 	if in.tops == nil || (f.End || len(f.Ledger) > 0) && !in.postingsFlushed {
 		return true, errFrame
+	}
+	if len(f.Ledger) > 0 && !in.cp.HasLedger {
+		in.cp.HasLedger = true
+		if err := in.c.Save(in.cp); err != nil {
+			return true, err
+		}
 	}
 	if f.End || in.postingsFlushed {
 		return f.End, storeapi.Of(in.c.Store).Bulk.AddLedger(f.Ledger)

@@ -43,7 +43,9 @@ type Handler struct {
 	CurrentFor func(Part) time.Duration
 	// Incomplete reports the value of admin.Coverage.Incomplete. The function may be nil.
 	Incomplete func() bool
-	Log        *slog.Logger
+	// Bytes returns the value of Answer.Bytes. The function may be nil.
+	Bytes func() int64
+	Log   *slog.Logger
 	// Ended is closed when the indexer stops.
 	Ended <-chan struct{}
 
@@ -155,6 +157,11 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 	if err != nil {
 		return err
 	}
+	if q.Room > 0 {
+		if err := h.fit(&has, q.Room, func() error { return send(frame{}) }); err != nil {
+			return err
+		}
+	}
 	if q.Ask || len(has.Parts) == 0 {
 		return send(frame{Has: &has})
 	}
@@ -224,8 +231,17 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		return a, err
 	}
 	a.Postings = counts.Postings
+	if h.Bytes != nil {
+		a.Bytes = h.Bytes()
+	}
 	offers := sync.OnceValue(h.Offers)
 	for _, p := range wanted {
+		if p.WantsReadPoint {
+			if err := h.addReadPoint(&a, p.Publisher); err != nil {
+				return a, err
+			}
+			continue
+		}
 		noteEmpty := func() {
 			if p.CurrentFor > 0 {
 				a.Empty = append(a.Empty, Part{Publisher: p.Publisher, Top: p.Top, CurrentFor: p.CurrentFor})
@@ -245,7 +261,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
 		}
 		ok := false
-		if p.ChainPart, ok, err = storeapi.Of(h.Store).Bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
+		if p.ChainPart, ok, err = h.selectPart(p); err != nil {
 			return a, err
 		}
 		if ok && mustCatchUpFirst(p) {
@@ -255,6 +271,9 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 			p.Behind = !ok
 		}
 		if !ok {
+			if own, _ := h.Store.Assignment(p.Publisher); p.Offer != nil && own.Role == store.RoleOwner {
+				a.Checkpoints = append(a.Checkpoints, Part{Publisher: p.Publisher, Offer: p.Offer})
+			}
 			noteEmpty()
 			continue
 		}
@@ -266,6 +285,30 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		a.Parts = append(a.Parts, p)
 	}
 	return a, nil
+}
+
+// selectPart returns the content that the store has of a requested part.
+func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) {
+	bulk := storeapi.Of(h.Store).Bulk
+	if !p.OneRange && len(p.Stops) == 0 {
+		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
+		if ok || err != nil || p.OnlyLeft || p.Pos == 0 { // a target without Pos is an older release, or has no backfill yet
+			return part, ok, err
+		}
+	}
+	return bulk.SectionTo(p.Publisher, p.Top, p.Since.Ad, p.Stops)
+}
+
+// addReadPoint adds the newest advertisement that this indexer has read to the answer, if it keeps the publisher.
+func (h *Handler) addReadPoint(a *Answer, publisher peer.ID) error {
+	if _, keeps := h.Store.Assignment(publisher); !keeps {
+		return nil
+	}
+	point, ok, err := storeapi.Of(h.Store).Bulk.ReadPoint(publisher)
+	if ok {
+		a.ReadPoints = append(a.ReadPoints, ReadPoint{publisher, h.Store.PublisherAddrs(publisher), point})
+	}
+	return err
 }
 
 // unservedPrefix starts the names that storeapi.Bulk.NameUnserved gives to off-chain parts.

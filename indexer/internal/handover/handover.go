@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -57,6 +58,7 @@ func New(cfg Config) *Handover {
 // Offer describes a publisher's checkpoint and providers, so that another indexer can resume the chain.
 func (h *Handover) Offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 	o := admin.Offer{Publisher: c.Publisher, Addrs: h.cfg.Store.PublisherAddrs(c.Publisher), Mark: apiform.CID(c.Ad), Height: c.Height}
+	o.Spans = apiform.Spans(c.Spans)
 	if at := h.cfg.Store.PlaceOf(c.Publisher, c.Pos); at.Height > 0 {
 		o.Chain, o.ChainHeight = at.Chain[:], at.Height
 	}
@@ -89,14 +91,31 @@ func (h *Handover) TakeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 		if errs[n] != nil {
 			continue
 		}
-		h.cfg.Liveness.Assigned(t.Publisher)
-		// Cancel any sync that started before the takeover. That sync would give the ads that it finds lower positions
-		// than the checkpoint that was just stored. The ads would then be skipped as already done.
-		h.cfg.Ingester.Forget(t.Publisher)
 		h.cfg.Log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
-		h.cfg.Liveness.Sync(infos[n])
+		h.Follow(infos[n])
 	}
 	return errs
+}
+
+// Follow starts to sync a publisher from the checkpoint that the store has just received.
+func (h *Handover) Follow(publisher peer.AddrInfo) {
+	h.cfg.Liveness.Assigned(publisher.ID)
+	// Cancel any sync that started earlier. That sync would give the ads that it finds lower positions than the checkpoint. The ads
+	// would then be skipped as already done.
+	h.cfg.Ingester.Forget(publisher.ID)
+	h.cfg.Liveness.Sync(publisher)
+}
+
+// SkipAhead is like TakeOver for a publisher that the indexer already owns. Its range then starts at the new checkpoint.
+func (h *Handover) SkipAhead(t store.Takeover, info peer.AddrInfo) error {
+	h.cfg.Ingester.Forget(t.Publisher)
+	defer h.Follow(info)
+	point := storeapi.ReadPoint{Ad: t.Mark.Ad, Height: t.Height, Chain: t.Place.Chain, ChainHeight: t.Place.Height}
+	if err := storeapi.Of(h.cfg.Store).Bulk.SkipAhead(t.Publisher, point, t.Time); err != nil {
+		return err
+	}
+	h.cfg.Log.Info("continuing from the checkpoint of another replica", "publisher", t.Publisher, "height", t.Height)
+	return nil
 }
 
 // ParseOffer validates an offer, and converts it to a store.Takeover and the publisher's addresses.
@@ -122,6 +141,9 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 	} else {
 		t.Height = 0
 	}
+	if t.Spans, err = parseSpans(o.Spans); err != nil {
+		return t, info, err
+	}
 	infos := make([]find.ProviderInfo, len(o.Providers))
 	for n, b := range o.Providers {
 		if err := json.Unmarshal(b, &infos[n]); err != nil {
@@ -135,6 +157,22 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 	info.Addrs = append(httpath.Parse(o.Addrs), addrs...)
 	t.Addrs = text.All(info.Addrs[:min(len(info.Addrs), MaxImportedAddrs)])
 	return t, info, nil
+}
+
+// parseSpans converts the value of admin.Offer.Spans.
+func parseSpans(spans []admin.Range) (parsed []store.Range, err error) {
+	for _, s := range spans {
+		var r store.Range
+		r.To, err = adstatus.ParseAd(s.To)
+		if err == nil && s.From != "" {
+			r.From, err = adstatus.ParseAd(s.From)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%w: range from %.100q to %.100q: %w", admin.ErrBadRequest, s.From, s.To, err)
+		}
+		parsed = append(parsed, r)
+	}
+	return parsed, nil
 }
 
 // ConvertProviders converts the provider records that another indexer has for a publisher to their stored form. It also

@@ -193,6 +193,18 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 		return previous, err
 	}
 	e := examination{theirs: theirs, ours: ours, givenUp: list.GivenUp}
+	// A copy of an off-chain part needs room for the whole chain. If the chain is divided, the member gets those ranges instead, unless it
+	// has given up. Until then, its failures do not count as examined.
+	if len(keys) > 0 && list.GivenUp == "" {
+		claimed, err := storeapi.Of(r.cfg.Store).Bulk.Claims(publisher, keys)
+		if err != nil {
+			return previous, err
+		}
+		if claimed {
+			e.notBefore = time.Now().Add(min(costFactor*time.Since(start), maxPause))
+			return e, nil
+		}
+	}
 	if ours.holds {
 		e.retried = list.Retried
 	}

@@ -127,9 +127,11 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, Unsure: st.Uncounted(),
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
+		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed),
 	}
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
+	p.Reading = st.Walks > st.Gaps
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
@@ -138,6 +140,9 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		p.Passed = passed
 	}
 	p.Also = text.All(st.Also())
+	if st.Role == store.RoleHolder && st.Filled && len(p.Also) == 0 {
+		p.Also = []string{p.Spans[0].To} // an older frontend would otherwise conclude that the holder has only its ranges
+	}
 	p.ExtraAds, p.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
 	if st.Role == store.RoleHolder {
 		p.EndHeight, p.Compared = k.endHeight(st), compared
@@ -154,6 +159,9 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 
 // endHeight returns the value of admin.CoveredPublisher.EndHeight for a holder.
 func (k *Keeper) endHeight(st store.RoleState) uint64 {
+	if st.Filled {
+		return 0
+	}
 	if len(st.Also()) > 0 {
 		return st.AlsoHeight
 	}

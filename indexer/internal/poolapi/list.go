@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -80,6 +81,9 @@ func (k *Keeper) updateRoles() error {
 // roleOf sets all fields of a role except Compared.
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
+	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
+		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
+	}
 	role.Stranded = k.cfg.Copier.Stranded(st.Publisher)
 	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))

@@ -27,7 +27,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -137,6 +139,22 @@ func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outc
 	return k.outcomes(publishers, errs), nil
 }
 
+// Fill makes the indexer store single ranges of chains; see package fill.
+func (k *Keeper) Fill(ctx context.Context, requests []fill.Request) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(requests)); err != nil {
+		return nil, err
+	}
+	errs := k.cfg.Copier.RequestFills(ctx, requests)
+	publishers := make([]peer.ID, len(requests))
+	for n, r := range requests {
+		publishers[n] = r.Publisher
+		if errs[r.Publisher] == nil {
+			k.cfg.Log.Info("filling a range on request", "publisher", r.Publisher, "to", r.Top)
+		}
+	}
+	return k.outcomes(publishers, errs), nil
+}
+
 // Release implements admin.RoleKeeper.
 func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(publishers)); err != nil {
@@ -180,7 +198,8 @@ func (k *Keeper) errorText(id peer.ID, err error) string {
 		return admin.ErrFrozen.Error()
 	case errors.Is(err, store.ErrNotFound):
 		return "not owned or held here"
-	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid):
+	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid),
+		errors.Is(err, storeapi.ErrUnplaced), errors.Is(err, storeapi.ErrChainBusy):
 		return err.Error()
 	}
 	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)

@@ -61,7 +61,7 @@ func (r *report[T]) update(
 	}
 	for _, st := range states {
 		r.Set(st.Publisher, entryOf(st))
-		hash := hashOf(st.Assignment)
+		hash := hashOf(st)
 		r.sum ^= r.hashes[st.Publisher] ^ hash
 		r.hashes[st.Publisher] = hash
 	}
@@ -101,16 +101,17 @@ func (r *report[T]) read(publishers []peer.ID) (states []store.RoleState, ended 
 var assignmentSeed = maphash.MakeSeed()
 
 // hashOf returns a hash of a role and its ranges.
-func hashOf(a store.Assignment) uint64 {
+func hashOf(a store.RoleState) uint64 {
 	var h maphash.Hash
 	h.SetSeed(assignmentSeed)
 	maphash.WriteComparable(&h, a.Publisher)
 	maphash.WriteComparable(&h, a.Continued)
 	maphash.WriteComparable(&h, a.Role)
 	maphash.WriteComparable(&h, a.Time.UnixNano())
-	for _, r := range a.Ranges {
+	for _, r := range slices.Concat(a.Ranges, a.Spans, a.Borrowed) {
 		maphash.WriteComparable(&h, r)
 	}
+	maphash.WriteComparable(&h, a.Filling) // the end of a fill that has stored nothing changes no range
 	return h.Sum64()
 }
 

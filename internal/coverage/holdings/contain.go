@@ -105,7 +105,7 @@ func (c *comparison) hasUnexaminedFailures(r *extent) bool {
 
 // countBodies counts the replicas of needed's ranges, up to the limit. A deletion requires whole chains of adjoining ranges.
 func (c *comparison) countBodies(limit int) int {
-	if c.hasNoBody() {
+	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
 	}
 	var parts []Part
@@ -119,14 +119,23 @@ func (c *comparison) countBodies(limit int) int {
 		return whole
 	}
 	// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
-	whole = OverlappingCopies(parts, c.needed.body.ranges, 0, limit)
-	if !c.endsWithRanges() {
+	ranges := Part{Ranges: c.needed.body.ranges, Spans: c.needed.body.spans}.all()
+	whole = OverlappingCopies(parts, ranges, 0, limit)
+	if !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
 		return whole
 	}
-	for _, own := range c.needed.body.ranges {
+	for _, own := range ranges {
 		limit = Copies(parts, own, 0, limit)
 	}
 	return max(whole, limit)
+}
+
+// involvesSpans reports whether an indexer may have passed advertisements beyond needed's checkpoint without storing them. Its counts then
+// show that it has needed's tail only if its replica is complete.
+func (c *comparison) involvesSpans() bool {
+	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
+		return len(r.body.borrowed) > 0 || r.state == growing && len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
+	})
 }
 
 // hasNoBody reports whether lookups can find only needed's tail.
@@ -143,7 +152,8 @@ func (c *comparison) endsWithRanges() bool {
 
 // part returns the ranges that r contributes. An open range counts only if r has caught up with needed.
 func (c *comparison) part(r *extent) Part {
-	return Part{Ranges: r.body.ranges, LacksContent: r.body.hasHoles, Empty: c.shortfall(r) != None}
+	b := &r.body
+	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, LacksContent: b.hasHoles, Empty: c.shortfall(r) != None}
 }
 
 // shortfall returns why r has not caught up with needed, or None.
@@ -166,6 +176,8 @@ func (c *comparison) reachesEnd(r *extent) bool {
 	switch {
 	case c.hasNoBody() || c.hasMatchedLists(r):
 		return true
+	case c.needed.state == held && len(c.needed.body.ranges) == 0 && len(c.needed.body.spans) > 0 && c.hasAsMany(r):
+		return true // its checkpoint only says how much it has read, and may be beyond a gap at which r is stuck
 	case r.body.empty:
 		return false
 	}

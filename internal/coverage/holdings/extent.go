@@ -40,7 +40,11 @@ type extent struct {
 
 // body is the content in a replica's ranges.
 type body struct {
-	ranges     []admin.Range
+	ranges []admin.Range
+	// spans are closed ranges that it has in addition. Unless it has filled them, they are also part of its tail. borrowed are the parts
+	// of the open range that it relies on others for.
+	spans, borrowed []admin.Range
+
 	hasHoles   bool // some content of the ranges is on another indexer
 	empty      bool // the open range has no content yet
 	checkpoint string
@@ -68,6 +72,8 @@ type tail struct {
 	// pending are those two parts. The lists are incomplete if truncated is true.
 	missing, unread, pending []string
 	truncated                bool
+	// reading is true if a walk is in progress. An unread section is otherwise a gap at which the indexer is stuck.
+	reading bool
 	// offsets says, for the first few of missing, how far beyond the checkpoint they are. Unread advertisements do not count.
 	offsets []uint64
 }
@@ -115,7 +121,7 @@ func (r *Replica) state() state {
 func bodyOf(r *Replica) body {
 	part := r.part(0)
 	b := body{
-		ranges: part.Ranges, hasHoles: part.LacksContent, empty: part.Empty,
+		ranges: part.Ranges, spans: part.Spans, borrowed: part.Borrowed, hasHoles: part.LacksContent, empty: part.Empty,
 		checkpoint: r.Mark, height: r.Height, exact: r.ExactHeight, skippedTo: r.Passed,
 	}
 	if r.Top <= r.EndHeight {
@@ -133,6 +139,7 @@ func tailOf(r *Replica) tail {
 		applied: r.Above, waiting: r.PendingAds, uncounted: r.Unsure, top: r.Top, newestHeight: r.AboveHeight,
 		overtaken: len(r.Also) > 0, unreported: r.FromAssigner,
 		missing: r.Gaps, unread: r.Gaps[:sections], pending: r.Gaps[sections:], truncated: r.More, offsets: r.GapOffsets,
+		reading: r.Reading,
 	}
 }
 

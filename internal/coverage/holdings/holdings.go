@@ -12,6 +12,9 @@ import (
 // Part describes the ranges of a publisher's chain that one indexer stores.
 type Part struct {
 	Ranges []admin.Range
+	// Spans and Borrowed are the same as in admin.PublisherRole.
+	Spans, Borrowed []admin.Range
+
 	Height uint64 // number of ads in the chain up to the indexer's checkpoint
 	Empty  bool   // the indexer is assigned the publisher, but has no ad yet
 	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
@@ -23,14 +26,14 @@ type Part struct {
 // The zero Range means the whole chain. Counting stops at the limit.
 //
 // An indexer whose ranges have missing content (Part.LacksContent) is ignored. A range without an end is ignored if its
-// indexer has no ads, or has not reached the given height.
+// indexer has no ads, has not reached the given height, or has borrowed a range that no indexer has to spare.
 //
 // A replica is a sequence of adjoining ranges, and each range belongs to at most one replica:
 //
 //	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
 //	genesis ──────────B────► growing        Without A, only B is a complete replica.
 func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
-	return countPaths(edgesOf(parts, height), wanted, limit)
+	return countPaths(edgesOf(parts, height, wanted.To == ""), wanted, limit)
 }
 
 // OverlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
@@ -40,10 +43,10 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 //	genesis ─────A─────► M2                 A and B form a replica,
 //	              M1 ───────B───► growing   if any range leads from M1 to M2.
 func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
-	edges := edgesOf(parts, height)
+	edges := edgesOf(parts, height, true)
 	ranges := slices.Clone(extra)
 	for _, p := range parts {
-		ranges = append(ranges, p.Ranges...)
+		ranges = append(ranges, p.all()...)
 	}
 	for _, r := range ranges {
 		if r.From != "" && r.To != "" {
@@ -63,23 +66,64 @@ func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit i
 func IndependentCopies(parts []Part, limit int) int {
 	n := Copies(parts, admin.Range{}, 0, limit)
 	for i, p := range parts {
-		if n > 1 && len(p.Ranges) > 1 {
-			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.Ranges, 0, n-1)
+		if n > 1 && len(p.Ranges)+len(p.Spans) > 1 {
+			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.all(), 0, n-1)
 		}
 	}
 	return n
 }
 
-// edgesOf returns the ranges that can be part of a replica of the given height.
-func edgesOf(parts []Part, height uint64) (edges []edge) {
+// all returns the ranges and the spans. The caller must not modify the result.
+func (p Part) all() []admin.Range {
+	if len(p.Spans) == 0 {
+		return p.Ranges
+	}
+	return slices.Concat(p.Ranges, p.Spans)
+}
+
+// edgesOf returns the ranges that can be part of a replica of the given height. It includes the open ranges only if withOpen is true.
+// They use up the ranges that they have borrowed, which therefore count toward no other replica.
+func edgesOf(parts []Part, height uint64, withOpen bool) (edges []edge) {
 	for _, p := range parts {
-		for _, r := range p.Ranges {
-			if !p.LacksContent && (r.To != "" || p.Height >= height && !p.Empty) {
+		for _, r := range p.all() {
+			if !p.LacksContent && r.To != "" {
 				edges = append(edges, edgeOf(r))
 			}
 		}
 	}
+	for _, p := range parts {
+		for _, r := range p.Ranges {
+			if r.To != "" || !withOpen || p.LacksContent || p.Height < height || p.Empty {
+				continue
+			}
+			if rest, covered := without(edges, p.Borrowed); covered {
+				edges = append(rest, edgeOf(r))
+			}
+		}
+	}
 	return edges
+}
+
+// without returns the edges that remain after some of them have been used to cover the ranges. It reports false if that is impossible.
+func without(edges []edge, ranges []admin.Range) (rest []edge, covered bool) {
+	for _, r := range ranges {
+		if exact := slices.Index(edges, edgeOf(r)); exact >= 0 {
+			edges = slices.Concat(edges[:exact], edges[exact+1:])
+			continue
+		}
+		reversed := slices.Clone(edges)
+		if !augment(reversed, edgeOf(r), make(map[point]bool)) {
+			return nil, false
+		}
+		var unused []edge
+		for n, e := range edges {
+			if e == reversed[n] {
+				unused = append(unused, e)
+			}
+		}
+		edges = unused
+	}
+	return edges, true
 }
 
 // countPaths returns the number of paths through the wanted range that share no edge, up to the limit. It modifies the edges.

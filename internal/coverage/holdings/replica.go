@@ -56,7 +56,10 @@ func (r *Replica) part(height uint64) Part {
 		return Part{Ranges: []admin.Range{{}}, Height: height}
 	}
 	empty := r.Plain || r.Mark == "" && max(r.Height, r.Top) == 0 && !r.HasOnlyTail
-	return Part{Ranges: r.Ranges, Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0}
+	return Part{
+		Ranges: r.Ranges, Spans: r.Spans, Borrowed: r.Borrowed,
+		Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0,
+	}
 }
 
 // Count returns the number of complete replicas of a chain that reach the given height, up to the limit. It looks only at ranges

@@ -33,6 +33,8 @@ func (c *comparison) hasTail(r *extent) bool {
 		return false
 	case r.tolerance > 0:
 		return true // it is expected to catch up
+	case c.mayDifferInOrder(r):
+		return false
 	}
 	hasNewest := c.hasNewestBeforeGaps(r) && c.hasNewestBeyondGaps(r)
 	return hasNewest && !c.missesAnsweredAd(r) && !c.missesListedAd(r) && !c.isStuckAtNewerGap(r)
@@ -49,6 +51,19 @@ func (c *comparison) hasMatchedLists(r *extent) bool {
 	return matched && (c.scope != AllContent || hasReadAsMuch && c.hasNewestBeyondGaps(r))
 }
 
+// mayDifferInOrder reports whether r may have as many advertisements as needed without having all of needed's. Replicas that consist of
+// several indexers are divided at different places, so they do not apply a backlog in the same order.
+func (c *comparison) mayDifferInOrder(r *extent) bool {
+	n := &c.needed
+	if c.height(r) >= n.read() && c.height(r) >= n.processed() || len(n.body.spans)+len(n.body.borrowed)+len(r.body.borrowed) == 0 {
+		return false
+	}
+	if n.state == growing {
+		return r.tail.reading || r.tail.truncated // otherwise the lists of pending advertisements decide
+	}
+	return r.tail.reading || r.tail.waiting > 0
+}
+
 // hasListedTail reports whether r has applied every advertisement that needed has listed as its tail.
 func (c *comparison) hasListedTail(r *extent) bool {
 	return c.needed.lists.tail != "" && slices.Contains(r.lists.matched, c.needed.lists.tail)
@@ -62,7 +77,7 @@ func (c *comparison) lacksOnlyExaminedAds(r *extent) bool {
 // hasAsMany reports whether r is known to have applied as many advertisements as needed may have.
 func (c *comparison) hasAsMany(r *extent) bool {
 	applied := c.height(r)
-	if !r.tail.uncounted {
+	if !r.tail.uncounted && r.state == growing { // the count of any other replica includes what it has skipped
 		applied += r.tail.applied
 	}
 	return applied+r.tolerance >= c.needed.processed()

@@ -138,6 +138,7 @@ func Readable(readings []Reading) bool {
 	n := len(readings)
 	for i := range readings {
 		n += len(readings[i].Ranges) + len(readings[i].LeansOn) + len(readings[i].OffChainParts)
+		n += len(readings[i].Spans) + len(readings[i].Borrowed)
 	}
 	return n <= maxRanges
 }
@@ -161,7 +162,7 @@ func Coverage(readings []Reading, numUnreported int) Judgement {
 		}
 		var known []admin.Range
 		for _, p := range all {
-			known = append(known, p.Ranges...)
+			known = append(append(known, p.Ranges...), p.Spans...)
 		}
 		return holdings.OverlappingCopies(parts, known, newest.height, most)
 	}
@@ -336,6 +337,8 @@ func (r *Reading) progressUnknown() bool { return r.Plain && r.Unsure && r.Mark 
 func (n newestAd) storedPart(r *Reading) holdings.Part {
 	p := holdings.Part{
 		Ranges:       r.Ranges,
+		Spans:        r.Spans,
+		Borrowed:     r.Borrowed,
 		Height:       r.Height,
 		Empty:        r.Mark == "" && max(r.Height, r.Top) == 0,
 		LacksContent: len(r.LeansOn) > 0,

@@ -5,6 +5,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -82,10 +83,24 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, reprocessing bool)
 			return p, nil
 		}
 	}
+	if borrows, err := w.borrows(t, reprocessing); err != nil || borrows {
+		// The store may get older content of the same record later, so it keeps the metadata even without content.
+		return Plan{Effect: records.Effect{Kind: records.EffectMetadata, Verdict: rows.MarkedDone, Reason: storeapi.BorrowedReason}}, err
+	}
 	if !takes {
 		p.Effect.Kind, p.Effect.Verdict = records.EffectMetadata, rows.SkippedFrozen
 		return p, nil
 	}
 	p.Cursor, err = resume(t, w)
 	return p, err
+}
+
+// borrows reports whether the store leaves the ad's content to a previous owner.
+func (w *AdWriter) borrows(t *state.Tx, reprocessing bool) (bool, error) {
+	pub, pos := w.ad.Publisher, w.ad.Pos
+	if !t.Publisher(pub).Assignment.Borrows(pos) || !t.Takes(pub) || roles.Fetches(t, pub, pos, reprocessing) {
+		return false, nil
+	}
+	entry, known, err := chains.LedgerEntry(t, pub, w.ad.Ad)
+	return !known || entry.Verdict != rows.Applied, err
 }

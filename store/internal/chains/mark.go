@@ -111,7 +111,7 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			return pos <= w.Mark.Pos, err
 		}))
 	}
-	return err
+	return errors.Join(err, settleLoans(t, pub))
 }
 
 // maxPointDeletes is the maximum number of rows that are deleted individually. More rows are deleted with a range

@@ -8,6 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -203,6 +204,7 @@ func IsStuck(r engine.Reader, pub peer.ID, w rows.Progress) (bool, error) {
 const maxSearchedAds = 64
 
 // NewestApplied returns a publisher's newest applied ad above the progress mark, or cid.Undef if none of the newest done ads is applied.
+// A borrowed ad counts as applied, as it does in Progress.Above.
 func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (newest cid.Cid, err error) {
 	start, end := rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub))
 	searched := 0
@@ -215,7 +217,7 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 		if err != nil {
 			return err
 		}
-		if st.Verdict == rows.Applied {
+		if st.Verdict == rows.Applied || st.Reason == storeapi.BorrowedReason {
 			newest = ad.Ad
 		}
 		if searched++; newest.Defined() || searched == maxSearchedAds {

@@ -178,10 +178,14 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 
 // advanceRevisit is called when the walk of a publisher's reprocessing request ends, or an ad leaves the queue.
 func advanceRevisit(t *state.Tx, pub peer.ID) error {
+	advance := completeRevisit
 	if t.Progress(pub).Again > 0 {
-		return raiseFloor(t, pub)
+		advance = raiseFloor
 	}
-	return completeRevisit(t, pub)
+	if err := advance(t, pub); err != nil {
+		return err
+	}
+	return settleLoans(t, pub)
 }
 
 // completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill,
@@ -196,12 +200,19 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 		return nil
 	}
 	left := rows.Revisit{Number: w.Number + 1}
-	if a := t.Publisher(pub).Assignment; w.Fill && w.Copied {
+	var err error
+	switch a := t.Publisher(pub).Assignment; {
+	case !w.Fill:
+	case w.Copied:
 		left.Fill, left.Copied, left.Top = true, true, w.Top
-	} else if w.Fill && a.Role == rows.RoleOwner && len(a.Ranges) > 0 {
-		if err := completeBackfill(t, a, w.Top.Ad); err != nil {
-			return err
-		}
+	case a.Fill != nil:
+		left, err = endFetchedFill(t, pub, w.Top)
+		left.Number = w.Number + 1
+	case a.Role == rows.RoleOwner && len(a.Ranges) > 0:
+		err = completeBackfill(t, a, w.Top.Ad)
+	}
+	if err != nil {
+		return err
 	}
 	switch {
 	case w.Missed:

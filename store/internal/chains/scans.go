@@ -3,9 +3,11 @@ package chains
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -21,6 +23,9 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error {
 		if len(ads) > 0 && c.s.Quota.Full() {
 			return storeapi.ErrQuotaFull
+		}
+		if err := PlaceLoans(t, publisher, ads); err != nil {
+			return err
 		}
 		if err := addVisited(t, publisher, ads); err != nil {
 			return err
@@ -174,4 +179,21 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 // DropScan implements store.Store.DropScan.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return MoveScan(t, publisher, pos, nil) })
+}
+
+// maxExaminedAds limits the pending ads that HasReadRemovals examines.
+const maxExaminedAds = 1024
+
+// HasReadRemovals reports whether the store has applied all removals at the positions in the interval (after, last], although the mark
+// may be lower. That is the case if it has read all of those ads, and the pending ones wait only for their entries.
+func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last rows.Position) (bool, error) {
+	scans, err := ListScans(r, pub, w)
+	if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return after < s.Pos && s.Pos < last }) {
+		return false, err
+	}
+	pending, err := listAds(r, rows.PrefixPending, pub, max(after, w.Mark.Pos), clampLimit(maxExaminedAds, w.Pending))
+	mayBeRemoval := func(ad rows.PendingAd) bool {
+		return ad.Pos <= last && !strings.Contains(ad.Trouble.Reason, rejected.Entries)
+	}
+	return len(pending) < maxExaminedAds && !slices.ContainsFunc(pending, mayBeRemoval), err
 }

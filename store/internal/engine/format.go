@@ -26,7 +26,7 @@ import (
 // FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
 // doc/reference/versions.md uses that number to tell operators which version can open a directory.
 const (
-	FormatNumber = 9
+	FormatNumber = 10
 	OldestFormat = 8
 )
 

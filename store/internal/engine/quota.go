@@ -95,6 +95,20 @@ func (q *quota) Usage() (needed, reserved int64) {
 	return f.usage() + f.unflushed, f.reserve()
 }
 
+// DataWithin implements storeapi.Quota.
+func (q *quota) DataWithin(usage int64) int64 {
+	low, high := int64(0), max(usage, 0)
+	for low < high {
+		middle := high - (high-low)/2
+		if (footprint{tables: middle}).usage() <= usage {
+			low = middle
+		} else {
+			high = middle - 1
+		}
+	}
+	return low
+}
+
 // Full implements storeapi.Quota.
 func (q *quota) Full() bool { return q.full.Load() }
 

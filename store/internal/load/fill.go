@@ -2,6 +2,7 @@ package load
 
 import (
 	"crypto/rand"
+	"errors"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -70,8 +71,11 @@ func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, since cid.Cid, at uint64) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		a, w := t.Publisher(publisher).Assignment, t.Revisit(publisher)
-		if a.Role != rows.RoleOwner || !w.Fill || !w.Copied || !w.Top.Ad.Equals(top) {
+		if a.Role != rows.RoleOwner && a.Fill == nil || !w.Fill || !w.Copied || !w.Top.Ad.Equals(top) {
 			return engine.ErrStop
+		}
+		if a.Fill != nil {
+			return filledSpan(t, publisher, p, rows.AdRef{Ad: since, Pos: rows.Position(at)})
 		}
 		a = a.Filled(p.From)
 		w.Fill, w.Top = false, rows.AdRef{}
@@ -104,6 +108,34 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 		}
 		return t.Assign(a)
 	})
+}
+
+// filledSpan implements Filled for a request that asks for one range. since is the checkpoint that the store had at the start of the copy.
+func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef) error {
+	w, slot := t.Revisit(pub), t.Publisher(pub).Assignment.Fill.Slot
+	top := w.Top
+	span := rows.Span{Range: rows.Range{From: p.From, To: top.Ad}, First: top.Pos, Last: top.Pos, Copied: true}
+	if top.Pos != slot+1 {
+		span.First = rows.FirstBelow(top.Pos, t.Progress(pub).Epoch)
+		before, known, err := chains.LedgerEntry(t, pub, p.From)
+		if err != nil {
+			return err
+		}
+		if known && before.Pos < top.Pos {
+			span.First = max(span.First, before.Pos+1)
+		}
+	}
+	w.Fill, w.Top = false, rows.AdRef{}
+	w.Number++
+	// The store remembers the removals beyond its checkpoint, so it has already applied those to the copy.
+	missedRemovals := p.Behind && since.Pos > top.Pos
+	if missedRemovals && w.Follow {
+		w.Until = rows.AdRef{} // it is unknown which of the two bounds is older
+	}
+	if err := errors.Join(chains.EndFill(t, pub, span), t.SetRevisit(pub, w)); err != nil || !missedRemovals {
+		return err
+	}
+	return chains.NoteRevisit(t, pub, rows.Revisit{Follow: true, Since: since, Until: rows.AdRef{Ad: p.Mark}})
 }
 
 // unplacedTail is the distance from Progress.Epoch at which a backfill continues if its newest ad has no known position.
@@ -214,11 +246,19 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			}
 			pos := top.Top.Pos - 1
 			lackedContent := w.Verdict == rows.MarkedDone || w.Verdict == rows.SkippedFrozen
+			fill := t.Publisher(e.Publisher).Assignment.Fill
+			skippedAhead := fill != nil && w.Verdict == rows.Pending && w.Pos <= t.Progress(e.Publisher).Mark.Pos
+			lackedContent = lackedContent || skippedAhead
 			switch {
 			case known && lackedContent && by == e.Publisher:
 				pos = w.Pos
 			case known:
 				continue
+			case fill == nil:
+			case top.Top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
+				continue // the ad may be in a section that a walk has yet to read, and the entry would stop that walk
+			default:
+				pos = fill.Slot
 			}
 			copied := rows.Ledger{Publisher: n, Pos: pos, Verdict: rows.Verdict(e.Verdict), Time: e.Time, Reason: rows.CutReason(e.Reason)}
 			if err := chains.PutLedger(t, key, e.Publisher, copied, w); err != nil {

@@ -23,7 +23,7 @@ func TestMeteringFromASample(t *testing.T) {
 		}
 	}
 	for _, limits := range []sampleLimits{{postings: 20_000, shared: 1000, records: 1 << 20}, {postings: 1 << 20, shared: 1000, records: 3900}} {
-		got, all, err := Store{s}.meter(t.Context(), limits)
+		got, all, err := Store{s: s}.meter(t.Context(), limits)
 		storetest.Must(t, err)
 		near := func(n uint64) bool { return math.Abs(float64(n)/(contexts*size)-1) < 0.05 }
 		if got["plain"].Multihashes != contexts*size || !near(got["repeating"].Multihashes) || !near(all/2) {

@@ -36,13 +36,11 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storea
 
 func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
 	a, known := t.Publisher(pub).Assignment, t.Publisher(pub)
-	st, _, err := engine.Get[rows.PublisherState](t.Batch, pub)
-	hasRole := a.Role == rows.RoleOwner || a.Role == rows.RoleHolder
-	removed := st.Phase == rows.PhaseRemoved || st.Phase == rows.PhaseReturning
-	if err != nil || !hasRole || removed || len(a.Ranges) == 0 && !left {
+	life, keeps, err := lifeOf(t, pub)
+	if err != nil || !keeps || len(a.Ranges) == 0 && !left {
 		return p, false, err
 	}
-	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: uint64(known.Progress.Epoch) + st.Removals}
+	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: life}
 	if left {
 		p.Has = func(first, last uint64) bool { return known.Runs.LeftAmong(rows.Position(first), rows.Position(last)) }
 		p.HasAd = func(uint64) bool { return false }
@@ -83,7 +81,10 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		after, err = positionOf(t, a, p.From)
 	}
 	placed := inLedger && (after > 0 || !p.From.Defined())
-	p.HasAd = func(pos uint64) bool { return placed && uint64(after) < pos && pos <= uint64(entry.Pos) }
+	p.HasAd = func(pos uint64) bool {
+		return placed && uint64(after) < pos && pos <= uint64(entry.Pos) && !a.InSpan(rows.Position(pos))
+	}
+	p.Divisible = placed && known.Runs.LeftTo() == 0
 	return p, err == nil, err
 }
 
@@ -96,16 +97,13 @@ func namesOf[To, From ~[16]byte](from []From) (names []To) {
 
 // inNewestRanges reports whether the ad at pos is in the store's newest contiguous part of the publisher's chain.
 func inNewestRanges(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
-	stand := t.Stand(a.Publisher)
-	switch {
-	case a.Role == rows.RoleHolder:
-		stand = a.Stop
-	case t.Committed().Frozen():
-		stand = t.Publisher(a.Publisher).Info.Frozen
+	end, err := contentEnd(t, a)
+	if err != nil || pos > end || a.InSpan(pos) {
+		return false, err
 	}
 	from := a.Run()[0].From
-	if pos > stand.Pos || !from.Defined() {
-		return pos <= stand.Pos, nil
+	if !from.Defined() {
+		return true, nil
 	}
 	tail, err := positionOf(t, a, from)
 	return tail > 0 && pos > tail, err

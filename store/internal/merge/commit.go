@@ -62,6 +62,9 @@ func (m *merge) commit(p *plan) error {
 	if err := m.walkTail(p, gaps); err != nil {
 		return err
 	}
+	if err := m.addLoans(p); err != nil {
+		return err
+	}
 	if err := m.finishTail(p); err != nil {
 		return err
 	}
@@ -209,7 +212,8 @@ func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 					gaps[string(s.Key)] = s.pos
 					err = errors.Join(err, chains.MoveScan(t, publisher, 0, &rows.Scan{Next: s.Ad, Pos: s.pos}))
 				} else {
-					err = errors.Join(err, chains.QueuePending(t, publisher, []rows.AdRef{{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}}))
+					ads := []rows.AdRef{{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}}
+					err = errors.Join(err, chains.PlaceLoans(t, publisher, ads), chains.QueuePending(t, publisher, ads))
 				}
 			}
 			if len(t.Publisher(publisher).Info.Addrs) == 0 {
@@ -222,6 +226,18 @@ func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 		}
 	}
 	return nil
+}
+
+// addLoans records the new loans. It must precede finishTail, or the store would claim their content after a crash.
+func (m *merge) addLoans(p *plan) error {
+	if len(p.loans) == 0 || len(p.tail) == 0 {
+		return nil
+	}
+	return m.update(p, func(t *state.Tx) error {
+		a := t.Publisher(p.source.Publisher).Assignment
+		a.Loans = slices.Concat(a.Loans, p.loans)
+		return t.Assign(a)
+	})
 }
 
 // finishTail records the outcomes of the tail. It starts with the newest ad, so that the mark moves only at the end.
@@ -237,6 +253,9 @@ func (m *merge) finishTail(p *plan) error {
 		_, err := chains.Done(t, publisher, ref, time.Now())
 		if err != nil {
 			return err
+		}
+		if s.borrowed {
+			s.Verdict, s.Reason = uint8(rows.MarkedDone), storeapi.BorrowedReason
 		}
 		_, err = chains.DropCursor(t, publisher, s.pos)
 		return errors.Join(err, chains.DropAgainAt(t, publisher, s.pos), p.setOutcome(t, s, rows.Verdict(s.Verdict)))

@@ -186,7 +186,7 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	switch request := p.Revisit; {
 	case err != nil:
 		return 0, err
-	case floorAd.Defined() && !floorKnown, len(p.Assignment.Ranges) == 0:
+	case floorAd.Defined() && !floorKnown, len(p.Assignment.Ranges) == 0, target.Takes && lacksContentBefore(p.Assignment, stand):
 		d.Obstacle = otherRange
 		return 0, nil
 	case request.Follow && !mayInherit(target, request), request.All && !request.Lost:
@@ -209,6 +209,15 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		d.OffChain = append(d.OffChain, name)
 	}
 	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
+}
+
+// lacksContentBefore reports whether other stores have the content between the start of the last range and the store's checkpoint, or
+// a part of it.
+func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
+	if !a.Open() {
+		return a.Ranges[len(a.Ranges)-1].To != stand.Ad
+	}
+	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last != 0 && l.First <= stand.Pos })
 }
 
 // mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is the case if they all

@@ -18,6 +18,11 @@ import (
 type extraSearch struct {
 	storeapi.ExtraAds
 	after, last rows.Position
+	filled      []rows.Span // these ads are included too
+}
+
+func (s *extraSearch) includes(pos rows.Position) bool {
+	return s.after < pos && pos <= s.last || slices.ContainsFunc(s.filled, func(span rows.Span) bool { return span.Has(pos) })
 }
 
 // ListExtraAds implements storeapi.Merger.
@@ -33,24 +38,30 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		if a.Role != rows.RoleHolder || sharing[publisher] {
 			continue
 		}
-		if len(a.Above) == 0 {
-			if n := len(a.Ranges); n == 0 || a.Ranges[n-1].To == a.Stop.Ad {
-				lists[publisher] = storeapi.ExtraAds{After: a.Stop.Ad} // its content ends with its ranges, so no scan is needed
+		search := &extraSearch{after: a.Stop.Pos}
+		search.filled = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool { return !s.Filled })
+		if len(a.Ranges) > 0 || len(search.filled) == 0 { // otherwise it has only followed the chain from there
+			search.After = a.Stop.Ad
+		}
+		switch n := len(a.Ranges); {
+		case len(a.Above) > 0:
+			if search.last, err = c.lastExtraPosition(publisher, a); err != nil {
+				return nil, err
 			}
+		case n > 0 && a.Ranges[n-1].To != a.Stop.Ad && len(a.Spans) == 0:
+			continue
+		case len(search.filled) == 0:
+			lists[publisher] = search.ExtraAds // its content ends with its ranges, so no scan is needed
 			continue
 		}
-		last, err := c.lastExtraPosition(publisher, a)
-		if err != nil {
-			return nil, err
-		}
-		searches[publisher] = &extraSearch{ExtraAds: storeapi.ExtraAds{After: a.Stop.Ad}, after: a.Stop.Pos, last: last}
+		searches[publisher] = search
 	}
 	if len(searches) == 0 {
 		return lists, nil
 	}
 	err = c.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
 		s := searches[publisher]
-		if s == nil || entry.Verdict != rows.Applied || entry.Pos <= s.after || entry.Pos > s.last {
+		if s == nil || entry.Verdict != rows.Applied || !s.includes(entry.Pos) {
 			return
 		}
 		s.Keys = append(s.Keys, bytes.Clone(key))
@@ -96,7 +107,8 @@ func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has boo
 		}
 		for _, key := range theirs.Keys {
 			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
-			if err != nil || !known || !tookEffect(entry.Verdict) {
+			// A comparison counts this store only if other stores have the content that it has borrowed.
+			if err != nil || !known || !tookEffect(entry.Verdict) && entry.Reason != storeapi.BorrowedReason {
 				return err
 			}
 		}

@@ -24,6 +24,8 @@ type step struct {
 	pos rows.Position
 	// reserve is the number of positions that must stay free below it, for older ads that have no step.
 	reserve rows.Position
+	// borrowed is true if the target leaves its content to a previous owner.
+	borrowed bool
 }
 
 // layout describes the positions that the target uses.

@@ -52,9 +52,10 @@ type plan struct {
 	floor       rows.Position // of the target's checkpoint
 	incarnation uint64
 
-	tail   []step   // the source's ads above checkpoint, or else above its mark
-	wanted []uint64 // the source's positions of those whose content the target needs
-	moved  []step   // the target's ads that must first make room, newest first; see room.go
+	tail   []step      // the source's ads above checkpoint, or else above its mark
+	wanted []uint64    // the source's positions of those whose content the target needs
+	moved  []step      // the target's ads that must first make room, newest first; see room.go
+	loans  []rows.Loan // the ranges that the target starts to borrow
 
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
@@ -114,8 +115,9 @@ func (m *merge) makePlan(p *plan) error {
 		}
 	}
 	p.placeTail(tail)
+	p.markBorrowed()
 	for _, s := range p.tail {
-		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) {
+		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) && !s.borrowed {
 			p.wanted = append(p.wanted, s.Pos)
 		}
 	}
@@ -229,7 +231,7 @@ func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLed
 func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Revisit
 	switch {
-	case p.source.From.Defined() && (request.Fill || len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From):
+	case p.source.From.Defined() && (request.Fill || own.HasFilledSpans() || len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From):
 		return otherRange
 	case request.Fill && !own.Whole(),
 		// The target would not remember the removals that it passes, so a queued ad could bring back removed content.
@@ -327,6 +329,41 @@ func (p *plan) placeTail(tail []step) {
 	}
 }
 
+// markBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
+func (p *plan) markBorrowed() {
+	for _, loan := range p.before.Assignment.Loans {
+		for i, s := range slices.Backward(p.tail) {
+			if !s.known && !s.Gap {
+				loan = chains.ExtendLoan(loan, rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos})
+			}
+			p.tail[i].borrowed = s.borrowed || loan.Has(s.pos)
+		}
+	}
+	p.planLoans()
+}
+
+// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content, but
+// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them.
+func (p *plan) planLoans() {
+	for i, s := range slices.Backward(p.tail) {
+		lacks := s.own == 0 || s.own == rows.Pending || s.own == givenUp
+		if !p.expected.Takes || s.borrowed || s.Gap || !lacks || s.Reason != storeapi.BorrowedReason {
+			continue
+		}
+		n := len(p.loans)
+		switch {
+		case n > 0 && p.loans[n-1].From == s.Ad:
+		case n+len(p.before.Assignment.Loans) >= storeapi.MaxBorrowed:
+			return
+		default:
+			p.loans = append(p.loans, rows.Loan{Range: rows.Range{To: s.Ad}, Last: s.pos})
+		}
+		loan := &p.loans[len(p.loans)-1]
+		loan.From, loan.Next, loan.First = s.Prev, s.Prev, s.pos
+		p.tail[i].borrowed = true
+	}
+}
+
 // whyBehind returns the obstacle for a target whose mark stays below that of the source, which is at the given position, or at 0
 // if the target has not read it.
 func (p *plan) whyBehind(theirMark rows.Position) string {
@@ -353,6 +390,8 @@ func (p *plan) finishes(s step) bool {
 	switch {
 	case s.Gap || !p.expected.Takes:
 		return false
+	case s.borrowed:
+		return (s.own == 0 || s.own == rows.Pending || s.own == rows.SkippedFrozen || s.own == givenUp) && theirs != rows.Pending
 	case s.own == 0 || s.own == rows.Pending:
 		return tookEffect(theirs) || theirs == rows.Rejected
 	case s.own == givenUp || s.own == rows.SkippedFrozen || s.own == rows.MarkedDone:
@@ -381,6 +420,11 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 			return
 		}
 		p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos))
+		for _, span := range p.before.Assignment.Spans {
+			if span.Copied && span.Has(entry.Pos) {
+				p.unconfirmed = append(p.unconfirmed, uint64(span.Last))
+			}
+		}
 		if p.before.Runs.At(entry.Pos).Height == 0 {
 			// The ad may have been copied, and its content is then at the next position.
 			p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos)+1)

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -70,7 +71,7 @@ func (c *Change) effect(w Written, e Effect) error {
 		}
 	}
 	rec := &c.Rec
-	if e.Verdict != rows.Applied && !rec.Held() {
+	if e.Verdict != rows.Applied && e.Reason != storeapi.BorrowedReason && !rec.Held() {
 		return nil
 	}
 	if rec.Accepts(c.Ad.Publisher, c.Ad.Pos, c.Again) {

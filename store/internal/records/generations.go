@@ -36,7 +36,7 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 	mark := t.Progress(ad.Publisher).Mark
 	followsMark := ad.Prev.Defined() && ad.Prev.Equals(mark.Ad) && ad.Pos > mark.Pos
 	// A generation is removed as a whole, so it must not span a rejected removal that may be applied later.
-	if ok && followsMark && !t.State.Rejections.MayReadmit(ad.Publisher) {
+	if ok && followsMark && !isLarge(t, gen) && !t.State.Rejections.MayReadmit(ad.Publisher) {
 		gen.Last = ad.Pos
 		return gen, false, setGeneration(t, *recID, rec, gen)
 	}
@@ -53,6 +53,13 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 		return gen, false, err
 	}
 	return gen, true, setGeneration(t, *recID, rec, gen)
+}
+
+// isLarge reports whether a generation must take no further ads. It is copied as a whole, so it must stay small enough for the pool to move
+// a part of the store. Multihashes that are advertised again are stored once in each generation, so the limit is high: a 32nd of the store,
+// and at least 8 million postings, or what fills up to a tenth of a quota below 4 GiB.
+func isLarge(t *state.Tx, gen rows.Generation) bool {
+	return gen.Postings >= max(uint64(t.State.Quota.StepBytes())/2, t.Totals.Postings/32)
 }
 
 // GenerationAt returns the latest generation (group of postings) that starts at or below pos. It considers only the

@@ -25,7 +25,7 @@ func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err erro
 	if r.Top.Defined() && !(fill.Fill && fill.Copied && fill.Top.Ad.Equals(r.Top)) {
 		return 0, false, nil
 	}
-	if !t.Takes(r.Publisher) {
+	if !t.Takes(r.Publisher) && !(r.Top.Defined() && t.Fills(r.Publisher)) {
 		return 0, false, fmt.Errorf("load records of %s: %w", r.Publisher, engine.ErrFrozen)
 	}
 	w := t.Progress(r.Publisher)
@@ -83,4 +83,42 @@ func setPostingCount(t *state.Tx, publisher peer.ID, recID uint64, rec *rows.Rec
 	t.Totals.Postings += postings
 	t.ChangeProgress(publisher).Multihashes += postings
 	return setGeneration(t, recID, rec, gen)
+}
+
+// DropLoaded deletes those of a publisher's generations in a record that an unfinished copy has loaded. Unlike a removal, it leaves
+// no tombstone, so the content can be loaded again.
+func DropLoaded(t *state.Tx, id uint64, publisher peer.ID, loaded func(rows.Generation) bool) error {
+	rec, ok, err := recordOf(t, id)
+	if err != nil || !ok {
+		return err
+	}
+	number, err := t.Number(publisher)
+	if err != nil {
+		return err
+	}
+	wroteMetadata := false
+	err = Generations(t.Batch, id, rec, func(gen rows.Generation) error {
+		if gen.Publisher != number || !loaded(gen) {
+			return nil
+		}
+		wroteMetadata = rec.Publisher == publisher && rec.Pos == gen.Last
+		w := t.ChangeProgress(publisher)
+		w.Multihashes -= min(gen.Postings, w.Multihashes)
+		return endGeneration(t, id, &rec, gen)
+	})
+	if err != nil {
+		return err
+	}
+	if wroteMetadata && rec.Own.ID == 0 && rec.Others == 0 {
+		setMetadata(t, &rec, Ad{})
+	}
+	if rec.Empty() {
+		return dropRecord(t, id, rec)
+	}
+	if rec.OnlyRemembers() {
+		if err := scheduleTombstoneCleanup(t, id); err != nil {
+			return err
+		}
+	}
+	return writeRecord(t, id, rec)
 }

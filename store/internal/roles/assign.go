@@ -40,10 +40,16 @@ func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
 }
 
 func open(t *state.Tx, pub peer.ID, at time.Time) error {
+	if t.Publisher(pub).Assignment.Role == rows.RoleOwner {
+		return engine.ErrStop
+	}
+	if t.Publisher(pub).Assignment.Fill != nil {
+		if err := cancelFill(t, pub); err != nil { // one walk cannot both fill a range and find the skipped ads
+			return err
+		}
+	}
 	a := t.Publisher(pub).Assignment
 	switch {
-	case a.Role == rows.RoleOwner:
-		return engine.ErrStop
 	case a.Role == 0:
 		a = rows.Assignment{Publisher: pub}.WithRange(rows.Range{}, 0)
 	case !a.Open():

@@ -17,14 +17,19 @@ import (
 type Closed struct {
 	Publisher  peer.ID
 	rows.Stand           // the progress at the handoff; Stand.Ad is undefined if no ad is done
-	Applied    []cid.Cid // always empty, because the next owner ingests all ads after Stand.Ad
+	Applied    []cid.Cid // always empty; see Spans
 	Err        error     // ErrNotFound if the store is neither the current nor a former owner of the publisher
+	// Spans lists the ranges after Stand.Ad that this store or an earlier owner has; see Takeover.Spans.
+	Spans []rows.Range
 }
 
 // CloseRoles implements store.Store.CloseRoles.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
+		if err := claimLate(c.s, publishers); err != nil {
+			return err
+		}
 		// Wait for running Puts before changing the roles. Any ad that is skipped because of the handoff is then newer
 		// than the reported progress, and is logged after the role change.
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
@@ -36,7 +41,7 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 						return result
 					}
 				}
-				closed[n] = Closed{Publisher: pub, Stand: a.Stop}
+				closed[n] = Closed{Publisher: pub, Stand: a.Stop, Spans: lendable(a)}
 				if a.Role != rows.RoleHolder {
 					closed[n] = Closed{Publisher: pub, Err: engine.ErrNotFound}
 				}
@@ -52,13 +57,17 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 
 func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment, err error) {
 	pub := a.Publisher
+	if err := chains.InterruptFetch(t, pub); err != nil {
+		return a, err
+	}
+	a = t.Publisher(pub).Assignment
 	a.Role, a.Time, a.Stop = rows.RoleHolder, at, t.Stand(pub)
 	if t.State.Frozen.Load() { // the freeze has already set a.Above
 		a.Stop = t.Publisher(pub).Info.Frozen
 	} else if a.Above, err = doneAbove(t, pub); err != nil {
 		return a, err
 	}
-	a = a.Ended(a.Stop)
+	a = closedAt(a, a.Stop)
 	if err := t.Assign(a); err != nil {
 		return a, err
 	}

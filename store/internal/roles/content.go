@@ -4,6 +4,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -18,12 +19,26 @@ func (c *Store) Takes(publisher peer.ID) bool { return c.s.Takes(publisher) }
 
 // TakesAd implements store.Store.TakesAd.
 func (c *Store) TakesAd(publisher peer.ID, pos rows.Position, again bool) bool {
-	return c.s.Takes(publisher) && (!again || !rows.Follows(c.s.Known(publisher).Revisit, pos))
+	return c.s.Takes(publisher) && (!again || !follows(c.s.Known(publisher), pos))
 }
 
 // TakesWithin is like TakesAd, but runs within a transaction.
 func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
-	return t.Takes(publisher) && (!again || !rows.Follows(t.Revisit(publisher), pos))
+	return Fetches(t, publisher, pos, again) || t.Takes(publisher) && (!again || !follows(t.Publisher(publisher), pos))
+}
+
+// Fetches reports whether an ad is queued for a range that the store fills from the publisher.
+func Fetches(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
+	w := t.Revisit(publisher)
+	return again && t.Fills(publisher) && !w.Copied && pos <= w.Top.Pos
+}
+
+// follows is like rows.Follows. A request for one range does not make the store want other older content, as a backfill does. Skipped
+// content is always wanted.
+func follows(p *state.Publisher, pos rows.Position) bool {
+	w := p.Revisit
+	w.Fill = w.Fill && p.Assignment.Fill == nil
+	return rows.Follows(w, pos) && !(w.Skipped && pos > w.Floor.Pos)
 }
 
 // Passed implements store.Store.Passed.
@@ -43,15 +58,23 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 // Revisit.Follow, and for ads at or below the progress mark that are not queued for reprocessing.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 	skips, takes := e.HeldOnly || e.Verdict == rows.SkippedFrozen, t.Takes(ad.Publisher)
-	if e.Kind == records.EffectContent && !takes {
+	if e.Kind == records.EffectContent && !takes && !Fetches(t, ad.Publisher, ad.Pos, true) {
 		return engine.ErrFrozen
 	}
-	if !skips || !takes {
+	borrows := e.Reason == storeapi.BorrowedReason
+	if !skips && !borrows || !takes && !t.Fills(ad.Publisher) {
 		return nil
 	}
 	again, err := t.Has(rows.PeerPosKey(rows.PrefixAgain, ad.Publisher, ad.Pos))
-	if err == nil && (again && !rows.Follows(t.Revisit(ad.Publisher), ad.Pos) || !again && ad.Pos > t.Progress(ad.Publisher).Mark.Pos) {
-		err = engine.ErrTaken
+	switch {
+	case err != nil:
+		return err
+	case Fetches(t, ad.Publisher, ad.Pos, again):
+		return engine.ErrTaken
+	case borrows || !takes:
+		return nil
+	case again && !follows(t.Publisher(ad.Publisher), ad.Pos), !again && ad.Pos > t.Progress(ad.Publisher).Mark.Pos:
+		return engine.ErrTaken
 	}
-	return err
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -34,10 +35,10 @@ func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
-			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
+			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true), chains.InterruptFetch(t, id))
 			// During the freeze, the store skips the content of reprocessed ads too. Mark the reprocessing request as
 			// not walked, so that its ads are queued again after the freeze.
-			if w := p.Revisit; rows.BearsOnMark(w) {
+			if w := t.Revisit(id); rows.BearsOnMark(w) {
 				w.Walked = false
 				w.Number++
 				err = errors.Join(err, t.SetRevisit(id, w))
@@ -78,6 +79,8 @@ func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx
 		if s.Frozen.Load() == frozen {
 			return engine.ErrStop
 		}
+		before := s.Rows.NewSnapshot()
+		defer before.Close() // it fails only if it is closed twice
 		err := s.UpdateWithoutPuts(changeFn)
 		if err == nil {
 			err = s.Syncer.Sync()
@@ -86,6 +89,9 @@ func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx
 			s.Frozen.Store(frozen)
 			s.ChangeLog.NoteAll()
 			s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.CurrentCounts().Postings)
+		}
+		if err == nil && frozen {
+			err = claimSpans(s, before)
 		}
 		return err
 	})

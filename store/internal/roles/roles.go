@@ -154,6 +154,12 @@ type RoleState struct {
 	Unordered bool
 	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
 	Ahead uint64
+	// Spans lists the closed ranges that the store has in addition to Ranges, in no particular order. Filled is true if it has got
+	// one of them to restore a replica.
+	Spans  []rows.Range
+	Filled bool
+	// Borrowed lists the parts of an owner's open range whose content it leaves to other stores. The counts of advertisements include them.
+	Borrowed []rows.Range
 }
 
 // maxCountedAds limits the ledger entries that are read for one RoleState.
@@ -243,6 +249,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,
 		LastError: known.Info.LastError}
 	st.Behind = st.Pos < w.Mark.Pos
+	st.addSpans(a)
 	if s.Frozen.Load() && a.Role == rows.RoleOwner {
 		if at := known.Info.Frozen; at.Pos < st.Pos {
 			st.Passed, st.Stand = st.Stand, at
@@ -285,6 +292,20 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	return st, err
 }
 
+// addSpans sets the fields Spans, Filled and Borrowed. It omits the loans that the store has not reached, because it has skipped none
+// of their ads.
+func (st *RoleState) addSpans(a rows.Assignment) {
+	st.Filled = a.HasFilledSpans()
+	for _, s := range a.Spans {
+		st.Spans = append(st.Spans, s.Range)
+	}
+	for _, l := range a.Loans {
+		if l.Last != 0 && a.Role == rows.RoleOwner {
+			st.Borrowed = append(st.Borrowed, l.Range)
+		}
+	}
+}
+
 // newestBeyondGap returns the value of st.BeyondGap. The tail of a stuck chain needs it even if its heights are known, because it lasts
 // long enough to fork.
 func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Progress) (cid.Cid, error) {
@@ -301,7 +322,7 @@ func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Pro
 
 // alsoHeight returns the value of RoleState.AlsoHeight for a former owner that has read the chain up to stand.
 func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.Stand) (uint64, error) {
-	if len(a.Above) != 2 {
+	if len(a.Above) != 2 || a.HasFilledSpans() {
 		return 0, nil
 	}
 	newest, known, err := engine.GetRow(r, s.KeySecret.LedgerKey(a.Above[1]), rows.Decode[rows.Ledger])

@@ -1,11 +1,13 @@
 package roles
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -23,9 +25,11 @@ type Takeover struct {
 	Mark      rows.AdRef
 	Height    uint64
 	Place     rows.Place // chain ID and height of Mark, if known
-	Applied   []cid.Cid  // ignored, because the store ingests all ads after Mark
+	Applied   []cid.Cid  // ignored; see Spans
 	Providers []records.Provider
 	Addrs     []string // publisher's addresses; used only if the store has none
+	// Spans lists ranges after Mark whose content previous owners have. The store applies only their removals and updates.
+	Spans []rows.Range
 }
 
 func (o Takeover) check() error {
@@ -37,6 +41,14 @@ func (o Takeover) check() error {
 	}
 	for _, p := range o.Providers {
 		if err := records.CheckProvider(p); err != nil {
+			return err
+		}
+	}
+	if len(o.Spans) > storeapi.MaxBorrowed {
+		return fmt.Errorf("the handoff lists more than %d ranges: %w", storeapi.MaxBorrowed, rows.ErrInvalid)
+	}
+	for _, r := range o.Spans {
+		if err := rows.CheckRef(rows.AdRef{Ad: r.To, Prev: r.From, Pos: 1}); err != nil {
 			return err
 		}
 	}
@@ -54,10 +66,15 @@ func (c *Store) TakeOver(batch []Takeover) []error {
 
 func takeOver(t *state.Tx, o Takeover) error {
 	pub := o.Publisher
-	a := t.Publisher(pub).Assignment
 	if err := o.check(); err != nil {
 		return err
 	}
+	if t.Publisher(pub).Assignment.Role == rows.RoleHolder {
+		if err := cancelFill(t, pub); err != nil { // the takeover can change the positions that it relies on
+			return err
+		}
+	}
+	a := t.Publisher(pub).Assignment
 	if a.Role == rows.RoleOwner {
 		if t.Progress(pub).Chain() || !o.Mark.Ad.Defined() {
 			return engine.ErrStop
@@ -66,7 +83,7 @@ func takeOver(t *state.Tx, o Takeover) error {
 	}
 	// Unassign leaves the publisher's last range without an end. In that case, end the range at the publisher's current
 	// progress.
-	a = a.Ended(t.Stand(pub))
+	a = closedAt(a, t.Stand(pub))
 	at, err := continueAt(t, o)
 	if err != nil {
 		return err
@@ -83,6 +100,9 @@ func takeOver(t *state.Tx, o Takeover) error {
 	}
 	a.Publisher, a.Continued, a.Role, a.Time, a.Stop, a.Above = pub, o.From, rows.RoleOwner, o.Time, rows.Stand{}, nil
 	a = a.WithRange(rows.Range{From: at.Ad}, at.Pos)
+	if a.Loans, err = borrow(t, a, o.Spans, at.Pos); err != nil {
+		return err
+	}
 	return t.Assign(a)
 }
 

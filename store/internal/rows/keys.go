@@ -1,12 +1,15 @@
 package rows
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // The complete key schema. Each comment shows the key's prefix and components, followed by the content of the
@@ -113,8 +116,21 @@ func (s *KeySecret) RecordIDKey(provider uint32, ctx []byte) []byte {
 }
 
 func (s *KeySecret) LedgerKey(ad cid.Cid) []byte {
+	if key, ok := storeapi.KeyOfAd(ad); ok {
+		return append([]byte{PrefixLedger}, key...)
+	}
 	h := s.hash(ad.Bytes())
 	return append([]byte{PrefixLedger}, h[:]...)
+}
+
+// SameAd reports whether two CIDs are defined and have the same ledger entry; see storeapi.AdOfKey.
+func (s *KeySecret) SameAd(a, b cid.Cid) bool {
+	_, keyedA := storeapi.KeyOfAd(a)
+	_, keyedB := storeapi.KeyOfAd(b)
+	if keyedA == keyedB {
+		return a == b && a.Defined()
+	}
+	return bytes.Equal(s.LedgerKey(a), s.LedgerKey(b))
 }
 
 func GenerationPrefix(record uint64, publisher uint32) []byte {

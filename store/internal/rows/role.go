@@ -82,6 +82,11 @@ type Assignment struct {
 	// the newest, which may be the same ad. Otherwise it is empty. Older stores have only the first entry.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
+
+	// These fields are immutable; see span.go.
+	Spans []Span
+	Loans []Loan
+	Fill  *Fill // nil unless Revisit.Fill is set and asks for one range
 }
 
 func (*Assignment) prefix() byte { return PrefixAssignment }
@@ -95,13 +100,13 @@ func (w *Assignment) fields(c *codec) {
 	w.Stop.fields(c)
 	c.cids(&w.Above)
 	for i := range listItems(c, &w.Ranges) {
-		c.cid(&w.Ranges[i].From)
-		c.cid(&w.Ranges[i].To)
+		w.Ranges[i].fields(c)
 	}
 	for i := range listItems(c, &w.Lacks) {
 		text(c, &w.Lacks[i].From, MaxPeerBytes)
 		c.cids(&w.Lacks[i].Ads)
 	}
+	w.spanFields(c)
 }
 
 // Open reports whether the last range is open, so that it grows with the chain.

@@ -176,7 +176,7 @@ func (t *Tx) Revisit(pub peer.ID) rows.Revisit { return t.Publisher(pub).Revisit
 // SetRevisit writes a publisher's reprocessing request, or deletes it if w is empty.
 //
 // If the reported progress thereby passes skipped ads, SetRevisit also updates the time of the mark. A pool measures from that time how
-// long the store has had their content.
+// long the store has had their content. The end of a backfill also clears Assignment.Fill.
 func (t *Tx) SetRevisit(pub peer.ID, w rows.Revisit) error {
 	if t.Takes(pub) && rows.StandOf(t.Progress(pub), w).Pos > t.Stand(pub).Pos {
 		t.ChangeProgress(pub).MarkTime = time.Now()
@@ -184,6 +184,12 @@ func (t *Tx) SetRevisit(pub peer.ID, w rows.Revisit) error {
 	empty := rows.EmptyRevisit(w)
 	if empty {
 		w = rows.Revisit{}
+	}
+	if a := t.Publisher(pub).Assignment; a.Fill != nil && !w.Fill {
+		a.Fill = nil
+		if err := t.Assign(a); err != nil {
+			return err
+		}
 	}
 	t.change(pub).Revisit = w
 	return t.SetOrDelete(rows.Key(&w, pub), !empty, rows.Encode(&w))
@@ -204,6 +210,11 @@ func (t *Tx) Unassign(pub peer.ID) error {
 // Takes reports whether the store accepts content from a publisher.
 func (t *Tx) Takes(publisher peer.ID) bool {
 	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
+}
+
+// Fills reports whether the store accepts content from a publisher for one range, which it does in either role.
+func (t *Tx) Fills(publisher peer.ID) bool {
+	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Fill != nil
 }
 
 // StoppedAt returns the position at which the store stopped accepting a publisher's content, or 0 if it accepts content.

@@ -60,3 +60,9 @@ func (s *State) Takes(publisher peer.ID) (takes bool) {
 	s.ReadView(func() { takes = !s.freezeCommitted && s.publisher(publisher).Assignment.Role != rows.RoleHolder })
 	return takes
 }
+
+// Fills is like Tx.Fills, but needs no transaction.
+func (s *State) Fills(publisher peer.ID) (fills bool) {
+	s.ReadView(func() { fills = !s.freezeCommitted && s.publisher(publisher).Assignment.Fill != nil })
+	return fills
+}

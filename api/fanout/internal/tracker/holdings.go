@@ -133,7 +133,7 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		q := direct.shards.find(p.Publisher)
-		if q == nil || !slices.Equal(p.Ranges, q.Ranges) {
+		if q == nil || !slices.Equal(p.Ranges, q.Ranges) || !slices.Equal(p.Spans, q.Spans) || !slices.Equal(p.Borrowed, q.Borrowed) {
 			continue
 		}
 		p.EndHeight = q.EndHeight // the assigner does not know it

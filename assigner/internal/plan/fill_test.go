@@ -1,0 +1,111 @@
+package plan
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// filler returns an indexer that can fill ranges, and has the given room. It is frozen if it has none. Each word of the content describes
+// the publisher p: "a..b" is a range, "+a..b" a span, and "-a..b" a borrowed range. An indexer with content has stored 100 bytes.
+func filler(id string, room int64, content string) Indexer {
+	ix := Indexer{ID: peer.ID(id), Reachable: true, Frozen: room == 0, Room: room}
+	SetFills(&ix, nil)
+	if content == "" {
+		return ix
+	}
+	role := admin.PublisherRole{Publisher: "p", Role: admin.RoleHolder, Mark: "head", Height: 9, Multihashes: 10}
+	for word := range strings.FieldsSeq(content) {
+		from, to, _ := strings.Cut(strings.TrimLeft(word, "+-"), "..")
+		r := admin.Range{From: from, To: to}
+		switch word[0] {
+		case '+':
+			role.Spans = append(role.Spans, r)
+		case '-':
+			role.Borrowed = append(role.Borrowed, r)
+		default:
+			role.Ranges = append(role.Ranges, r)
+		}
+		if to == "" {
+			role.Role = admin.RoleOwner
+		}
+	}
+	ix.Stored, ix.Held = 100, []Held{HeldOf(&role, false)}
+	return ix
+}
+
+func TestHolesAreFilledWhereTheyFit(t *testing.T) {
+	changed := func(ix Indexer, change func(*Indexer)) Indexer {
+		change(&ix)
+		return ix
+	}
+	lose := func(ix *Indexer) { ix.Lost, ix.Reachable = true, false }
+	drain := func(ix *Indexer) { ix.Draining = true }
+	tooFull := func(ix *Indexer) { ix.Held[0].unfilledTo, ix.Held[0].unfilledBytes = "z", 70 }
+	// The other replica is complete in all cases. Its owner has the most room, but must not get a second replica of anything.
+	complete := []Indexer{filler("B", 0, "..y"), filler("F", 9000, "y..")}
+	for _, test := range []struct {
+		name     string
+		indexers []Indexer
+		want     string
+	}{
+		{
+			"an owner with ample room gets only the lost range",
+			[]Indexer{filler("A", 0, "..x"), changed(filler("C", 0, "x..z"), lose), filler("E", 1000, "z.."), filler("N", 2000, "")},
+			"E fills up to z, stopping at [x]",
+		},
+		{
+			"an empty indexer gets the range if the owner has little room",
+			[]Indexer{changed(filler("A", 0, "..x"), lose), filler("C", 0, "x..z"), filler("E", 50, "z.."), filler("N", 100, "")},
+			"N fills up to x, stopping at []",
+		},
+		{
+			"the rest of a partly filled range follows",
+			[]Indexer{filler("A", 0, "..x"), filler("E", 50, "z.."), filler("N", 0, "+cut..z")},
+			"E fills up to cut, stopping at [x]",
+		},
+		{
+			"a borrowed range is replaced",
+			[]Indexer{changed(filler("A", 0, "+gap..x"), lose), filler("E", 50, ".. -gap..x"), filler("N", 100, "")},
+			"N fills up to x, stopping at [gap]",
+		},
+		{
+			"a drain leaves room on an owner that is needed",
+			[]Indexer{changed(filler("A", 0, "..x"), drain), filler("E", 50, "x..")},
+			"E fills up to x, stopping at [], keeping room",
+		},
+		{
+			"a range that fits nowhere is reported",
+			[]Indexer{filler("A", 0, "..x"), changed(filler("E", 50, "z.."), tooFull)},
+			"70 bytes are unfilled",
+		},
+		{
+			"a lender completes the replica",
+			[]Indexer{filler("A", 0, "+gap..x"), filler("E", 50, ".. -gap..x"), filler("N", 100, "")},
+			"",
+		},
+	} {
+		d := Decide(View{Indexers: append(test.indexers, complete...), Replication: 2})
+		var got []string
+		for _, s := range d.Steps {
+			text := fmt.Sprintf("%s at %s", s.Kind, string(s.Indexer))
+			if r := FillOf(s); r != nil {
+				text = fmt.Sprintf("%s fills up to %s, stopping at %v", string(s.Indexer), r.Top, r.Stops)
+				if r.KeepsRoom {
+					text += ", keeping room"
+				}
+			}
+			got = append(got, text)
+		}
+		if d.Unfilled.Publishers > 0 {
+			got = append(got, fmt.Sprintf("%d bytes are unfilled", d.Unfilled.Bytes))
+		}
+		if got := strings.Join(got, "; "); got != test.want {
+			t.Errorf("%s: got %q, want %q", test.name, got, test.want)
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
+)
+
+// This file finds the ranges that a publisher's replicas lack, and fill.go chooses the indexers that store them.
+//
+// Each owner heads one replica. The planner follows adjoining ranges from the owner's open range back to the start of the chain, and from
+// the end of each range that the owner has borrowed back to its start. An indexer belongs to at most one replica, so that its loss cannot
+// break two. Where no range continues, the replica has a hole:
+//
+//	genesis ──A──► M1 ····· M2 ──E──► growing      The hole ends at M2. It starts at M1, where a range without a replica ends.
+//	genesis ────B────► M3 ────F─────► growing      B and F have its content.
+//
+// The planner does not know the order of M1, M2 and M3. It passes M1 as a stop to the sources, which do.
+
+// piece is a closed range that an indexer stores.
+type piece struct {
+	admin.Range
+	of *placement
+}
+
+// lineage is the replica that one owner heads.
+type lineage struct {
+	owner   *placement
+	members []*entry // the owner's indexer, and those whose ranges the replica uses
+	hole    *hole    // the first one that was found; nil if the replica is complete
+}
+
+// hole is a range that a replica lacks; see fill.Request.
+type hole struct {
+	top      string
+	stops    []string
+	borrowed bool // it is beyond the owner's checkpoint
+}
+
+func (l *lineage) has(e *entry) bool { return slices.Contains(l.members, e) }
+
+// lineages returns the replicas of the owners in cs, the complete ones first. It includes frozen owners, whose successors will need the
+// same ranges.
+func (t *tally) lineages(cs []placement) (all []*lineage) {
+	var owners []*placement
+	taken := make(map[*entry]bool)
+	preceding := make(map[*entry]bool) // an owner's predecessors are reserved for it, even if its replica is incomplete
+	for i, c := range cs {
+		if last, ok := c.last(); ok && last.To == "" && c.countsAsReplica() {
+			owners = append(owners, &cs[i])
+			taken[c.on] = true
+			maps.Copy(preceding, predecessors(&cs[i], cs))
+		}
+	}
+	slices.SortFunc(owners, func(a, b *placement) int {
+		return cmp.Or(falseFirst(t.owns(*b), t.owns(*a)), cmp.Compare(a.on.ID, b.on.ID))
+	})
+	for _, onlyComplete := range []bool{true, false} {
+		owners = slices.DeleteFunc(owners, func(owner *placement) bool {
+			own := predecessors(owner, cs)
+			l := trace(owner, cs, func(e *entry) bool { return !taken[e] && (own[e] || !preceding[e]) })
+			if onlyComplete && l.hole != nil {
+				return false
+			}
+			for _, e := range l.members {
+				taken[e] = true
+			}
+			all = append(all, l)
+			return true
+		})
+	}
+	return all
+}
+
+// predecessors returns the former owners from which a publisher has come to an owner, as far as they are still known.
+func predecessors(owner *placement, cs []placement) map[*entry]bool {
+	found := make(map[*entry]bool)
+	for id := owner.Continued; ; {
+		i := slices.IndexFunc(cs, func(c placement) bool { return c.on.ID == id })
+		if i < 0 || found[cs[i].on] || cs[i].Role != admin.RoleHolder {
+			return found
+		}
+		found[cs[i].on], id = true, cs[i].Continued
+	}
+}
+
+// trace assembles an owner's replica from its own ranges, and from those of the usable indexers.
+func trace(owner *placement, cs []placement, usable func(*entry) bool) *lineage {
+	tr := tracer{lineage: lineage{owner: owner, members: []*entry{owner.on}}, predecessors: predecessors(owner, cs)}
+	for i, c := range cs {
+		if c.on != owner.on && !usable(c.on) || !c.countsAsReplica() || len(c.LeansOn) > 0 {
+			continue
+		}
+		for _, r := range slices.Concat(c.Ranges, c.spans) {
+			if r.To != "" {
+				tr.pieces = append(tr.pieces, piece{r, &cs[i]})
+			}
+		}
+	}
+	open, _ := owner.last()
+	tr.follow(admin.Range{To: open.From}, false)
+	for _, r := range owner.borrowed {
+		tr.follow(r, true)
+	}
+	return &tr.lineage
+}
+
+// tracer holds the state of trace.
+type tracer struct {
+	lineage
+	pieces       []piece // those that the replica can use
+	predecessors map[*entry]bool
+}
+
+// follow adds the indexers that store a range to the replica, and notes the first hole.
+func (tr *tracer) follow(r admin.Range, borrowed bool) {
+	if path, complete := tr.pathBack(r.To, r.From, make(map[string]bool)); complete {
+		tr.join(path)
+		return
+	}
+	// A range that starts before a borrowed one would lead past its start. Only the earlier fills of the hole are known not to.
+	h, passed := &hole{top: r.To, borrowed: borrowed}, map[string]bool{r.To: true}
+	for {
+		next := slices.DeleteFunc(tr.endingAt(h.top), func(p piece) bool {
+			return passed[p.From] || borrowed && (!p.of.filled || p.From == "")
+		})
+		if len(next) == 0 {
+			break
+		}
+		tr.join(next[:1])
+		h.top, passed[next[0].From] = next[0].From, true
+	}
+	if borrowed && r.From != "" {
+		h.stops = []string{r.From}
+	}
+	for _, p := range tr.pieces {
+		if !borrowed && !passed[p.To] && !slices.Contains(h.stops, p.To) && len(h.stops) < fill.MaxStops {
+			h.stops = append(h.stops, p.To)
+		}
+	}
+	tr.hole = cmp.Or(tr.hole, h)
+}
+
+// pathBack returns adjoining pieces that lead from one advertisement back to an older one.
+func (tr *tracer) pathBack(from, to string, seen map[string]bool) (path []piece, found bool) {
+	if from == to {
+		return nil, true
+	}
+	seen[from] = true
+	candidates := tr.endingAt(from)
+	if i := slices.IndexFunc(candidates, func(p piece) bool { return p.From == to }); i >= 0 && to != "" {
+		return candidates[i : i+1], true
+	}
+	for _, p := range candidates {
+		if seen[p.From] {
+			continue
+		}
+		if rest, found := tr.pathBack(p.From, to, seen); found {
+			return append(rest, p), true
+		}
+	}
+	return nil, false
+}
+
+// endingAt returns the pieces that end at an advertisement. It prefers the replica's indexers, the owner's predecessors, and its zone.
+func (tr *tracer) endingAt(ad string) (found []piece) {
+	for _, p := range tr.pieces {
+		if p.To == ad {
+			found = append(found, p)
+		}
+	}
+	zone := tr.owner.on.domain
+	slices.SortFunc(found, func(a, b piece) int {
+		return cmp.Or(
+			falseFirst(tr.has(b.of.on), tr.has(a.of.on)),
+			falseFirst(tr.predecessors[b.of.on], tr.predecessors[a.of.on]),
+			falseFirst(b.of.on.domain == zone, a.of.on.domain == zone),
+			cmp.Compare(a.of.on.ID, b.of.on.ID),
+			cmp.Compare(a.From, b.From),
+		)
+	})
+	return found
+}
+
+func (tr *tracer) join(path []piece) {
+	for _, p := range path {
+		if !tr.has(p.of.on) {
+			tr.members = append(tr.members, p.of.on)
+		}
+	}
+}

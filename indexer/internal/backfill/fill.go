@@ -1,0 +1,124 @@
+package backfill
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file accepts the assigner's requests for single ranges. They are then copied or fetched like backfills.
+
+// RequestFills stores the requests, and returns an error or nil for each publisher. The indexer becomes a holder of the publishers for
+// which it has no role.
+func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[peer.ID]error {
+	defer wait.Wake(c.wake)
+	var unknown []copies.Part
+	var stranded []peer.ID
+	for _, r := range requests {
+		if r.SkipsAhead {
+			stranded = append(stranded, r.Publisher)
+		} else if _, keeps := c.cfg.Store.Assignment(r.Publisher); !keeps {
+			unknown = append(unknown, copies.Part{Publisher: r.Publisher, WantsReadPoint: true})
+		}
+	}
+	points := c.furthestReadPoints(ctx, unknown)
+	offers := c.bestOffers(ctx, OpenTimeout, stranded)
+	errs := make(map[peer.ID]error, len(requests))
+	for _, r := range requests {
+		if r.SkipsAhead {
+			errs[r.Publisher] = c.skipAhead(r.Publisher, offers[r.Publisher])
+		} else {
+			errs[r.Publisher] = c.requestFill(r, points[r.Publisher])
+		}
+	}
+	return errs
+}
+
+// furthestReadPoints returns, for each publisher, the answer of the member that has read the most of its chain.
+func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) map[peer.ID]copies.ReadPoint {
+	if len(wanted) == 0 {
+		return nil
+	}
+	furthest := make(map[peer.ID]copies.ReadPoint, len(wanted))
+	all, _ := c.AskMembers(ctx, OpenTimeout, wanted)
+	for _, source := range all {
+		for _, p := range source.ReadPoints {
+			best := furthest[p.Publisher]
+			if cmp.Or(cmp.Compare(p.Height, best.Height), cmp.Compare(p.ChainHeight, best.ChainHeight)) > 0 {
+				furthest[p.Publisher] = p
+			}
+		}
+	}
+	return furthest
+}
+
+// requestFill stores one request. from is the point at which a new holder starts to follow the chain.
+func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
+	request, err := parseFill(r)
+	if err != nil {
+		return err
+	}
+	if !c.cfg.Policy.Replicates(r.Publisher) {
+		return admin.ErrNotAllowed
+	}
+	bulk := storeapi.Of(c.cfg.Store).Bulk
+	if _, keeps := c.cfg.Store.Assignment(r.Publisher); !keeps {
+		if !from.Ad.Defined() || from.Height < r.Height {
+			return storeapi.ErrUnplaced
+		}
+		addrs := httpath.Parse(from.Addrs)
+		addrs = addrs[:min(len(addrs), handover.MaxImportedAddrs)]
+		if err := bulk.Hold(r.Publisher, from.ReadPoint, text.All(addrs), time.Now()); err != nil {
+			return err
+		}
+		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
+	}
+	return bulk.RequestFill(r.Publisher, request)
+}
+
+func parseFill(r fill.Request) (storeapi.FillRequest, error) {
+	var ads []cid.Cid
+	for _, name := range append(slices.Clip(r.Stops), r.Top) {
+		ad, err := adstatus.ParseAd(name)
+		if err != nil {
+			return storeapi.FillRequest{}, fmt.Errorf("%w: advertisement %.100q: %w", admin.ErrBadRequest, name, err)
+		}
+		ads = append(ads, ad)
+	}
+	last := len(ads) - 1
+	return storeapi.FillRequest{Top: ads[last], Stops: ads[:last], Height: r.Height, KeepsRoom: r.KeepsRoom}, nil
+}
+
+// errNotBehind rejects a request to skip ahead.
+var errNotBehind = fmt.Errorf("%w: no responding member has a higher checkpoint", admin.ErrBadRequest)
+
+// skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. The offer is nil if no member has one.
+func (c *Copier) skipAhead(publisher peer.ID, o memberOffer) error {
+	own, _, err := c.cfg.Store.RoleState(publisher)
+	if err != nil {
+		return err
+	}
+	if o.Offer == nil || o.Height <= own.Height {
+		return errNotBehind
+	}
+	takeover, info, err := c.cfg.Handover.ParseOffer(own.Continued, *o.Offer)
+	if err != nil {
+		return err
+	}
+	return c.cfg.Handover.SkipAhead(takeover, info)
+}

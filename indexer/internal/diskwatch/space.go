@@ -1,0 +1,35 @@
+package diskwatch
+
+import "github.com/signpost-index/signpost/internal/storeapi"
+
+// Space describes the store in bytes of data, without the reserve that a quota keeps for compactions. Those are comparable between
+// indexers.
+type Space struct {
+	// Room is what the store can add before the indexer freezes, or -1 if there is no limit or no measurement.
+	Room int64
+	Used int64
+}
+
+// Capacity returns the room that the store would have if it were empty.
+func (s Space) Capacity() int64 { return s.Room + s.Used }
+
+// Space returns the last measurement. storeBytes is the size of the store's files.
+func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
+	s, r := Space{Room: -1, Used: storeBytes}, w.last.Load()
+	for i := 0; i < len(r.volumes) && r.limit >= 0; i++ {
+		v := &r.volumes[i]
+		room := int64(min(max(v.bytesUntilLimit(r.limit), 0), 1<<56))
+		if v.quota {
+			needed, reserved := quota.Usage()
+			room = quota.DataWithin(needed+room) - quota.DataWithin(needed)
+			s.Used = needed - reserved
+		}
+		if s.Room < 0 || room < s.Room {
+			s.Room = room
+		}
+	}
+	return s
+}
+
+// IsFull reports whether the indexer is frozen for lack of space.
+func (w *Watch) IsFull() bool { return w.Frozen().bySpace() }

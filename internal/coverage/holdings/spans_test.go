@@ -1,0 +1,31 @@
+package holdings
+
+import (
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// TestBorrowedRangesNeedALender compares replicas of a chain whose first advertisement is missing, so that none has a checkpoint. The
+// counts of an owner include the advertisements that it has borrowed.
+func TestBorrowedRangesNeedALender(t *testing.T) {
+	lent := []admin.Range{{From: "gap", To: "x"}}
+	lender := Replica{CoveredPublisher: &admin.CoveredPublisher{Role: admin.RoleHolder, Spans: lent, Above: 9, Also: []string{"x"}}}
+	owner := Replica{CoveredPublisher: &admin.CoveredPublisher{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Borrowed: lent, Above: 9}}
+	for _, test := range []struct {
+		name   string
+		others []Replica
+		needed Replica
+		want   int
+	}{
+		{"the borrower does not replace its lender", []Replica{owner}, lender, 0},
+		{"nor does it replace another owner", []Replica{owner}, owner, 0},
+		{"it does together with a lender", []Replica{owner, lender}, lender, 1},
+		{"one lender completes only one replica", []Replica{owner, owner, lender}, lender, 1},
+		{"two lenders complete two", []Replica{owner, owner, lender, lender}, lender, 2},
+	} {
+		if got := Compare(test.others, test.needed, ConfirmedContent, 2).Replicas; got != test.want {
+			t.Errorf("%s: got %d replicas, want %d", test.name, got, test.want)
+		}
+	}
+}

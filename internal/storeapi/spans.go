@@ -1,0 +1,108 @@
+package storeapi
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+)
+
+// BorrowedReason is the reason in the ledger entry of an advertisement whose content the store has left to a previous owner.
+const BorrowedReason = "a previous owner has its content"
+
+// MaxBorrowed is the maximum number of ranges that the owner of a publisher leaves to previous owners.
+const MaxBorrowed = 256
+
+var (
+	// ErrUnplaced means that a store cannot tell yet where a range belongs among the advertisements that it knows.
+	ErrUnplaced = errors.New("the indexer has not read that part of the chain yet")
+	// ErrChainBusy means that a store must finish other work on a chain before it can fill a range.
+	ErrChainBusy = errors.New("the indexer is still reprocessing or filling the chain")
+)
+
+// Spans adds closed ranges of a chain to a store, in either role. They are copied from another store with the methods of [Bulk],
+// like a backfill, or else fetched from the publisher.
+type Spans interface {
+	// ReadPoint returns the newest advertisement of a publisher that the store has read. ok is false if there is none.
+	ReadPoint(publisher peer.ID) (point ReadPoint, ok bool, err error)
+	// Hold makes the store a holder of a publisher for which it has no role. It has no content yet, and follows the chain from
+	// the given point.
+	Hold(publisher peer.ID, from ReadPoint, addrs []string, at time.Time) error
+	// SkipAhead moves the checkpoint of an owned publisher to that of another store. The open range ends at the old checkpoint, a new one
+	// starts, and the content in between becomes spans. The store still requests the removals that it may have missed.
+	SkipAhead(publisher peer.ID, to ReadPoint, at time.Time) error
+	// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
+	RequestFill(publisher peer.ID, request FillRequest) error
+	// FillOf returns the publisher's unfinished request, without its Height.
+	FillOf(publisher peer.ID) (request FillRequest, ok bool)
+	// FillWalked records that the walk with the given Revisit.Number has queued all requested advertisements. The oldest one has the
+	// position first, and follows the advertisement from.
+	FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error
+	// CancelFill ends the backfill or the fill that ends at lastAd, if it is still requested.
+	CancelFill(publisher peer.ID, lastAd cid.Cid) error
+	// DropUnfinished deletes what an abandoned copy has loaded. It scans all records.
+	DropUnfinished(ctx context.Context, copies []UnfinishedCopy) error
+	// Borrows reports whether the store leaves the content of the advertisement at a position to a previous owner.
+	Borrows(publisher peer.ID, pos uint64) bool
+	// Claims reports whether the store has a divided chain, and whether its ranges and spans include all of the advertisements with the
+	// given ledger keys.
+	Claims(publisher peer.ID, keys [][]byte) (bool, error)
+	// SameAd reports whether two CIDs name the same advertisement. Either may be the result of [AdOfKey].
+	SameAd(a, b cid.Cid) bool
+
+	// Count returns the number of multihashes in each of the parts, with one scan of the records. It calls pause regularly, and stops
+	// if that returns an error.
+	Count(parts map[peer.ID]ChainPart, pause func() error) (map[peer.ID]uint64, error)
+	// Cut returns the advertisement that precedes the largest section of a part that ends with the part and has at most limit
+	// multihashes. It returns cid.Undef if there is no such section. It scans the records and the ledger.
+	Cut(publisher peer.ID, part ChainPart, limit uint64, pause func() error) (cid.Cid, error)
+}
+
+// ReadPoint is an advertisement from which a new holder can follow a chain.
+type ReadPoint struct {
+	Ad     cid.Cid
+	Height uint64 // the number of advertisements that the store has read, up to and including Ad
+	// Chain and ChainHeight are the advertisement's place. They are zero if it is unknown.
+	Chain       [16]byte
+	ChainHeight uint64
+}
+
+// FillRequest asks for the advertisements from Top back to the nearest of the Stops, or else to the start of the chain.
+type FillRequest struct {
+	Top   cid.Cid
+	Stops []cid.Cid // the stops themselves are not requested
+	// Height is an upper bound of the height of Top. A store that does not know Top accepts the request only if its checkpoint
+	// is at least that high.
+	Height uint64
+	// KeepsRoom is true if the copy must leave room for new advertisements.
+	KeepsRoom bool
+}
+
+// UnfinishedCopy identifies the content that a copy has loaded.
+type UnfinishedCopy struct {
+	Publisher peer.ID
+	Top       cid.Cid
+	Pos       uint64 // the position of Top in the request
+}
+
+// keyedAdPrefix starts the binary form of each result of AdOfKey. The last byte of the header is the length of the digest.
+var keyedAdPrefix = strings.TrimSuffix(AdOfKey(make([]byte, ledgerKeyBytes)).KeyString(), string(make([]byte, ledgerKeyBytes)))
+
+const ledgerKeyBytes = 12
+
+// AdOfKey returns a CID that names an advertisement by its LedgerRow.Key. A store keeps no CIDs below its checkpoint, so that is the only
+// name under which it can divide a range. All members of a pool have the same keys, and find the advertisement under either name. No
+// publisher serves such a CID.
+func AdOfKey(key []byte) cid.Cid {
+	hash, _ := multihash.Encode(append([]byte("ad:"), key...), multihash.IDENTITY) // Encode never returns an error
+	return cid.NewCidV1(cid.DagJSON, hash)
+}
+
+// KeyOfAd is the inverse of [AdOfKey]. ok is false for all other CIDs.
+func KeyOfAd(ad cid.Cid) (key string, ok bool) {
+	return strings.CutPrefix(ad.KeyString(), keyedAdPrefix)
+}

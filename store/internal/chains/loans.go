@@ -1,0 +1,99 @@
+package chains
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// An owner that freezes can have content beyond its checkpoint: the newest part of a first sync, or everything after a block that the
+// publisher has lost. The next owner starts at that checkpoint, and borrows those ranges instead of storing them again:
+//
+//	previous owner   ✓ ✓ · · · ✓ ✓ ✓ ✓           a range and a span
+//	next owner           ✓ ✓ ✓ b b b b ✓ ✓ ✓     b: read, but its content is borrowed
+//
+// A loan names its ends by their CIDs. The store learns their positions when it reads the ads. It skips only ads that it has reached
+// from the end of a loan by following the chain, so it may store borrowed content, but never omits any other.
+
+// PlaceLoans extends the publisher's loans over ads that the store has just read. The ads are ordered newest first.
+func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
+	a := t.Publisher(pub).Assignment
+	if len(a.Loans) == 0 {
+		return nil
+	}
+	loans := slices.Clone(a.Loans)
+	for i := range loans {
+		for _, ad := range ads {
+			loans[i] = ExtendLoan(loans[i], ad)
+		}
+	}
+	if slices.Equal(loans, a.Loans) {
+		return nil
+	}
+	a.Loans = loans
+	return t.Assign(a)
+}
+
+// ExtendLoan returns the loan with the ad included, if that is the next one on the way from its end to its start.
+func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
+	switch {
+	case afterGap(ad):
+	case l.Last == 0 && ad.Ad == l.To:
+		l.First, l.Last, l.Next = ad.Pos, ad.Pos, ad.Prev
+	case l.Last != 0 && l.Next != l.From && ad.Ad == l.Next && ad.Pos < l.First:
+		l.First, l.Next = ad.Pos, ad.Prev
+	}
+	return l
+}
+
+// settleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
+// into gaps between the ranges, and drops the spans that the open range now includes.
+func settleLoans(t *state.Tx, pub peer.ID) error {
+	a := t.Publisher(pub).Assignment
+	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
+		return nil
+	}
+	settled := Settled(a, t.Stand(pub).Pos)
+	if len(settled.Loans) == len(a.Loans) && len(settled.Spans) == len(a.Spans) {
+		return nil
+	}
+	return t.Assign(settled)
+}
+
+// Settled returns a copy of an owner's assignment without the loans and spans that its content up to a position has passed.
+func Settled(a rows.Assignment, stand rows.Position) rows.Assignment {
+	if !a.Open() {
+		return a
+	}
+	start := a.Tail
+	a.Spans = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool {
+		return !s.Filled && s.First > start && s.Last <= stand
+	})
+	for {
+		oldest := -1
+		for i, l := range a.Loans {
+			if l.Last != 0 && l.Last <= stand && (oldest < 0 || l.First < a.Loans[oldest].First) {
+				oldest = i
+			}
+		}
+		if oldest < 0 {
+			return a
+		}
+		l := a.Loans[oldest]
+		a.Loans = slices.Delete(slices.Clone(a.Loans), oldest, oldest+1)
+		if l.Last > a.Tail { // otherwise it is part of a gap already
+			a = EndedBefore(a, l).WithRange(rows.Range{From: l.To}, l.Last)
+		}
+	}
+}
+
+// EndedBefore returns a copy of an owner's assignment whose open range ends where a loan starts.
+func EndedBefore(a rows.Assignment, l rows.Loan) rows.Assignment {
+	if l.First <= a.Tail {
+		return a.Ended(rows.Stand{})
+	}
+	return a.Ended(rows.Stand{Ad: l.From})
+}

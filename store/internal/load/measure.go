@@ -1,0 +1,191 @@
+package load
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file keeps copies within the space of their target. It measures and divides parts at the source, and deletes an unfinished copy at
+// the target.
+
+// scanGenerations calls visit for the generations of all records. It calls endPage after each page of records, without a snapshot.
+func (c Store) scanGenerations(visit func(record uint64, publisher peer.ID, gen rows.Generation), endPage func() error) error {
+	for from, more := uint64(0), true; more; {
+		more = false
+		err := c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
+			read := 0
+			return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
+				id, err := rows.ParseIDKey(rows.PrefixRecord, k)
+				if err != nil || rows.IsForward(v) {
+					return err
+				}
+				read++
+				if read > readRows {
+					from, more = id, true
+					return engine.ErrStop
+				}
+				rec, err := rows.DecodeRecord(id, v)
+				if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
+					return err
+				}
+				return records.Generations(r, id, rec, func(gen rows.Generation) error {
+					publisher, err := c.s.Peers.Name(r, gen.Publisher)
+					if err == nil {
+						visit(id, publisher, gen)
+					}
+					return err
+				})
+			})
+		})
+		if err != nil {
+			return err
+		}
+		if err := endPage(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Count implements storeapi.Spans.
+func (c Store) Count(parts map[peer.ID]storeapi.ChainPart, pause func() error) (map[peer.ID]uint64, error) {
+	counts := make(map[peer.ID]uint64, len(parts))
+	err := c.scanGenerations(func(_ uint64, publisher peer.ID, gen rows.Generation) {
+		if p, ok := parts[publisher]; ok && p.Has(uint64(gen.First), uint64(gen.Last)) {
+			counts[publisher] += gen.Postings
+		}
+	}, pause)
+	return counts, err
+}
+
+// Cut implements storeapi.Spans.
+func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pause func() error) (cid.Cid, error) {
+	if !part.Divisible {
+		return cid.Undef, nil
+	}
+	type content struct {
+		last     rows.Position
+		postings uint64
+	}
+	var all []content
+	err := c.scanGenerations(func(_ uint64, by peer.ID, gen rows.Generation) {
+		if by == publisher && gen.Postings > 0 && part.Has(uint64(gen.First), uint64(gen.Last)) {
+			all = append(all, content{gen.Last, gen.Postings})
+		}
+	}, pause)
+	if err != nil {
+		return cid.Undef, err
+	}
+	slices.SortFunc(all, func(a, b content) int { return cmp.Compare(b.last, a.last) })
+	sum := uint64(0)
+	for _, next := range all {
+		sum += next.postings
+		if sum > limit {
+			return c.oldestAdBetween(publisher, part, next.last, all[0].last, pause)
+		}
+	}
+	return cid.Undef, nil
+}
+
+// oldestAdBetween returns the oldest ad of a part whose position is in the interval [first, below), or cid.Undef if there is none or it
+// shares its position with another ad.
+func (c Store) oldestAdBetween(
+	publisher peer.ID, part storeapi.ChainPart, first, below rows.Position, pause func() error,
+) (ad cid.Cid, err error) {
+	oldest, sharing := below, 0
+	// The function selects a row only if it is the oldest so far, so the last selected row is the result.
+	isOlder := func(by peer.ID, at uint64) bool {
+		pos := rows.Position(at)
+		switch {
+		case by != publisher || pos < first || pos > oldest || !part.HasAd(at):
+			return false
+		case pos == oldest:
+			sharing++
+			return false
+		}
+		oldest, sharing = pos, 0
+		return true
+	}
+	for key, more := []byte(nil), true; more; more = key != nil {
+		var page []storeapi.LedgerRow
+		if page, key, err = c.LedgerOf(nil, isOlder, key, readRows); err != nil {
+			return cid.Undef, err
+		}
+		for _, row := range page {
+			if row.Publisher == publisher {
+				ad = storeapi.AdOfKey(row.Key)
+			}
+		}
+		if err := pause(); err != nil {
+			return cid.Undef, err
+		}
+	}
+	if sharing > 0 {
+		return cid.Undef, nil
+	}
+	return ad, nil
+}
+
+// DropUnfinished implements storeapi.Spans.
+func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedCopy) error {
+	of := make(map[peer.ID]storeapi.UnfinishedCopy, len(copies))
+	for _, u := range copies {
+		of[u.Publisher] = u
+	}
+	loaded := func(publisher peer.ID, gen rows.Generation) bool {
+		u, ok := of[publisher]
+		return ok && gen.First == gen.Last && uint64(gen.First) == u.Pos
+	}
+	found := make(map[peer.ID][]uint64)
+	visit := func(record uint64, publisher peer.ID, gen rows.Generation) {
+		if loaded(publisher, gen) {
+			found[publisher] = append(found[publisher], record)
+		}
+	}
+	return c.scanGenerations(visit, func() error {
+		for publisher, ids := range found {
+			for batch := range slices.Chunk(ids, addRecords) {
+				err := c.s.Change("delete an unfinished copy of", publisher, func(t *state.Tx) error {
+					return dropLoaded(t, of[publisher], batch, func(gen rows.Generation) bool { return loaded(publisher, gen) })
+				})
+				if err != nil {
+					return err
+				}
+			}
+		}
+		clear(found)
+		return ctx.Err()
+	})
+}
+
+// dropLoaded deletes the content of an unfinished copy from some records. It deletes nothing if the store may have other content at the
+// position of the copy, or has completed or requested the range in the meantime.
+func dropLoaded(t *state.Tx, u storeapi.UnfinishedCopy, ids []uint64, loaded func(rows.Generation) bool) error {
+	pub, pos := u.Publisher, rows.Position(u.Pos)
+	_, stored, err := sectionOf(t, pub, u.Top)
+	if err != nil || stored || t.Revisit(pub).Fill || t.Publisher(pub).Assignment.InSpan(pos) || pos <= t.Progress(pub).Epoch {
+		return err
+	}
+	entry, known, err := chains.LedgerEntry(t, pub, u.Top)
+	if err != nil || known && entry.Verdict == rows.Applied {
+		return err
+	}
+	t.After(t.State.Reclaims.Soon)
+	for _, id := range ids {
+		if err := records.DropLoaded(t, id, pub, loaded); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,260 @@
+package load
+
+import (
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/roles"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file selects the content of one range of a chain. A store has its content in sections: its adjoining ranges, its spans, and
+// the runs of ads that it has applied beyond its checkpoint. A selection is a part of one section. It may include more content than its
+// range has, but it includes a ledger entry only together with the content.
+
+// section is a contiguous part of a chain that the store has.
+type section struct {
+	rows.Span
+	// inRanges is true if the section is one of Assignment.Ranges. It may then include copies of any size, whose ledger entries are one
+	// position below their content.
+	inRanges bool
+	// unplaced is true if the positions of the section's ads are unknown. First and Last are then only bounds.
+	unplaced bool
+}
+
+// SectionTo implements storeapi.Bulk.
+func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) (p storeapi.ChainPart, ok bool, err error) {
+	err = c.s.ReadSnapshot("find a range of the chain of", publisher, func(r engine.Reader) error {
+		run, err := c.runTo(r, publisher, top)
+		if err != nil {
+			return err
+		}
+		return c.s.Read(func(t *state.Tx) error {
+			life, keeps, err := lifeOf(t, publisher)
+			if err != nil || !keeps {
+				return err
+			}
+			s, found, err := sectionOf(t, publisher, top)
+			if err != nil {
+				return err
+			}
+			if !found && run.Last > t.Progress(publisher).Epoch {
+				s, found = section{Span: run}, true
+			}
+			if !found {
+				return nil
+			}
+			if p, err = s.selection(t, publisher, top, stops); err != nil {
+				return err
+			}
+			p.Life, ok = life, true
+			p.Behind, p.Mark, err = missedRemovals(t, publisher, top, mark)
+			return err
+		})
+	})
+	return p, ok && err == nil, err
+}
+
+// runTo returns the run of applied ads beyond the checkpoint that ends at top, or the zero Span.
+func (c Store) runTo(r engine.Reader, pub peer.ID, top cid.Cid) (found rows.Span, err error) {
+	if c.s.Known(pub).Progress.Above == 0 {
+		return found, nil
+	}
+	entry, known, err := engine.GetRow(r, c.s.KeySecret.LedgerKey(top), rows.Decode[rows.Ledger])
+	if err != nil || !known {
+		return found, err
+	}
+	err = roles.EachRun(c.s, r, pub, entry.Pos, func(run roles.Run) error {
+		if c.s.KeySecret.SameAd(run.To, top) {
+			found = run.Span
+		}
+		return engine.ErrStop
+	})
+	return found, err
+}
+
+// sectionOf returns the span or the adjoining ranges that include an ad.
+func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err error) {
+	a := t.Publisher(pub).Assignment
+	entry, known, err := chains.LedgerEntry(t, pub, ad)
+	if err != nil {
+		return section{}, false, err
+	}
+	for _, s := range a.Spans {
+		if t.State.KeySecret.SameAd(s.To, ad) || known && s.Has(entry.Pos) {
+			return section{Span: s}, true, nil
+		}
+	}
+	for end := len(a.Ranges); end > 0; {
+		run := rows.Assignment{Ranges: a.Ranges[:end]}.Run()
+		s, err := sectionOfRanges(t, a, run)
+		if err != nil {
+			return section{}, false, err
+		}
+		endsThere := slices.ContainsFunc(run, func(r rows.Range) bool { return r.To.Defined() && t.State.KeySecret.SameAd(r.To, ad) })
+		if endsThere || known && !s.unplaced && s.Has(entry.Pos) {
+			return s, true, nil
+		}
+		end -= len(run)
+	}
+	return section{}, false, nil
+}
+
+// sectionOfRanges returns the section that consists of some adjoining ranges.
+func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range) (s section, err error) {
+	s.inRanges = true
+	s.From, s.To = run[0].From, run[len(run)-1].To
+	if s.From.Defined() {
+		before, err := positionOf(t, a, s.From)
+		if err != nil {
+			return s, err
+		}
+		s.First, s.unplaced = before+1, before == 0
+	}
+	if !s.To.Defined() {
+		s.Last, err = contentEnd(t, a)
+		return s, err
+	}
+	last, known, err := chains.LedgerEntry(t, a.Publisher, s.To)
+	s.Last = last.Pos
+	if !known {
+		s.First, s.Last, s.unplaced = 0, rows.MaxPosition, true
+	}
+	return s, err
+}
+
+// selection returns the part of the section that ends at top, and starts after the nearest stop.
+func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Cid) (p storeapi.ChainPart, err error) {
+	known := t.Publisher(pub)
+	// mayBeShared reports whether the ledger entries at a position can belong to a copy, whose ads are in an unknown order.
+	mayBeShared := func(pos rows.Position) bool {
+		return s.Copied && pos == s.Slot || s.inRanges && known.Runs.At(pos).Height == 0
+	}
+	first, last := s.First, s.Last // the selected ledger entries
+	end, placed, err := chains.LedgerEntry(t, pub, top)
+	if err != nil {
+		return p, err
+	}
+	if placed = placed && !s.unplaced && s.Has(end.Pos); placed {
+		last = end.Pos
+	}
+	p.From = s.From
+	stopped := false
+	for _, stop := range stops {
+		entry, isKnown, err := chains.LedgerEntry(t, pub, stop)
+		if err != nil {
+			return p, err
+		}
+		precedes := entry.Pos < last || entry.Pos == last && mayBeShared(last) && !t.State.KeySecret.SameAd(stop, top)
+		switch {
+		case isKnown && !s.unplaced && s.Has(entry.Pos) && precedes && (!stopped || entry.Pos >= first):
+			p.From, first, stopped = stop, entry.Pos+1, true
+			if mayBeShared(entry.Pos) {
+				first = entry.Pos
+			}
+		case !stopped && t.State.KeySecret.SameAd(stop, s.From):
+			p.From = stop // the pool knows the ad by this name
+		}
+	}
+	contentFirst, contentLast := first, last
+	switch {
+	case s.Copied:
+		contentFirst, contentLast = s.First, s.Last
+	case mayBeShared(last) && last < rows.MaxPosition:
+		contentLast++
+	}
+	p.Has = func(oldest, newest uint64) bool {
+		return oldest <= uint64(contentLast) && newest >= uint64(contentFirst)
+	}
+	p.HasAd = func(at uint64) bool {
+		pos := rows.Position(at)
+		if s.unplaced || s.inRanges && known.Assignment.InSpan(pos) {
+			return false
+		}
+		return s.Has(pos) && (first <= pos && pos <= last || pos == s.Slot)
+	}
+	p.Divisible = placed && !s.Copied && known.Runs.LeftTo() == 0
+	return p, nil
+}
+
+// missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirMark is the checkpoint of the
+// requesting store. This store need not have reached it: it is enough to have read the ads in between, because a walk applies removals.
+func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bool, appliedTo cid.Cid, err error) {
+	w, request := t.Progress(pub), t.Revisit(pub)
+	end, _, err := chains.LedgerEntry(t, pub, top)
+	if err != nil || request.Follow {
+		return true, top, err
+	}
+	appliedTo = top
+	if w.Mark.Pos > end.Pos {
+		appliedTo = w.Mark.Ad
+	}
+	theirs, known, err := chains.LedgerEntry(t, pub, theirMark)
+	if err != nil || !known {
+		return true, appliedTo, err
+	}
+	if theirs.Pos <= max(w.Mark.Pos, end.Pos) {
+		return false, appliedTo, nil
+	}
+	read, err := chains.HasReadRemovals(t.Batch, pub, w, end.Pos, theirs.Pos)
+	return !read, appliedTo, err
+}
+
+// lifeOf returns the value of ChainPart.Life. keeps is false if the store has no role, or has removed the publisher's content.
+func lifeOf(t *state.Tx, pub peer.ID) (life uint64, keeps bool, err error) {
+	st, _, err := engine.Get[rows.PublisherState](t.Batch, pub)
+	role := t.Publisher(pub).Assignment.Role
+	hasRole := role == rows.RoleOwner || role == rows.RoleHolder
+	removed := st.Phase == rows.PhaseRemoved || st.Phase == rows.PhaseReturning
+	return uint64(t.Progress(pub).Epoch) + st.Removals, hasRole && !removed, err
+}
+
+// contentEnd returns the position up to which the store has the content of its last range. The assignment must have a range.
+func contentEnd(t *state.Tx, a rows.Assignment) (rows.Position, error) {
+	end := t.Stand(a.Publisher).Pos
+	if !t.Takes(a.Publisher) {
+		end = t.StoppedAt(a.Publisher)
+	}
+	for _, l := range a.Loans {
+		if l.Last != 0 {
+			end = min(end, l.First-1)
+		}
+	}
+	if to := a.Ranges[len(a.Ranges)-1].To; to.Defined() && to != a.Stop.Ad {
+		entry, _, err := chains.LedgerEntry(t, a.Publisher, to)
+		return min(end, entry.Pos), err
+	}
+	return end, nil
+}
+
+// Claims implements storeapi.Spans.
+func (c Store) Claims(publisher peer.ID, keys [][]byte) (claims bool, err error) {
+	a := c.s.Known(publisher).Assignment
+	wasFull := a.Role == rows.RoleHolder && c.s.Frozen.Load()
+	if len(a.Spans)+len(a.Loans) == 0 && len(a.Run()) == len(a.Ranges) && !wasFull {
+		return false, nil
+	}
+	if err := c.s.Enter(); err != nil {
+		return false, err
+	}
+	defer c.s.Exit()
+	claims = true
+	for batch := range slices.Chunk(keys, keysPerRead) {
+		err := c.s.Read(func(t *state.Tx) (err error) {
+			for i := 0; i < len(batch) && claims && err == nil; i++ {
+				_, claims, err = sectionOf(t, publisher, storeapi.AdOfKey(batch[i]))
+			}
+			return err
+		})
+		if err != nil || !claims {
+			return false, engine.Named("find ads in the ranges of", publisher, err)
+		}
+	}
+	return true, nil
+}

@@ -1,0 +1,242 @@
+package roles
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file determines which content an owner has beyond its checkpoint when it freezes, and passes that on to the next owner; see
+// chains/loans.go. The spans may omit some of the content, which the next owner then stores again.
+
+// maxClaimed is the maximum number of spans that one freeze records for a publisher. It keeps the largest.
+const maxClaimed = 64
+
+// A Run is a sequence of consecutive ads beyond the mark whose content the store has.
+type Run struct {
+	rows.Span
+	Ads int
+}
+
+// EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop.
+// The cost is linear in the number of done ads beyond the mark, so r should be a snapshot.
+func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, fn func(Run) error) error {
+	frozen, err := engine.Has(r, []byte(rows.KeyFrozen))
+	if err != nil {
+		return err
+	}
+	w, _, err := engine.Get[rows.Progress](r, pub)
+	if err != nil || w.Above == 0 {
+		return err
+	}
+	request, _, err := engine.Get[rows.Revisit](r, pub)
+	if err != nil {
+		return err
+	}
+	a, _, err := engine.Get[rows.Assignment](r, pub)
+	if err != nil {
+		return err
+	}
+	mayHaveSkipped := frozen || a.Role != rows.RoleOwner || request.Skipped || w.Again > 0
+	var run Run
+	stopped := false
+	flush := func() (err error) {
+		if run.Ads > 0 {
+			err = fn(run)
+		}
+		run, stopped = Run{}, err != nil
+		return err
+	}
+	start, end := rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerPosKey(rows.PrefixAbove, pub, upTo))
+	err = engine.ScanBack(r, start, end, func(k, v []byte) error {
+		ad, err := rows.DecodeAd(k, v)
+		if err != nil {
+			return err
+		}
+		// The content of a copy is not at the positions of its ads, and an ad after a skipped gap does not name its predecessor.
+		copied := slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Copied && s.Has(ad.Pos) })
+		stored := !a.Borrows(ad.Pos) && !copied && ad.Prev != ad.Ad
+		if stored && mayHaveSkipped {
+			entry, _, err := engine.GetRow(r, s.KeySecret.LedgerKey(ad.Ad), rows.Decode[rows.Ledger])
+			if err != nil {
+				return err
+			}
+			stored = entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded
+		}
+		if !stored || ad.Ad != run.From {
+			if err := flush(); err != nil || !stored {
+				return err
+			}
+			run.To, run.Last = ad.Ad, ad.Pos
+		}
+		run.From, run.First = ad.Prev, ad.Pos
+		run.Ads++
+		return nil
+	})
+	if err != nil || stopped {
+		return err
+	}
+	if err := flush(); err != engine.ErrStop {
+		return err
+	}
+	return nil
+}
+
+// claimSpans records the runs of all owned publishers as spans. The store must be frozen, and before must be a snapshot from just
+// before the freeze, because the marks then advance over the skipped ads.
+func claimSpans(s *state.State, before engine.Reader) error {
+	var owned []peer.ID
+	s.View(func(v state.View) {
+		for id, p := range v.Publishers() {
+			if hasTail(p) {
+				owned = append(owned, id)
+			}
+		}
+	})
+	return claim(s, before, owned)
+}
+
+// claimLate is like claimSpans for the given publishers of a store that has frozen without recording their spans, because of a crash or
+// under an older release. It finds only the runs that the marks have not passed since.
+func claimLate(s *state.State, publishers []peer.ID) error {
+	unclaimed := slices.DeleteFunc(slices.Clone(publishers), func(pub peer.ID) bool {
+		p := s.Known(pub)
+		return !hasTail(p) || len(p.Assignment.Spans) > 0 || !s.Frozen.Load()
+	})
+	snapshot := s.Rows.NewSnapshot()
+	defer snapshot.Close() // it fails only if it is closed twice
+	return claim(s, snapshot, unclaimed)
+}
+
+// hasTail reports whether a frozen store owns a publisher, and may have content beyond its checkpoint.
+func hasTail(p *state.Publisher) bool {
+	return p.Assignment.Role == rows.RoleOwner && len(p.Assignment.Above) > 0 && p.Progress.Multihashes > 0
+}
+
+func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
+	if len(publishers) == 0 {
+		return nil
+	}
+	for _, pub := range publishers {
+		runs, err := largestRuns(s, r, pub, rows.MaxPosition)
+		if err == nil && len(runs) > 0 {
+			_, err = s.Update(func(t *state.Tx) error {
+				p := t.Publisher(pub)
+				return t.Assign(withRuns(p, runs, p.Info.Frozen))
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return s.Syncer.Sync()
+}
+
+// largestRuns returns the maxClaimed largest of the runs that EachRun finds.
+func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, err error) {
+	err = EachRun(s, r, pub, upTo, func(run Run) error {
+		runs = append(runs, run)
+		if len(runs) > maxClaimed {
+			slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(b.Ads, a.Ads) })
+			runs = runs[:maxClaimed]
+		}
+		return nil
+	})
+	return runs, err
+}
+
+// withRuns returns the assignment of an owner with the runs beyond its checkpoint as spans. They replace the spans of an earlier freeze
+// that they include.
+func withRuns(p *state.Publisher, runs []Run, stand rows.Stand) rows.Assignment {
+	a := p.Assignment
+	for _, run := range runs {
+		if run.Last <= max(stand.Pos, p.Progress.Epoch) {
+			continue
+		}
+		if run.First <= stand.Pos { // the mark has moved since the snapshot
+			run.From, run.First = stand.Ad, stand.Pos+1
+		}
+		a.Spans = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool {
+			return !s.Filled && run.First <= s.First && s.Last <= run.Last
+		})
+		a = a.WithSpan(run.Span)
+	}
+	return a
+}
+
+// lendable returns the ranges beyond a holder's checkpoint that the next owner need not store: its own spans, and those of earlier owners.
+func lendable(a rows.Assignment) []rows.Range {
+	var ranges []rows.Range
+	for _, s := range a.Spans {
+		if !s.Filled && s.First > a.Stop.Pos {
+			ranges = append(ranges, s.Range)
+		}
+	}
+	for _, l := range a.Loans {
+		if l.Has(a.Stop.Pos) {
+			l.From = a.Stop.Ad
+		}
+		ranges = append(ranges, l.Range)
+	}
+	return ranges[:min(len(ranges), storeapi.MaxBorrowed)]
+}
+
+// closedAt returns a copy of an owner's assignment whose last range ends at a checkpoint, and includes no borrowed content.
+func closedAt(a rows.Assignment, stop rows.Stand) rows.Assignment {
+	a = chains.Settled(a, stop.Pos)
+	if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(stop.Pos) }); i >= 0 {
+		return chains.EndedBefore(a, a.Loans[i])
+	}
+	return a.Ended(stop)
+}
+
+// borrow returns the loans of a publisher that the store takes over at a position. They consist of the offered ranges, and of the earlier
+// loans whose ads the store has already skipped.
+func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Position) ([]rows.Loan, error) {
+	pub, epoch := a.Publisher, t.Progress(a.Publisher).Epoch
+	loans := slices.DeleteFunc(slices.Clone(a.Loans), func(l rows.Loan) bool { return l.Last <= max(at, epoch) })
+	for _, r := range offered {
+		if slices.ContainsFunc(loans, func(l rows.Loan) bool { return l.Range == r }) {
+			continue
+		}
+		last, known, err := chains.LedgerEntry(t, pub, r.To)
+		if err != nil {
+			return nil, err
+		}
+		if !known {
+			loans = append(loans, rows.Loan{Range: r})
+			continue
+		}
+		before, placed, err := positionBefore(t, pub, r)
+		if err != nil {
+			return nil, err
+		}
+		if placed && at <= before && before < last.Pos {
+			loans = append(loans, rows.Loan{Range: r, First: before + 1, Last: last.Pos, Next: r.From})
+		}
+	}
+	return loans, nil
+}
+
+// positionBefore returns the position of the ad that precedes a range. ok is false if the store has not got that far.
+func positionBefore(t *state.Tx, pub peer.ID, r rows.Range) (pos rows.Position, ok bool, err error) {
+	if !r.From.Defined() {
+		return t.Progress(pub).Epoch, true, nil
+	}
+	entry, known, err := chains.LedgerEntry(t, pub, r.From)
+	if err != nil || known {
+		return entry.Pos, known, err
+	}
+	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
+	if i := slices.IndexFunc(scans, func(scan rows.Scan) bool { return scan.Next == r.From }); i >= 0 {
+		return scans[i].Pos, true, err
+	}
+	return 0, false, err
+}

@@ -1,0 +1,171 @@
+package roles
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of Store, which
+// store.Store exposes.
+type Fills struct{ s *state.State }
+
+// FillsOn returns the Fills for s.
+func FillsOn(s *state.State) Fills { return Fills{s} }
+
+// ReadPoint implements storeapi.Spans.
+func (c Fills) ReadPoint(publisher peer.ID) (point storeapi.ReadPoint, ok bool, err error) {
+	err = c.s.ReadSnapshot("find the newest ad of", publisher, func(r engine.Reader) error {
+		w, _, err := engine.Get[rows.Progress](r, publisher)
+		newest := w.Mark
+		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+			ad, adErr := chains.NewestAd(r, prefix, publisher, newest.Pos, rows.MaxPosition)
+			err = errors.Join(err, adErr)
+			if ad.Pos > newest.Pos {
+				newest = ad
+			}
+		}
+		point = storeapi.ReadPoint{Ad: newest.Ad, Height: w.Height + w.Above + w.Pending}
+		if newest == w.Mark {
+			place := c.s.Known(publisher).Runs.At(newest.Pos)
+			point.Chain, point.ChainHeight = place.Chain, place.Height
+		}
+		return err
+	})
+	return point, point.Ad.Defined() && !storeapi.IsPlaceholder(point.Ad) && err == nil, err
+}
+
+// Hold implements storeapi.Spans.
+func (c Fills) Hold(publisher peer.ID, from storeapi.ReadPoint, addrs []string, at time.Time) error {
+	o := takeoverAt(publisher, from, at)
+	o.Addrs = addrs
+	return On(c.s).extendRanges("hold", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		if hasRole(t.Publisher(publisher).Assignment) {
+			return engine.ErrStop
+		}
+		if err := takeOver(t, o); err != nil {
+			return err
+		}
+		a := t.Publisher(publisher).Assignment
+		a.Role, a.Stop = rows.RoleHolder, t.Stand(publisher)
+		prior, _, err := chains.LedgerEntry(t, publisher, from.Ad)
+		if err != nil {
+			return err
+		}
+		if prior.Verdict == rows.MarkedDone { // that would mean that a previous owner has processed the chain up to there
+			err = chains.SetLedger(t, publisher, rows.AdRef{Ad: from.Ad, Pos: prior.Pos}, rows.SkippedFrozen, "", prior)
+		}
+		return errors.Join(err, t.Assign(a.Ended(rows.Stand{})))
+	})[0]
+}
+
+// RequestFill implements storeapi.Spans.
+func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) error {
+	if len(request.Stops) > rows.MaxStops {
+		return fmt.Errorf("the range has more than %d stops: %w", rows.MaxStops, rows.ErrInvalid)
+	}
+	for _, ad := range append(slices.Clip(request.Stops), request.Top) {
+		if err := rows.CheckCID("ad", ad); err != nil {
+			return err
+		}
+	}
+	return On(c.s).extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		return requestFill(t, publisher, request)
+	})[0]
+}
+
+func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
+	a, w, progress := t.Publisher(pub).Assignment, t.Revisit(pub), t.Progress(pub)
+	switch {
+	case !hasRole(a):
+		return engine.ErrNotFound
+	case a.Fill != nil && w.Top.Ad == request.Top:
+		return engine.ErrStop
+	case w.Fill || w.Skipped || w.All && !w.Lost:
+		return storeapi.ErrChainBusy
+	}
+	slot := a.FreeSlot(progress.Epoch)
+	if slot == 0 {
+		return fmt.Errorf("the store has too many ranges of the chain: %w", rows.ErrInvalid)
+	}
+	entry, known, err := chains.LedgerEntry(t, pub, request.Top)
+	if err != nil {
+		return err
+	}
+	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
+	if !known {
+		// Only an ad that is older than the point where the store took the publisher over can be unknown below the mark.
+		if !progress.Mark.Ad.Defined() || progress.Height < request.Height || a.Whole() {
+			return storeapi.ErrUnplaced
+		}
+		top.Pos = slot + 1
+	}
+	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
+	return errors.Join(t.Assign(a), chains.NoteRevisit(t, pub, rows.Revisit{Fill: true, Copied: true, Top: top}))
+}
+
+// FillOf implements storeapi.Spans.
+func (c Fills) FillOf(publisher peer.ID) (request storeapi.FillRequest, ok bool) {
+	p := c.s.Known(publisher)
+	fill := p.Assignment.Fill
+	if fill == nil {
+		return request, false
+	}
+	return storeapi.FillRequest{Top: p.Revisit.Top.Ad, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom}, true
+}
+
+// FillWalked implements storeapi.Spans.
+func (c Fills) FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error {
+	return c.s.Change("record the start of a range of", publisher, func(t *state.Tx) error {
+		a := t.Publisher(publisher).Assignment
+		if a.Fill == nil || t.Revisit(publisher).Number != number {
+			return nil
+		}
+		fill := *a.Fill
+		fill.From, fill.First = from, rows.Position(first)
+		a.Fill = &fill
+		return t.Assign(a)
+	})
+}
+
+// CancelFill implements storeapi.Spans.
+func (c Fills) CancelFill(publisher peer.ID, top cid.Cid) error {
+	return c.s.AdministerPeer("cancel the backfill of", publisher, func(t *state.Tx) error {
+		if t.Revisit(publisher).Top.Ad != top {
+			return engine.ErrStop
+		}
+		return cancelFill(t, publisher)
+	})
+}
+
+// cancelFill ends a publisher's backfill or fill, if it has one.
+func cancelFill(t *state.Tx, pub peer.ID) error {
+	if err := chains.InterruptFetch(t, pub); err != nil {
+		return err
+	}
+	w := t.Revisit(pub)
+	if !w.Fill {
+		return nil
+	}
+	w.Fill, w.Top, w.Copied, w.Walked = false, rows.AdRef{}, w.Follow, false
+	w.Number++
+	return t.SetRevisit(pub, w)
+}
+
+// Borrows implements storeapi.Spans.
+func (c Fills) Borrows(publisher peer.ID, pos uint64) bool {
+	return c.s.Known(publisher).Assignment.Borrows(rows.Position(pos))
+}
+
+// SameAd implements storeapi.Spans.
+func (c Fills) SameAd(a, b cid.Cid) bool { return c.s.KeySecret.SameAd(a, b) }

@@ -1,0 +1,148 @@
+package rows
+
+import (
+	"slices"
+
+	"github.com/ipfs/go-cid"
+)
+
+// Span is a closed range of a chain that a store has in addition to Assignment.Ranges. Those are ordered and end at the store's
+// progress, whereas a span can be anywhere in the chain. A store gets a span in two ways:
+//
+//   - It freezes after it has applied consecutive ads beyond its checkpoint.
+//   - It fills a range that lacks a replica.
+type Span struct {
+	Range
+	// First and Last are the lowest and the highest position of the span's content.
+	First, Last Position
+	// Filled is true if the store has filled the span. Copied is true if it has done so by a copy, whose content is all at Last.
+	Filled, Copied bool
+	// Slot is the position of the ledger entries of the copied ads that the store had not read, or 0; see Assignment.FreeSlot.
+	Slot Position
+}
+
+// Has reports whether the ledger entry at pos belongs to the span.
+func (s Span) Has(pos Position) bool {
+	return s.First <= pos && pos <= s.Last || s.Slot != 0 && pos == s.Slot
+}
+
+// Loan is a range beyond the checkpoint whose content the store leaves to a previous owner. The store still reads those ads, and
+// applies their removals and updates. Once the checkpoint has passed a loan, it is a gap between two of Assignment.Ranges.
+type Loan struct {
+	Range
+	// First and Last are the positions of the oldest and the newest ad of the range that the store has read. They are 0 until it has
+	// read Range.To. Next is the ad before First, and equals Range.From once the store has read the whole range.
+	First, Last Position
+	Next        cid.Cid
+}
+
+// Has reports whether the ad at pos is known to belong to the loan.
+func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
+
+// Fill restricts a backfill request (Revisit.Fill) to one range, which becomes a Span.
+type Fill struct {
+	Stops     []cid.Cid // see storeapi.FillRequest
+	KeepsRoom bool
+	Slot      Position // becomes Span.Slot
+	// From and First describe the start of a range that is fetched from the publisher. First is 0 until a walk has reached it.
+	From  cid.Cid
+	First Position
+}
+
+// MaxStops is the maximum length of Fill.Stops.
+const MaxStops = 1024
+
+// spanFields encodes or decodes the fields that format 10 has added to an assignment. They are omitted if they are all empty.
+func (w *Assignment) spanFields(c *codec) {
+	filling := w.Fill != nil
+	if !c.hasOptional(len(w.Spans)+len(w.Loans) > 0 || filling) {
+		return
+	}
+	for i := range listItems(c, &w.Spans) {
+		s := &w.Spans[i]
+		s.Range.fields(c)
+		c.pos(&s.First)
+		c.pos(&s.Last)
+		c.pos(&s.Slot)
+		c.flags(&s.Filled, &s.Copied)
+	}
+	for i := range listItems(c, &w.Loans) {
+		l := &w.Loans[i]
+		l.Range.fields(c)
+		c.pos(&l.First)
+		c.pos(&l.Last)
+		c.cid(&l.Next)
+	}
+	c.flags(&filling)
+	c.require(len(w.Spans)+len(w.Loans) > 0 || filling)
+	if !filling {
+		return
+	}
+	if c.reading {
+		w.Fill = new(Fill)
+	}
+	c.cids(&w.Fill.Stops)
+	c.flags(&w.Fill.KeepsRoom)
+	c.pos(&w.Fill.Slot)
+	c.cid(&w.Fill.From)
+	c.pos(&w.Fill.First)
+}
+
+func (r *Range) fields(c *codec) {
+	c.cid(&r.From)
+	c.cid(&r.To)
+}
+
+// Borrows reports whether the ad at pos belongs to a loan.
+func (a Assignment) Borrows(pos Position) bool {
+	return slices.ContainsFunc(a.Loans, func(l Loan) bool { return l.Has(pos) })
+}
+
+// InSpan reports whether the ledger entry at pos belongs to a span.
+func (a Assignment) InSpan(pos Position) bool {
+	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Has(pos) })
+}
+
+// HasFilledSpans reports whether the store has filled a range of the chain.
+func (a Assignment) HasFilledSpans() bool {
+	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled })
+}
+
+// WithSpan returns a copy of the assignment with the span appended.
+func (a Assignment) WithSpan(s Span) Assignment {
+	a.Spans = append(slices.Clip(a.Spans), s)
+	return a
+}
+
+// A filled range that is older than all ads that the store has read gets a slot: a block of positions in the lower half of those that a
+// takeover leaves free. Each new slot is below the earlier ones, whatever their order in the chain. That is correct because a copy
+// already reflects the removals that its source has read. A later walk gives each ad a lower position than the ads that it has passed,
+// so it applies the remaining removals to the newest slot, and no removal to content that is newer than the removal.
+const (
+	// firstSlot is the distance of the first slot from Progress.Epoch. It is odd, unlike the positions that a backfill chooses.
+	firstSlot Position = 1<<31 - 1
+	// slotStride leaves room for the longest reprocessing walk between two slots.
+	slotStride Position = 1 << 24
+)
+
+// FreeSlot returns the position of a new slot, or 0 if none is left.
+func (a Assignment) FreeSlot(epoch Position) Position {
+	slot := epoch + firstSlot
+	for _, s := range a.Spans {
+		if s.Slot > epoch && s.Slot <= slot {
+			slot = s.Slot - min(slotStride, s.Slot)
+		}
+	}
+	if slot < epoch+2*slotStride {
+		return 0
+	}
+	return slot
+}
+
+// FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start.
+func FirstBelow(last, epoch Position) Position {
+	if last > epoch+firstSlot+1 {
+		return epoch + firstSlot + 2
+	}
+	return last - min(slotStride/2, last-epoch-1)
+}
