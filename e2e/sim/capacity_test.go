@@ -138,9 +138,19 @@ func (w *world) capacityDefects() (defects []violation) {
 		text := fmt.Sprintf("the stores have %d entries, want at most %g times the %d of all replicas", stored, maxStoredRatio, needed)
 		defects = append(defects, violation{property: spaceIsCapacity, text: text})
 	}
+	removed := 0
+	for _, r := range w.records {
+		if r.removal != nil {
+			removed += len(r.multihashes)
+		}
+	}
 	for _, u := range w.usages() {
 		if _, isCopying := incomingCopy(u.node); isCopying {
 			defects = append(defects, violation{property: copiesFit, machine: u.machine, text: "its copy does not end"})
+		}
+		if float64(u.store.Garbage) > float64(removed)+(maxStoredRatio-1)*float64(u.store.Postings) {
+			text := fmt.Sprintf("has not freed the space of %d deleted entries, although publishers have removed only %d", u.store.Garbage, removed)
+			defects = append(defects, violation{property: copiesFit, machine: u.machine, text: text})
 		}
 	}
 	for _, r := range indexed {

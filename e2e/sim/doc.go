@@ -19,8 +19,8 @@
 //  9. If machines have sizes and the operator adds those that health asks for, the pool settles, and then stores at most 1.15 times
 //     the entries of all replicas (capacity_test.go).
 //  10. One empty machine of the same size replaces any machine, and the pool writes at most 1.2 times that machine's entries for it.
-//  11. An indexer does not freeze during a copy unless ingest has used its room, and then gives up that copy. A drain does not stop
-//     ingest, and its response says so if the other machines have no room.
+//  11. An indexer does not freeze during a copy unless ingest has used its room, and then gives up that copy and frees its space. A
+//     drain does not stop ingest, and its response says so if the other machines have no room.
 //
 // situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
@@ -71,7 +71,7 @@
 //	isolate Z              drop all connections between a zone or a host and the other machines
 //
 //	publish P N [E]        advertise N new contexts, with E multihashes each; the default is 3
-//	stream P D             advertise one every D, until "heal" or "settle"
+//	stream P D             advertise one every D, until "heal", "settle" or the end of "grow"
 //	extend P K [E]         add multihashes to a context
 //	reuse P K              add multihashes to a context that was removed
 //	share P OTHER          advertise a new context for another publisher's provider; the pool then runs with --any-publisher

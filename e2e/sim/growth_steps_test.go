@@ -88,6 +88,9 @@ func (w *world) grow() {
 			lastAddition = time.Now()
 			continue
 		}
+		for _, p := range w.publishers {
+			p.stopStream() // otherwise there is always an advertisement that the pool has not reported yet
+		}
 		defects := w.defects()
 		if wanted > 0 {
 			text := fmt.Sprintf("health asks for %d machines, although %s: %v", wanted, obstacle, report.Conditions)
