@@ -151,13 +151,16 @@ func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Revisit, from cid
 	belowCopy := epoch + (copiedTop-epoch)/4*3 // reserves positions for the ads of the copied part
 	next := a.Run()[0].From
 	a.Tail = belowCopy
+	start, startKnown, err := chains.LedgerEntry(t, a.Publisher, next)
+	if err != nil {
+		return err
+	}
+	if startKnown && start.Pos < copiedTop-1 {
+		a.Tail = start.Pos // the store has read the missing ads, and contentInRanges expects a copy at the end of its range
+	}
 	if !next.Equals(from) {
 		// The copy has reached an older range of this store. The missing ads must sort below that whole range. Otherwise
 		// they would override its removals and updates.
-		start, startKnown, err := chains.LedgerEntry(t, a.Publisher, next)
-		if err != nil {
-			return err
-		}
 		_, endKnown, err := chains.LedgerEntry(t, a.Publisher, from)
 		if err != nil {
 			return err

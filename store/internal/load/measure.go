@@ -88,11 +88,16 @@ func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pau
 		return cid.Undef, err
 	}
 	slices.SortFunc(all, func(a, b content) int { return cmp.Compare(b.last, a.last) })
+	if len(all) > 0 && all[len(all)-1].last <= c.s.Known(publisher).Progress.Epoch {
+		return cid.Undef, nil // the ledger does not locate content from before a reset
+	}
+	// The part can have content beyond its newest ad, but the cut must be below that ad.
+	newest := slices.IndexFunc(all, func(c content) bool { return part.HasAd(uint64(c.last)) })
 	sum := uint64(0)
 	for _, next := range all {
 		sum += next.postings
-		if sum > limit {
-			return c.oldestAdBetween(publisher, part, next.last, all[0].last, pause)
+		if sum > limit && newest >= 0 {
+			return c.oldestAdBetween(publisher, part, next.last, all[newest].last, pause)
 		}
 	}
 	return cid.Undef, nil

@@ -51,16 +51,18 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 	if err != nil {
 		return p, false, err
 	}
-	end, last := rows.MaxPosition, rows.MaxPosition
+	last := rows.MaxPosition
 	if inLedger {
-		// Include the next position too. If the ad was copied from another indexer, its records may be at entry.Pos+1,
-		// because AddLedger stores copied ledger entries one position below the copied records.
-		end, last = entry.Pos+1, entry.Pos
+		last = entry.Pos
+	}
+	content, err := contentInRanges(t, pub, 0, last)
+	if err != nil {
+		return p, false, err
 	}
 	if !known.Runs.LeftAmong(0, last) {
 		p.Left = 0
 	}
-	p.Has = func(first, _ uint64) bool { return first <= uint64(end) }
+	p.Has = content.has
 	p.LeftNames = namesOf[[16]byte](known.Runs.Before(last+1, t.Progress(pub).Mark.Pos).LeftNames())
 	if slices.ContainsFunc(p.LeftNames, isUnserved) {
 		p.LeftNames = slices.DeleteFunc(p.LeftNames, isUnserved)

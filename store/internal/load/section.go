@@ -162,16 +162,15 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 			p.From = stop // the pool knows the ad by this name
 		}
 	}
-	contentFirst, contentLast := first, last
-	switch {
-	case s.Copied:
-		contentFirst, contentLast = s.First, s.Last
-	case mayBeShared(last) && last < rows.MaxPosition:
-		contentLast++
+	content := contentBounds{first: first, last: last}
+	if s.Copied {
+		content = contentBounds{first: s.First, last: s.Last}
+	} else if s.inRanges {
+		if content, err = contentInRanges(t, pub, first, last); err != nil {
+			return p, err
+		}
 	}
-	p.Has = func(oldest, newest uint64) bool {
-		return oldest <= uint64(contentLast) && newest >= uint64(contentFirst)
-	}
+	p.Has = content.has
 	p.HasAd = func(at uint64) bool {
 		pos := rows.Position(at)
 		if s.unplaced || s.inRanges && known.Assignment.InSpan(pos) {

@@ -195,10 +195,16 @@ func fill(t *testing.T, from, to *state.State, top cid.Cid, stops ...cid.Cid) ci
 	if err != nil || !ok {
 		t.Fatalf("the source has no section that ends at %s: %v", top, err)
 	}
+	finishCopy(t, from, to, top, part)
+	return part.From
+}
+
+// finishCopy copies a part with its ledger, and ends the request for it.
+func finishCopy(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.ChainPart) {
+	t.Helper()
 	loadPart(t, from, to, top, part)
 	ledger, _, err := load.On(from).LedgerOf(nil, func(_ peer.ID, pos uint64) bool { return part.HasAd(pos) }, nil, 100)
 	storetest.Must(t, err, load.On(to).AddLedger(ledger), load.On(to).Filled("pub", top, part, cid.Undef, 0))
-	return part.From
 }
 
 // newHolder returns an empty store that follows the chain from where another one has got to.
@@ -279,4 +285,49 @@ func TestOnlyAnUnfinishedCopyIsDeleted(t *testing.T) {
 
 	fill(t, source, holder, c[3].Ad)
 	checkList(t, "content after another attempt", c.found(t, holder), 1, 2, 3, 7, 8)
+}
+
+func TestRangeFromBeforeAResetIsCopied(t *testing.T) {
+	c := newTestChain(10)
+	source := completeOwner(t, c)
+	_, err := roles.On(source).CloseRoles([]peer.ID{"pub"}, storetest.Time)
+	storetest.Must(t, err)
+	// An offer without a checkpoint resets the progress, and the next walk gives the ads new positions.
+	storetest.Must(t, roles.On(source).TakeOver([]roles.Takeover{{Publisher: "pub", From: "other", Time: storetest.Time}})...)
+	for n := 1; n < len(c); n++ {
+		c[n].Pos += 4 << 32
+	}
+	c.walk(t, source, 0, 10)
+
+	holder := newHolder(t, completeOwner(t, newTestChain(10)))
+	fill(t, source, holder, c[10].Ad, c[7].Ad)
+	checkIncludes(t, c.found(t, holder), 8, 9, 10)
+}
+
+func TestRangeWithinABackfillIsCopied(t *testing.T) {
+	c := newTestChain(10)
+	lender, owner := completeOwner(t, c), openMember(t, vfs.NewMem())
+	offer := roles.Takeover{Publisher: "pub", From: "lender", Time: storetest.Time, Spans: []rows.Range{c.span(0, 6)}}
+	storetest.Must(t, roles.On(owner).TakeOver([]roles.Takeover{offer})...)
+	c.walk(t, owner, 0, 10)
+	c.apply(t, owner, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+	checkList(t, "content before the backfill", c.found(t, owner), 7, 8, 9, 10)
+
+	storetest.Must(t, load.On(owner).BackfillByCopy([]peer.ID{"pub"})...)
+	part, _, err := load.On(lender).PartTo("pub", c[6].Ad, c[10].Ad, false)
+	storetest.Must(t, err)
+	finishCopy(t, lender, owner, c[6].Ad, part)
+	checkList(t, "ranges after the backfill", roleOf(t, owner).Ranges, c.span(0, 6), rows.Range{From: c[6].Ad})
+
+	holder := newHolder(t, lender)
+	fill(t, owner, holder, c[3].Ad, c[1].Ad)
+	checkIncludes(t, c.found(t, holder), 2, 3)
+}
+
+// checkIncludes checks that a copy has brought at least the content of some ads.
+func checkIncludes(t *testing.T, found []int, want ...int) {
+	t.Helper()
+	if slices.ContainsFunc(want, func(n int) bool { return !slices.Contains(found, n) }) {
+		t.Errorf("got the content of ads %v, want at least %v", found, want)
+	}
 }

@@ -53,6 +53,7 @@ func TestMergeOfRandomReplicas(t *testing.T) {
 				if got := r.summary(); got.Mark != chain[len(chain)-1].cid || got.Above+got.Pending > 0 {
 					t.Errorf("after a full sync: got %+v, want the mark at the head", got)
 				}
+				r.checkSections(rng)
 				r.verify()
 			}
 		})

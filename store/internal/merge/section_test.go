@@ -1,0 +1,58 @@
+package merge_test
+
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// checkSections checks that copies of random ranges would have the content of all their ads, wherever the merges have put it. The replica
+// must have the whole chain.
+func (r *replica) checkSections(rng *rand.Rand) {
+	r.t.Helper()
+	bulk, content := storeapi.Of(r.Store).Bulk, r.content()
+	loader, err := bulk.Loader("hashes")
+	r.must(err)
+	for range 8 {
+		top := 1 + rng.IntN(len(r.chain)-1)
+		stop := rng.IntN(top)
+		part, ok, err := bulk.SectionTo(publisher, r.chain[top].cid, r.chain[top].cid, []cid.Cid{r.chain[stop].cid})
+		r.must(err)
+		if !ok {
+			continue // a merge does not bring the ledger entries that the source lacks
+		}
+		selected := r.hashesOf(part)
+		for i := range content {
+			isInPart := i <= top && (i > stop || !part.From.Defined())
+			if isInPart && !slices.Contains(selected, loader.Hash(r.chain[i].cid.Hash())) {
+				r.t.Errorf("a copy of the ads after %d, up to %d, lacks the content of ad %d", stop, top, i)
+			}
+		}
+	}
+	r.must(loader.End())
+}
+
+// hashesOf returns the hashes of the postings that a copy of the part would bring.
+func (r *replica) hashesOf(part storeapi.ChainPart) (hashes []postings.Hash) {
+	bulk := storeapi.Of(r.Store).Bulk
+	records, _, err := bulk.RecordsOf(nil, func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }, 0, 1000)
+	r.must(err)
+	var ids []uint64
+	for _, record := range records {
+		ids = append(ids, record.IDs...)
+	}
+	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
+		var page []postings.Posting
+		page, from, err = bulk.PostingsFrom(r.t.Context(), nil, from, 1000, func(id uint64) bool { return slices.Contains(ids, id) })
+		r.must(err)
+		for _, p := range page {
+			hashes = append(hashes, p.Hash)
+		}
+	}
+	return hashes
+}
