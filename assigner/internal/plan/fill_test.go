@@ -109,3 +109,12 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 		}
 	}
 }
+
+func TestLenderIsHandedOffAgainIfItsSuccessorHasNothing(t *testing.T) {
+	lender, empty := filler("A", 0, "+gap..x"), filler("B", 0, "+gap..x")
+	empty.Held = []Held{HeldOf(&admin.PublisherRole{Publisher: "p", Role: admin.RoleHolder, Continued: "A"}, false)}
+	steps := Decide(View{Indexers: []Indexer{lender, empty, filler("N", 100, "")}, Replication: 1}).Steps
+	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "A" {
+		t.Errorf("got the steps %+v, want a handoff from A", steps)
+	}
+}

@@ -195,11 +195,22 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	lends := hasSpans(copies)
 	for _, c := range sorted {
 		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, func(d placement) bool {
-			byName := c.on.Plain || d.on.Plain || lends && c.Role == admin.RoleHolder
+			byName := c.on.Plain || d.on.Plain || lends && c.Role == admin.RoleHolder && !isDeadEnd(d, sorted, len(sorted))
 			return d.on != c.on && !d.on.Lost && byName && d.Continued == c.on.ID
 		})
 	}
 	return done
+}
+
+// isDeadEnd reports whether a former owner has nothing to hand off, and neither has any of its successors. The publisher must then be
+// handed off from its predecessor again. depth limits the search, because successors can form a cycle.
+func isDeadEnd(c placement, copies []placement, depth int) bool {
+	if c.Role != admin.RoleHolder || len(c.Ranges) > 0 || c.canLend() {
+		return false
+	}
+	return depth == 0 || !slices.ContainsFunc(copies, func(next placement) bool {
+		return next.Continued == c.on.ID && !next.on.Lost && !isDeadEnd(next, copies, depth-1)
+	})
 }
 
 // lastRunStart returns the smallest index n such that ranges[n:] covers a part of the chain without gaps. An indexer
