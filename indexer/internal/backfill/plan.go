@@ -46,8 +46,9 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	for n, from := range all {
 		slow := c.cfg.Costs.slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
-			if slow && p.Left == 0 && !p.OneRange && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
-				continue // fetching from the publisher is faster than copying
+			prefersFetch := slow && p.Left == 0 && !p.OneRange || c.isFetched(p)
+			if prefersFetch && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
+				continue
 			}
 			if had[p.Publisher] = true; n == 0 {
 				cp.From, cp.Find, cp.Parts = from.ID, c.cfg.PoolMap.Members()[from.ID], append(cp.Parts, p)

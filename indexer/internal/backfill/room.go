@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
@@ -21,6 +22,8 @@ const (
 	// A copy may use all but 1/marginDivisor of the room, because its size is an estimate and ingest continues. A further copy can use
 	// the rest.
 	marginDivisor = 8
+	// It also leaves 1/slackDivisor of the capacity, because a store needs more space until it has compacted a copy.
+	slackDivisor = 32
 	// ingestDivisor gives the share of the capacity that a copy leaves for new advertisements, if the request says so.
 	ingestDivisor = 8
 	// minRoomDivisor gives the smallest share of the capacity that is worth another attempt.
@@ -33,6 +36,7 @@ const (
 type unfilledRanges struct {
 	mu          sync.Mutex
 	byPublisher map[peer.ID]unfilledRange
+	fetched     map[peer.ID]cid.Cid // the tops of the ranges that it fetches instead; see fetchInstead
 }
 
 type unfilledRange struct {
@@ -84,7 +88,7 @@ func (c *Copier) expireUnfilled() {
 func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64) error {
 	space := c.cfg.Space()
 	cp.Room = space.Room
-	budget := space.Room
+	budget := space.Room - space.Capacity()/slackDivisor
 	if slices.ContainsFunc(cp.Parts, func(p copies.Part) bool { return p.KeepsRoom }) {
 		budget -= space.Capacity() / ingestDivisor
 	}
@@ -100,7 +104,7 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 	}
 	for _, p := range wanted {
 		bytes, tooLarge := fitting.TooLarge[p.Publisher]
-		if !tooLarge {
+		if !tooLarge || c.fetchInstead(p, space) {
 			continue
 		}
 		c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
@@ -108,6 +112,31 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 		err = errors.Join(err, storeapi.Of(c.cfg.Store).Bulk.CancelFill(p.Publisher, p.Top))
 	}
 	return err
+}
+
+// fetchInstead decides whether a range of which no part can be copied is fetched from its publisher. That is the case if this indexer is
+// mostly empty, so that another one would fare no better. A source cannot divide what it has copied itself, whereas a fetch keeps the
+// advertisements that it has stored when the indexer freezes.
+func (c *Copier) fetchInstead(p copies.Part, space diskwatch.Space) bool {
+	if !p.OneRange || p.KeepsRoom || space.Room < space.Capacity()/2 || c.PublisherUnavailable(p.Publisher) || c.isFetched(p) {
+		return false
+	}
+	c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
+	c.unfilled.mu.Lock()
+	defer c.unfilled.mu.Unlock()
+	if c.unfilled.fetched == nil {
+		c.unfilled.fetched = make(map[peer.ID]cid.Cid)
+	}
+	c.unfilled.fetched[p.Publisher] = p.Top
+	return true
+}
+
+// isFetched reports whether fetchInstead has chosen the publisher as the source of a part.
+func (c *Copier) isFetched(p copies.Part) bool {
+	c.unfilled.mu.Lock()
+	defer c.unfilled.mu.Unlock()
+	top, ok := c.unfilled.fetched[p.Publisher]
+	return ok && top == p.Top
 }
 
 // abandonForRoom ends the requests of a copy that has filled the indexer, and deletes what the copy has loaded. parts must also have the
