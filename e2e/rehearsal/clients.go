@@ -229,8 +229,8 @@ func (c *clients) announce(ctx context.Context, n int, publisher *rig.Publisher)
 // askStatus reports whether the pool says that advertisement n is indexed, and records that.
 func (c *clients) askStatus(ctx context.Context, n int) bool {
 	_, body, err := rig.Get(ctx, c.pick().url+"/sync/status/ad/"+c.workload.Ads[n].CID.String(), "application/json")
-	var status struct{ State string }
-	if err != nil || json.Unmarshal(body, &status) != nil || status.State != "indexed" {
+	var status struct{ Indexed bool } // State is also "indexed" if a frozen indexer has skipped the content
+	if err != nil || json.Unmarshal(body, &status) != nil || !status.Indexed {
 		return false
 	}
 	c.noteReported(mix.Phase{From: n, To: n + 1})

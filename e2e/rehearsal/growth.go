@@ -66,6 +66,7 @@ func runGrowth(ctx context.Context, opts options) error {
 	if len(rec.samples) == 0 {
 		return err
 	}
+	rec.samples = append(rec.samples, g.clients.take()) // after a failure, these answers are in no sample
 	text := g.report()
 	fmt.Print(text)
 	return errors.Join(err, g.brokenPromises(), os.WriteFile(filepath.Join(opts.dir, "report.md"), []byte(text), 0o644))

@@ -173,8 +173,7 @@ func (r *rehearsal) runPhase(ctx context.Context, p phase) error {
 
 // sample records a sample. It returns the metrics of the machine with the primary assigner, if there is one.
 func (r *rehearsal) sample(ctx context.Context, phase string) (pool metrics, _ error) {
-	s := r.clients.take()
-	s.Phase = phase
+	s := sample{Phase: phase}
 	s.Elapsed = time.Since(r.sampled)
 	s.Downloaded = r.clients.publishers.Sent.Swap(0)
 	r.sampled = time.Now()
@@ -196,6 +195,7 @@ func (r *rehearsal) sample(ctx context.Context, phase string) (pool metrics, _ e
 	if r.record.Published > len(r.clients.workload.Ads) {
 		return nil, errors.New("the rehearsal has taken so long that no live advertisements are left")
 	}
+	s = merge([]sample{r.clients.take(), s})
 	if err := r.record.add(s); err != nil {
 		return nil, err
 	}
