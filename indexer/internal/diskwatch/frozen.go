@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -34,9 +33,8 @@ func (w *Watch) Frozen() (s State) {
 	}
 	s = State{Frozen: true, Held: w.hold.remaining(time.Now())}
 	s.Since, s.Reason = w.store.FrozenSince()
-	if by, text, ok := strings.Cut(s.Reason, ": "); ok {
-		s.By, s.Why = admin.FrozenBy(by), text
-	}
+	stored := parseReason(s.Reason)
+	s.By, s.Why = stored.by, stored.description
 	if s.bySpace() { // prefer the current limit and disk figures to those stored at the freeze
 		r := w.last.Load()
 		s.By, s.Why = cmp.Or(r.reachedLimit(), s.By), cmp.Or(r.frozenWhy(), s.Why)
@@ -46,40 +44,34 @@ func (w *Watch) Frozen() (s State) {
 
 // freeze freezes the indexer, unless it is already frozen. The caller holds mu.
 // If only the quota keeps it frozen after its disk was full, the quota becomes the reason, so that a larger one ends the freeze.
-func (w *Watch) freeze(why string) error {
-	by := w.storedCause()
-	if (by == admin.FrozenByPercent || by == admin.FrozenByFree) && strings.HasPrefix(why, string(admin.FrozenByQuota)) {
+func (w *Watch) freeze(why reason) error {
+	by := w.storedReason().by
+	if (by == admin.FrozenByPercent || by == admin.FrozenByFree) && why.by == admin.FrozenByQuota {
 		return w.replaceReason(why)
 	}
 	if w.store.Frozen() {
 		return nil
 	}
-	if err := w.store.FreezeFor(time.Now(), why); err != nil {
+	if err := w.store.FreezeFor(time.Now(), why.String()); err != nil {
 		return err
 	}
-	w.log.Warn("frozen: no new content is stored; removals and lookups continue", "why", why)
+	w.log.Warn("frozen: no new content is stored; removals and lookups continue", "why", why.String())
 	return nil
 }
 
-// storedCause returns the cause that was stored with the freeze, or "" if the indexer is not frozen.
-func (w *Watch) storedCause() admin.FrozenBy {
-	_, reason := w.store.FrozenSince()
-	by, _, _ := strings.Cut(reason, ": ")
-	return admin.FrozenBy(by)
-}
-
 // replaceReason stores another reason for the current freeze. The caller holds mu.
-func (w *Watch) replaceReason(why string) error {
+func (w *Watch) replaceReason(why reason) error {
 	w.quotaRaised = false
-	return w.inventory.SetFreezeReason(why)
+	return w.inventory.SetFreezeReason(why.String())
 }
 
-// Freeze freezes the indexer for an operator or the assigner. It replaces a freeze that Resume could end.
+// Freeze freezes the indexer for an operator or the assigner. It replaces the reason for an earlier freeze, so that only
+// Unfreeze can end it.
 func (w *Watch) Freeze() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	const why = string(admin.FrozenByRequest) + ": an operator requested the freeze"
-	if by := w.storedCause(); by == admin.FrozenByQuota || by == admin.FrozenByMaintenance {
+	why := reason{by: admin.FrozenByRequest, description: "an operator requested the freeze"}
+	if w.store.Frozen() && w.storedReason().by != admin.FrozenByRequest {
 		return w.replaceReason(why)
 	}
 	return w.freeze(why)
@@ -106,10 +98,9 @@ func (w *Watch) unfreeze() error {
 	if err := w.measurementErrors(false); err != nil {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
-	if why := w.freezeReason(); why != "" {
-		by, text, _ := strings.Cut(why, ": ")
+	if why := w.freezeReason(); why.by != "" {
 		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s; to reclaim the space of removed content, run %s",
-			admin.ErrDiskFull, text, advice.MakeRoom(by), advice.StoreCompact)
+			admin.ErrDiskFull, why.description, advice.MakeRoom(string(why.by)), advice.StoreCompact)
 	}
 	if err := w.store.Unfreeze(); err != nil {
 		return err
@@ -123,7 +114,7 @@ func (w *Watch) unfreeze() error {
 // expired, or for a quota that has been raised since.
 func (w *Watch) Resume() (bool, error) {
 	temporary := func() bool {
-		return w.hold.remaining(time.Now()) == 0 && (w.quotaRaised || w.storedCause() == admin.FrozenByMaintenance)
+		return w.hold.remaining(time.Now()) == 0 && (w.quotaRaised || w.storedReason().by == admin.FrozenByMaintenance)
 	}
 	w.mu.Lock()
 	due := temporary()
@@ -138,7 +129,7 @@ func (w *Watch) Resume() (bool, error) {
 		return false, nil
 	}
 	err := w.unfreeze()
-	if why := w.freezeReason(); strings.HasPrefix(why, string(admin.FrozenByQuota)) {
+	if why := w.freezeReason(); why.by == admin.FrozenByQuota {
 		// The restart is over, and only a larger quota can end this freeze.
 		err = errors.Join(err, w.replaceReason(why))
 	}

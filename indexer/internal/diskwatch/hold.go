@@ -49,17 +49,13 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 	return h, nil
 }
 
-// RestartReason is the reason for the hold that an indexer starts when it shuts down.
-const RestartReason = "it is being restarted"
-
 // assumedHold replaces a hold whose file is unreadable. It lasts as long as the promise can have, given why the store is frozen.
 func (w *Watch) assumedHold(path string, restartHold time.Duration) hold {
 	h := hold{path: path, Length: admin.MaxHold}
-	state := w.Frozen()
-	if !state.Frozen {
+	if !w.store.Frozen() {
 		return h
 	}
-	if state.Why == RestartReason && restartHold > 0 {
+	if w.storedReason().restart && restartHold > 0 {
 		h.Length = restartHold
 	}
 	h.Until = time.Now().Add(h.Length)
@@ -82,13 +78,13 @@ func (h hold) remaining(now time.Time) time.Duration {
 // HoldFor starts a maintenance hold: it freezes the indexer if necessary, and promises that the indexer stays frozen
 // for the given duration. It never shortens an existing hold. The freeze and the hold are durable when HoldFor returns
 // nil.
-func (w *Watch) HoldFor(length time.Duration, reason string) error {
+func (w *Watch) HoldFor(length time.Duration, purpose string) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if err := w.freeze(string(admin.FrozenByMaintenance) + ": " + reason); err != nil {
+	if err := w.freeze(reason{by: admin.FrozenByMaintenance, description: purpose}); err != nil {
 		return err
 	}
-	h := hold{Until: time.Now().Add(length), Length: length, Reason: reason, path: w.hold.path}
+	h := hold{Until: time.Now().Add(length), Length: length, Reason: purpose, path: w.hold.path}
 	if !h.Until.After(w.hold.Until) {
 		return nil
 	}
@@ -97,6 +93,6 @@ func (w *Watch) HoldFor(length time.Duration, reason string) error {
 			"be saved: %w", admin.ErrUnavailable, err)
 	}
 	w.hold = h
-	w.log.Info("maintenance freeze started: the indexer cannot be unfrozen before the end time", "for", length, "reason", reason)
+	w.log.Info("maintenance freeze started: the indexer cannot be unfrozen before the end time", "for", length, "reason", purpose)
 	return nil
 }

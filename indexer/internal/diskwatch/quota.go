@@ -6,11 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -124,19 +122,16 @@ func (w *Watch) CacheLimit() int64 {
 	return math.MaxInt64
 }
 
-// quotaPhrase names a quota in the stored reason of a freeze. All releases have used these words.
-func quotaPhrase(bytes uint64) string { return "of the " + humanize.IBytes(bytes) + " quota" }
-
 // quotaWasRaised reports whether an earlier process froze at a quota that no longer applies. v is the current quota, or nil. With an
 // unchanged quota it requires ample room, because a compaction after the freeze usually frees a little.
 func (w *Watch) quotaWasRaised(v *volume) bool {
-	if w.storedCause() != admin.FrozenByQuota {
+	stored := w.storedReason()
+	if stored.by != admin.FrozenByQuota {
 		return false
 	}
 	if v == nil {
 		return true
 	}
-	_, reason := w.store.FrozenSince()
 	room := v.bytesUntilLimit(w.limit)
-	return room > 0 && !strings.Contains(reason, quotaPhrase(v.usage.Total)) || room >= nearPart*v.size()
+	return room > 0 && stored.quota != quotaSizeOf(v.usage.Total) || room >= nearPart*v.size()
 }

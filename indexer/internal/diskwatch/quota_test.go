@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 // startWithQuota opens a Watch on an empty disk, and does what an indexer does after its start.
@@ -59,6 +61,22 @@ func TestRestartEndsOnlyAFreezeForASmallerQuota(t *testing.T) {
 		startWithQuota(t, store, tc.quota)
 		if store.Frozen() != tc.frozen {
 			t.Errorf("%s: frozen is %v (%s), want %v", name, store.Frozen(), store.why, tc.frozen)
+		}
+	}
+}
+
+// TestOperatorsFreezeOutlastsAFullDisk freezes an indexer that is already frozen. The disk then gets room, so that only the quota is
+// full, and the indexer restarts with a larger one.
+func TestOperatorsFreezeOutlastsAFullDisk(t *testing.T) {
+	for _, before := range []string{"percent: test", "free: test", "quota: test", "maintenance: test", ""} {
+		w, store, _ := testWatch(95, func() float64 { return 96 })
+		store.frozen, store.why, store.stored = time.Now(), before, 96*gib
+		if err := w.Freeze(); err != nil {
+			t.Fatal(err)
+		}
+		startWithQuota(t, store, 100*gib)
+		if got := startWithQuota(t, store, 200*gib).Frozen(); got.By != admin.FrozenByRequest {
+			t.Errorf("after %q: got %+v, want frozen on request", before, got)
 		}
 	}
 }

@@ -142,7 +142,7 @@ func (w *Watch) FillingRemedy() string { return advice.MakeRoom(string(w.last.Lo
 // FrozenRemedy returns the remedy for health.Frozen.
 func (w *Watch) FrozenRemedy() string {
 	r := w.last.Load()
-	if w.storedCause() == admin.FrozenByQuota && cmp.Or(r.reachedLimit(), r.nearestBy) == admin.FrozenByQuota {
+	if w.storedReason().by == admin.FrozenByQuota && cmp.Or(r.reachedLimit(), r.nearestBy) == admin.FrozenByQuota {
 		return advice.MakeRoom(string(admin.FrozenByQuota)) + "; it then resumes automatically"
 	}
 	if by := r.reachedLimit(); by != "" {

@@ -69,7 +69,7 @@ func (v *volume) bytesUntilLimit(limit float64) float64 {
 func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 	if v.quota {
 		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%",
-			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaPhrase(v.usage.Total), limit)
+			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaSizeOf(v.usage.Total).phrase(), limit)
 	}
 	free := humanize.IBytes(v.usage.Free)
 	if _, byReserve := v.bounds().Limit(limit); byReserve {
@@ -79,14 +79,13 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 		v.dirs[0], v.percent(), free, limit)
 }
 
-// freezeReason returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that
-// the store keeps: an admin.FrozenBy value, a colon and a description.
-func (v *volume) freezeReason(limit float64) string {
+// freezeReason returns the reason to freeze if v has reached its limit, and the zero reason otherwise.
+func (v *volume) freezeReason(limit float64) reason {
 	if !v.known || v.mirror || v.bytesUntilLimit(limit) > 0 {
-		return ""
+		return reason{}
 	}
 	by, description := v.describe(limit)
-	return string(by) + ": " + description
+	return reason{by: by, description: description}
 }
 
 // checkInterval is the interval between measurements, each of which takes less than a millisecond.

@@ -150,7 +150,7 @@ func (w *Watch) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	err := w.measurementErrors(true)
-	if why := w.freezeReason(); why != "" {
+	if why := w.freezeReason(); why.by != "" {
 		if ferr := w.freeze(why); ferr != nil {
 			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
 		}
@@ -248,12 +248,12 @@ func (w *Watch) publish(trouble error) {
 	w.metrics.show(r)
 }
 
-// freezeReason returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
-func (w *Watch) freezeReason() string {
+// freezeReason returns the reason why the indexer must freeze, or the zero reason if no volume is full. The caller holds mu.
+func (w *Watch) freezeReason() reason {
 	for _, v := range w.volumes {
-		if why := v.freezeReason(w.limit); why != "" {
+		if why := v.freezeReason(w.limit); why.by != "" {
 			return why
 		}
 	}
-	return ""
+	return reason{}
 }
