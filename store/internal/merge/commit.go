@@ -150,7 +150,7 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 	case s.known && s.pos <= p.floor:
 		return nil
 	case p.finishes(s):
-	case tookEffect(s.own) && tookEffect(verdict) && p.expected.Takes: // only its position changes
+	case tookEffect(s.own) && tookEffect(verdict) && p.expected.Takes && !p.hasContent: // only its position changes
 	case s.own != 0 && s.own != rows.Pending:
 		return nil
 	case p.expected.Takes:

@@ -38,7 +38,7 @@ func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 	if !p.expected.Takes {
 		return 0
 	}
-	if p.checkpoint != nil && gen.First <= p.checkpoint.Pos {
+	if p.checkpoint != nil && !p.hasContent && gen.First <= p.checkpoint.Pos {
 		return p.checkpoint.pos
 	}
 	// A generation of the tail has one ad, unless the source has made progress since it described the chain.
@@ -97,7 +97,7 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 		if id != 0 && r.First != 0 && p.checkpoint != nil {
 			p.remaining = append(p.remaining, id)
 			// Content up to the floor is at most one position above it, where a copy puts it.
-			if r.First > p.source.Floor+1 {
+			if r.First > p.source.Floor+1 && !p.hasContent {
 				p.readded = append(p.readded, id)
 			}
 			if r.Last > p.checkpoint.Pos && p.before.Runs.LeftTo() > 0 {
@@ -136,7 +136,8 @@ func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map
 		ids[gen.ID] = id
 	}
 	if ad.Pos = p.valuePosition(r.Updated); ad.Pos != 0 && m.mayPublish(r.Publisher, r.Provider) {
-		if err := records.MergeMetadata(t, ad, !p.expected.Takes || r.Updated <= p.source.Floor); err != nil {
+		withoutContent := !p.expected.Takes || r.Updated <= p.source.Floor || p.hasContent && r.Updated <= p.checkpoint.Pos
+		if err := records.MergeMetadata(t, ad, withoutContent); err != nil {
 			return 0, err
 		}
 	}

@@ -247,3 +247,43 @@ func TestMergeRespectsThePolicy(t *testing.T) {
 		t.Errorf("got %+v with the content %v, want an obstacle and no change", result, target.content())
 	}
 }
+
+// TestMergeAfterASkipLoadsNothingThatTheTargetHas gives two stores the same ads on both sides of a gap. One skips the gap, and the other
+// merges from it.
+func TestMergeAfterASkipLoadsNothingThatTheTargetHas(t *testing.T) {
+	for seed := range uint64(20) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			chain := randomChain(rng, 25)
+			gap, head := rng.IntN(10), 19
+			source, target := newReplica(t, chain), newReplica(t, chain)
+			for _, r := range []*replica{source, target} {
+				if gap > 0 {
+					r.syncTo(gap - 1)
+				}
+				r.walk(head, head-gap)
+				r.applyPending(func() bool { return true })
+			}
+			applied := target.applied()
+			source.skipGaps()
+			result := target.merge(source, true)
+			if target.loaded > 0 || result.Obstacle != "" || result.Kept > 0 {
+				t.Errorf("got %+v after loading %d postings, want a complete merge without any", result, target.loaded)
+			}
+			if got, want := target.summary(), source.summary(); got != want || got.Mark != chain[head].cid {
+				t.Errorf("got %+v, want %+v with the mark at the head", got, want)
+			}
+			target.check(applied)
+			target.verify()
+
+			// Later ads must find the content where they expect it, whether they are fetched or merged.
+			source.syncFully()
+			if seed%2 == 0 {
+				target.syncFully()
+			}
+			target.merge(source, true)
+			target.check(source.applied())
+			target.verify()
+		})
+	}
+}

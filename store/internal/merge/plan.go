@@ -60,6 +60,9 @@ type plan struct {
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
 	passed     []step
+	// hasContent is true if the target has already applied everything that the source has up to the checkpoint. It then loads no
+	// postings for that part, and its content keeps its positions.
+	hasContent bool
 	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. The content at or
 	// below keepBelow has no ledger entries, so it cannot be compared.
 	unconfirmed []uint64
@@ -287,6 +290,7 @@ func (m *merge) planCatchUp(p *plan) error {
 		return nil
 	}
 	p.checkpoint, p.passed = &checkpoint[0], passed[:len(passed)-1]
+	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height)
 	p.providers = make(map[peer.ID]bool)
 	epoch := p.before.Progress.Epoch
 	if slices.ContainsFunc(p.before.Runs.LeftNames(), func(name rows.ChainID) bool { return !p.sourceHas(name) }) {
@@ -295,6 +299,31 @@ func (m *merge) planCatchUp(p *plan) error {
 		p.keepBelow = epoch
 	}
 	return nil
+}
+
+// hasAppliedAll reports whether the target has all that the source has between the floor and its checkpoint. That is the case if only a
+// skipped or rejected ad has moved the source's mark. passed ends with the checkpoint, and floorHeight is the height of the floor.
+func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
+	if !p.expected.Takes || p.source.Follows || p.before.Revisit.Follow || p.before.Progress.Again > 0 {
+		return false
+	}
+	own := p.before.Runs.LeftNames()
+	for _, name := range p.source.OffChain {
+		if name == [16]byte{} || !slices.Contains(own, rows.ChainID(name)) {
+			return false
+		}
+	}
+	compared := make(map[string]bool)
+	for _, s := range passed {
+		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) {
+			return false
+		}
+		if s.Pos > p.source.Floor {
+			compared[string(s.Key)] = true
+		}
+	}
+	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge.
+	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
 }
 
 // offChainPosition returns the position at which storeapi.Bulk.FillOffChain loads off-chain content.
@@ -453,7 +482,7 @@ func (m *merge) Selections() (all []storeapi.Selection) {
 		switch {
 		case p.checkpoint != nil:
 			s.All, s.Since = true, p.source.Floor
-			if p.expected.Takes {
+			if p.expected.Takes && !p.hasContent {
 				s.Until = p.checkpoint.Pos
 			}
 		case p.source.Mark.Defined():

@@ -73,6 +73,7 @@ type replica struct {
 	chain   []testAd
 	givesUp int  // index of an ad that the replica rejects, or -1
 	blocks  bool // the replica's policy rejects every provider
+	loaded  int  // number of postings that merges have loaded
 }
 
 func newReplica(t *testing.T, chain []testAd) *replica {
@@ -203,6 +204,17 @@ func (r *replica) syncTo(head int) {
 	r.applyPending(func() bool { return true })
 }
 
+// skipGaps skips the ads at which walks have stopped, as an operator can.
+func (r *replica) skipGaps() {
+	for _, scan := range r.ProgressSummary(publisher).Scans {
+		ref := store.AdRef{Ad: scan.Next, Prev: scan.Next, Pos: scan.Pos}
+		w, err := r.Begin(store.Ad{AdRef: ref, Publisher: publisher, Provider: publisher})
+		r.must(err)
+		_, err = w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: rejected.Skipped})
+		r.must(errors.Join(err, r.DropScan(publisher, scan.Pos)))
+	}
+}
+
 func (r *replica) syncFully() { r.syncTo(len(r.chain) - 1) }
 
 func (r *replica) summary() storeapi.ChainSummary {
@@ -238,6 +250,7 @@ func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 		for i := range page {
 			page[i].ID = ids[page[i].ID]
 		}
+		r.loaded += len(page)
 		r.must(load.Put(page, nil))
 	}
 	r.must(load.End())
