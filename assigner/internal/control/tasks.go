@@ -291,7 +291,7 @@ func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 		if c.SecondsLeft > 0 {
 			words += fmt.Sprintf(", about %s left", (time.Duration(c.SecondsLeft) * time.Second).Round(time.Second))
 		}
-	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && done < all && rate > 0 {
+	} else if rate := n.Facts.Node.MultihashesPerSecond; !filling && !n.Facts.Frozen && done < all && rate > 0 {
 		// Estimate the progress only if no backfill is running. During a backfill, the indexer's multihash count also
 		// includes the newer ads that it already had, so the count does not measure the backfill.
 		left := time.Duration(min(float64(all-done)/rate, 1e9) * float64(time.Second))

@@ -166,11 +166,17 @@ func (s *idSet) has(id uint64) bool {
 	return id/64 < uint64(len(s.words)) && s.words[id/64]&(1<<(id%64)) != 0
 }
 
+// stalledAfter is how long a copy may make no progress before it has no estimate of the remaining time.
+const stalledAfter = 10 * time.Second
+
 // Progress tracks the progress of a copy. It is safe for concurrent use.
 type Progress struct {
 	mu    sync.Mutex // guards the fields below
 	now   admin.Copy
 	began float64 // fraction done at the first update; -1 until that update
+
+	beganAt    time.Time // of the first update
+	advancedAt time.Time // of the last update that increased the fraction done
 }
 
 // NewProgress returns a Progress for a copy that is starting or resuming.
@@ -188,19 +194,23 @@ func (p *Progress) add(multihashes int, nextHash postings.Hash) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.began < 0 {
-		p.began = done
+		p.began, p.beganAt = done, time.Now()
+	}
+	if done > p.now.Done {
+		p.advancedAt = time.Now()
 	}
 	p.now.Multihashes, p.now.Done = p.now.Multihashes+uint64(multihashes), done
 }
 
-// Now returns the current progress in the format of the admin API.
+// Now returns the current progress in the format of the admin API. It estimates the remaining time only while postings are being
+// transferred.
 func (p *Progress) Now() admin.Copy {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c, took := p.now, time.Since(p.now.Since).Seconds()
 	c.MultihashesPerSecond = float64(c.Multihashes) / took
-	if c.Done > p.began {
-		c.SecondsLeft = took * (1 - c.Done) / (c.Done - p.began)
+	if p.began >= 0 && c.Done > p.began && time.Since(p.advancedAt) < stalledAfter {
+		c.SecondsLeft = time.Since(p.beganAt).Seconds() * (1 - c.Done) / (c.Done - p.began)
 	}
 	return c
 }
