@@ -93,3 +93,18 @@ func TestHealthSaysHowManyIndexersToAdd(t *testing.T) {
 		})
 	}
 }
+
+// TestPageShowsTheQuotaUsageThatTriggersTheFreeze uses indexers whose stores are only half of that usage. The rest is reserved for
+// compactions.
+func TestPageShowsTheQuotaUsageThatTriggersTheFreeze(t *testing.T) {
+	onFullerDisk := quotaFacts("b", 40)
+	onFullerDisk.Usage, onFullerDisk.Node.Usage, onFullerDisk.Node.QuotaUsage = 70, 70, 40
+	onFullerDisk.Node.Disks = []admin.Disk{{UsedBytes: 70 << 30, FreeBytes: 30 << 30, Usage: 70}}
+	a := assignerWithFacts(t, quotaFacts("a", 96), onFullerDisk)
+	_, html := ask(t, a.handler(), http.MethodGet, "/", "pool.example", "")
+	for _, want := range []string{"quota 96", "quota 40"} {
+		if !strings.Contains(html, want) {
+			t.Errorf("the pool page does not show %q", want)
+		}
+	}
+}

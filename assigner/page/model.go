@@ -185,7 +185,7 @@ type Node struct {
 	// is 0.
 	ReserveBytes           int64
 	ReserveAt              float64 // the DiskUsage at which only ReserveBytes are free
-	QuotaUsage             float64 // percentage of the storage quota in use
+	QuotaUsage             float64 // percentage of the storage quota in use or reserved for compactions
 	StoredBytes, RoomBytes int64   // bytes stored, and bytes left until it freezes (-1 if unknown)
 	Version                string
 	QuotaBytes             int64 // storage quota; 0 for none

@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -123,9 +124,7 @@ func nodeOf(k pool.Seen) page.Node {
 	}
 	n.Version, n.FreezeAt, n.QuotaBytes, n.NearFull = f.Node.Version, max(f.Node.FreezePercent, 0), f.Node.QuotaBytes, f.Node.NearFreeze
 	n.Old = !k.Up
-	if n.QuotaBytes > 0 {
-		n.QuotaUsage = 100 * float64(m.StoredBytes) / float64(n.QuotaBytes)
-	}
+	n.QuotaUsage = fullness.QuotaPercent(f.Node)
 	if l := f.Node.Lookups; l != nil && k.Up {
 		n.Lookups, n.LookupSeconds = min(max(l.PerSecond, 0), 1e12), min(max(l.Seconds99, 0), 1e9)
 	}
