@@ -1,6 +1,7 @@
 package assigner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -49,6 +50,8 @@ type story struct {
 	ours    map[string]*oursIndexer // the fakes that have the roles API
 	members []admin.PoolMember
 	intents string // path of the intents file; empty for none
+
+	callTimeout time.Duration // zero for a second
 
 	announces AnnounceConfig
 	journal   delivery.JournalConfig                                         // journal settings other than the directory
@@ -159,7 +162,8 @@ func (s *story) start(td *datadriven.TestData) string {
 	s.registry = prometheus.NewRegistry()
 	cfg := Config{
 		Listener: newIdleListener(), Members: s.members, Replication: 1, Registerer: s.registry,
-		PollInterval: 2 * time.Second, CallTimeout: time.Second, Announces: s.announces, Operating: Operating{IntentsFile: s.intents},
+		PollInterval: 2 * time.Second, CallTimeout: cmp.Or(s.callTimeout, time.Second),
+		Announces: s.announces, Operating: Operating{IntentsFile: s.intents},
 	}
 	td.MaybeScanArgs(s.t, "replication", &cfg.Replication)
 	td.MaybeScanArgs(s.t, "moves", &cfg.Moves)

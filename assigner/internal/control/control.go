@@ -116,9 +116,8 @@ type Controller struct {
 
 	rulesDifferSince atomic.Pointer[time.Time] // nil while all members apply the same rules
 
-	// Conflicts finds the replicas that an operator should discard. discarding is true while such a command runs.
-	Conflicts  conflict.Watch
-	discarding atomic.Bool
+	// Conflicts finds the replicas that an operator should discard.
+	Conflicts conflict.Watch
 
 	taskFailures wait.Streak // consecutive failures to save a task's progress
 }

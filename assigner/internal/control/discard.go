@@ -2,8 +2,8 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -36,45 +36,29 @@ func (ctl *Controller) discard(r *request) (Done, error) {
 	if err := ctl.requireApproval(r); err != nil {
 		return done, err
 	}
-	// Each of two concurrent commands could rely on the replica that the other deletes, so one assigner runs one at a time.
-	if !ctl.Active() {
-		return Done{}, fmt.Errorf("%w: this assigner is on standby; repeat the command at the active one", admin.ErrRefused)
-	}
-	if !ctl.discarding.CompareAndSwap(false, true) {
-		return Done{}, fmt.Errorf("%w: another replica is being discarded; repeat the command in a few seconds", admin.ErrRefused)
-	}
-	defer ctl.discarding.Store(false)
 	return done, ctl.releaseReplica(r.Context(), publisher, m)
 }
 
-// releaseReplica tells a member to delete its replica. It first repeats the check with fresh reports.
+// releaseReplica tells a member to delete its replica, if the check still passes with fresh reports.
 func (ctl *Controller) releaseReplica(ctx context.Context, publisher peer.ID, m pool.Seen) error {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
-	ctl.pollKeepers(ctx, publisher)
 	now := time.Now()
-	if err := conflict.CheckDiscard(ctl.Pool.Registry.Members(now), publisher, m.ID()); err != nil {
-		return err
+	check := func(members []pool.Seen, publishers []peer.ID) (refusals []error) {
+		for _, id := range publishers {
+			refusals = append(refusals, conflict.CheckDiscard(members, id, m.ID()))
+		}
+		return refusals
 	}
-	outcomes, err := m.Client.Release(ctx, []peer.ID{publisher})
+	outcomes, err := ctl.Pool.Guard.Delete(ctx, m.ID(), []peer.ID{publisher}, check, memberTimeout)
 	if err != nil {
 		return fmt.Errorf("indexer %s: %w", m.Name(), pool.WithCause(err))
 	}
-	if len(outcomes) > 0 && outcomes[0].Error != "" {
-		return fmt.Errorf("%w: indexer %s: %s", admin.ErrUnavailable, m.Name(), outcomes[0].Error)
+	switch err := outcomes[0]; {
+	case errors.Is(err, admin.ErrRefused), errors.Is(err, admin.ErrNotFound), errors.Is(err, admin.ErrUnavailable):
+		return err
+	case err != nil:
+		return fmt.Errorf("%w: indexer %s: %w", admin.ErrUnavailable, m.Name(), err)
 	}
 	ctl.Conflicts.NoteDiscard(publisher, now)
 	ctl.Pool.Poller.PollNow(ctx, m.Admin)
 	return nil
-}
-
-// pollKeepers polls the members that keep a publisher, and waits for the results.
-func (ctl *Controller) pollKeepers(ctx context.Context, publisher peer.ID) {
-	var polls sync.WaitGroup
-	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
-		if m.Facts != nil && m.Facts.Role(publisher) != nil {
-			polls.Go(func() { ctl.Pool.Poller.PollNow(ctx, m.Admin) })
-		}
-	}
-	polls.Wait()
 }

@@ -38,6 +38,7 @@
 //   - [Replicator] exchanges the intents with the members.
 //   - [ReplicationMarks] records which members have content without a second replica.
 //   - [MapWriter] writes the pool map.
+//   - [Guard] deletes replicas, after it has repeated the decision with fresh evidence.
 //   - [Executor] executes steps, and tracks their outcome.
 //   - [Planner] computes plans.
 //   - [Poller] polls the members.
@@ -54,5 +55,5 @@
 //   - Only a poll that started after a step's call returned can show that the step had no effect (resolveSteps).
 //   - A passive assigner polls and replicates intents, but executes no steps and writes no pool map.
 //   - After the assigner was suspended or cut off, it polls all members again before it plans (freshness.go).
-//   - Content is deleted only after the lookups that may depend on it have finished (release.go).
+//   - Content is deleted only after the lookups that may depend on it have finished (release.go), and only through the Guard.
 package pool

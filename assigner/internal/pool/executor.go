@@ -21,6 +21,8 @@ type Executor struct {
 	cfg       *Config
 	registry  *Registry
 	mapWriter *MapWriter
+	guard     *Guard
+	recheck   func(indexer peer.ID) DeletionCheck // repeats the plan for the indexer's Release steps
 
 	// releases records when each Release step in the last plan was first planned. Registry.mu guards it.
 	releases map[plan.Step]time.Time
@@ -113,9 +115,7 @@ func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
 			if t.Kind == plan.Assign && ex.mapWriter.hasUnmappedOffChain() {
 				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedOffChain)
 			}
-			call, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
-			outcomes, err := t.Do(call, ix)
-			cancel()
+			outcomes, err := ex.execute(ctx, t, ix)
 			err = WithCause(err)
 			if ctx.Err() != nil {
 				return

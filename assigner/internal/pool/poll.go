@@ -19,6 +19,8 @@ const (
 	// slowPoll is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
 	// be detected only after the call timeout.
 	slowPoll = time.Second
+	// pollCheckInterval is how often a caller that waits for a poll checks whether it has finished.
+	pollCheckInterval = 10 * time.Millisecond
 )
 
 // Poller polls the members, stores the reported Facts in them, and tells the other components what each poll has shown. No other
@@ -91,7 +93,7 @@ func (p *Poller) pollLoop(ctx context.Context, n *Member) {
 }
 
 // PollNow polls the member with the given admin URL, and waits for the result for at most slowPoll. It does nothing if there is no
-// such member, or if the member's current poll is already slow.
+// such member, or if the member's current poll is already slow. It is no evidence that the member works; see Guard.
 func (p *Poller) PollNow(ctx context.Context, adminURL string) {
 	p.registry.mu.Lock()
 	i := slices.IndexFunc(p.registry.members, func(n *Member) bool { return !n.lostDisk && text.Host(n.Admin) == text.Host(adminURL) })
@@ -111,7 +113,7 @@ func (p *Poller) PollNow(ctx context.Context, adminURL string) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, slowPoll)
 	defer cancel()
-	for !finished() && wait.For(ctx, 10*time.Millisecond) {
+	for !finished() && wait.For(ctx, pollCheckInterval) {
 	}
 }
 

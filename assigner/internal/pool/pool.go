@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -23,6 +25,7 @@ type Pool struct {
 	Replicator *Replicator
 	Marks      *ReplicationMarks
 	MapWriter  *MapWriter
+	Guard      *Guard
 	Executor   *Executor
 	Planner    *Planner
 	Poller     *Poller
@@ -45,8 +48,10 @@ func New(config Config) *Pool {
 	p.Replicator = newReplicator(cfg, registry, p.MapReader)
 	p.Marks = &ReplicationMarks{cfg: cfg, registry: registry, mapReader: p.MapReader}
 	p.MapWriter = newMapWriter(cfg, registry, p.Freshness, p.Lost, p.MapReader)
-	p.Executor = &Executor{cfg: cfg, registry: registry, mapWriter: p.MapWriter}
+	p.Guard = &Guard{cfg: cfg, registry: registry, deleting: make(map[peer.ID]bool)}
+	p.Executor = &Executor{cfg: cfg, registry: registry, mapWriter: p.MapWriter, guard: p.Guard}
 	p.Planner = newPlanner(cfg, registry, p.Executor)
+	p.Executor.recheck = p.Planner.recheckReleases
 	p.Poller = &Poller{
 		cfg:        cfg,
 		reader:     &factsReader{cfg: cfg},

@@ -33,6 +33,67 @@ func (ex *Executor) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.
 	return steps
 }
 
+// execute is like call.Do, but applies the call timeout, and passes Release steps through the Guard. A step that the Guard refuses counts
+// as refused by the indexer.
+func (ex *Executor) execute(ctx context.Context, c call, ix Client) ([]error, error) {
+	indexer := c.Steps[0].Indexer
+	if c.Kind != plan.Release || ex.isPlain(indexer) { // a plain indexer only stops syncing, and deletes nothing
+		ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
+		defer cancel()
+		return c.Do(ctx, ix)
+	}
+	publishers := make([]peer.ID, len(c.Steps))
+	for i, s := range c.Steps {
+		publishers[i] = s.Publisher
+	}
+	outcomes, err := ex.guard.Delete(ctx, indexer, publishers, ex.recheck(indexer), ex.cfg.CallTimeout)
+	for i, refusal := range outcomes {
+		if refusal != nil {
+			outcomes[i] = outcomeError(refusal.Error())
+		}
+	}
+	return outcomes, err
+}
+
+func (ex *Executor) isPlain(indexer peer.ID) bool {
+	ex.registry.mu.Lock()
+	defer ex.registry.mu.Unlock()
+	n := ex.registry.byID(indexer)
+	return n != nil && n.facts.Plain
+}
+
+// recheckReleases returns the check for an indexer's Release steps. A step passes if a new plan still contains it.
+func (p *Planner) recheckReleases(indexer peer.ID) DeletionCheck {
+	return func(members []Seen, publishers []peer.ID) []error {
+		v := p.Peek(time.Now())
+		v.Moves = 0
+		v.Busy = slices.DeleteFunc(v.Busy, func(id peer.ID) bool { return slices.Contains(publishers, id) })
+		for i := range v.Indexers {
+			ix := &v.Indexers[i]
+			if slices.ContainsFunc(members, func(m Seen) bool { return m.Missing && m.ID() == ix.ID }) {
+				ix.Reachable = false
+			}
+		}
+		steps := plan.Plan(v)
+		if p.cleaning.Load() {
+			steps = append(steps, plan.VerifiedSurplus(v)...)
+		}
+		planned := make(map[peer.ID]bool)
+		for _, s := range steps {
+			if s.Kind == plan.Release && s.Indexer == indexer {
+				planned[s.Publisher] = true
+			}
+		}
+		refusals := make([]error, len(publishers))
+		for i, id := range publishers {
+			if !planned[id] {
+				refusals[i] = errNotPlanned
+			}
+		}
+		return refusals
+	}
+}
+
 // announceReleases tells a member that it is about to release publishers, if a Release step is waiting. The member can then warn
 // the frontends during that wait, instead of delaying the deletion after the assigner has last checked that it is safe.
 func (ex *Executor) announceReleases(ctx context.Context, ix Client, member peer.ID) {
