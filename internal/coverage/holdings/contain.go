@@ -216,5 +216,35 @@ func (c *comparison) isOnSameBranch(r *extent) bool {
 	if level && r.answers == nil && r.tolerance == 0 && c.scope == ConfirmedContent {
 		return r.body.checkpoint == n.body.checkpoint // nobody has asked r, but a branch has only one advertisement at each height
 	}
-	return r.answers.Has(r.end, n.end)
+	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
+}
+
+// endsBeforeTakeover reports whether needed is held, and its content precedes the advertisement at which r has taken the chain over. r has
+// not read those advertisements, and a holder that is too full to record new ones never reaches one that r knows.
+func (c *comparison) endsBeforeTakeover(r *extent) bool {
+	n := &c.needed
+	if c.precedesTakeover(n.end.Ad, r) {
+		return true
+	}
+	// Without ranges, the end is only the newest advertisement that needed has read.
+	isNewer := func(span admin.Range) bool { return !c.precedesTakeover(span.To, r) }
+	return len(n.body.ranges) == 0 && len(n.body.spans) > 0 && !slices.ContainsFunc(n.body.spans, isNewer)
+}
+
+// precedesTakeover reports whether needed is held, and adjoining ranges lead from one of its advertisements to the start of r's last range.
+func (c *comparison) precedesTakeover(ad string, r *extent) bool {
+	if c.needed.state != held || ad == "" || len(r.body.ranges) == 0 {
+		return false
+	}
+	older := []string{r.body.ranges[len(r.body.ranges)-1].From}
+	for next := 0; next < len(older) && older[next] != ad; next++ {
+		for i := range c.others {
+			for _, piece := range slices.Concat(c.others[i].body.ranges, c.others[i].body.spans) {
+				if piece.To != "" && piece.To == older[next] && !slices.Contains(older, piece.From) {
+					older = append(older, piece.From)
+				}
+			}
+		}
+	}
+	return slices.Contains(older, ad)
 }

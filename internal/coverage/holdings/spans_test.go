@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // TestBorrowedRangesNeedALender compares replicas of a chain whose first advertisement is missing, so that none has a checkpoint. The
@@ -26,6 +27,25 @@ func TestBorrowedRangesNeedALender(t *testing.T) {
 	} {
 		if got := Compare(test.others, test.needed, ConfirmedContent, 2).Replicas; got != test.want {
 			t.Errorf("%s: got %d replicas, want %d", test.name, got, test.want)
+		}
+	}
+}
+
+// TestHolderThatHasStoppedReading compares a holder whose checkpoint is older than every advertisement that the owner knows.
+func TestHolderThatHasStoppedReading(t *testing.T) {
+	replica := func(role admin.Role, from, to, mark string, height uint64) Replica {
+		ranges := []admin.Range{{From: from, To: to}}
+		return Replica{
+			CoveredPublisher: &admin.CoveredPublisher{Role: role, Ranges: ranges, Mark: mark, Height: height, ExactHeight: true},
+			End:              branch.EndOf("indexer", ranges, mark, "", height), Known: branch.Known{},
+		}
+	}
+	others := []Replica{
+		replica(admin.RoleHolder, "", "a", "c", 30), replica(admin.RoleHolder, "a", "b", "c", 30), replica(admin.RoleOwner, "b", "", "c", 30),
+	}
+	for end, want := range map[string]int{"a": 1, "on an abandoned branch": 0} {
+		if got := Compare(others, replica(admin.RoleHolder, "", end, end, 10), AllContent, 1).Replicas; got != want {
+			t.Errorf("for a holder that ends at %q: got %d replicas, want %d", end, got, want)
 		}
 	}
 }

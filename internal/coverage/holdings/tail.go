@@ -91,7 +91,7 @@ func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
 
 // hasNewestBeyondGaps reports whether r has the newest advertisement that needed has applied beyond a missing block, if there is one.
 func (c *comparison) hasNewestBeyondGaps(r *extent) bool {
-	return r.answers.HasBeyond(r.end, c.needed.end)
+	return r.answers.HasBeyond(r.end, c.needed.end) || c.precedesTakeover(c.needed.end.Beyond, r)
 }
 
 // missesAnsweredAd reports whether needed has answered that it has one of the advertisements that r is missing.
