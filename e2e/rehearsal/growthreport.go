@@ -129,7 +129,7 @@ func (g *growth) brokenPromises() (err error) {
 			err = errors.Join(err, fmt.Errorf("phase %s: the pool stores %.2f times the minimum, want at most %g", r.phase, ratio, maxStoredRatio))
 		}
 		if ratio := c.copiedEntries.ratio(); r.removed.machine != nil && ratio > maxCopiedRatio {
-			err = errors.Join(err, fmt.Errorf("phase %s: the pool has copied %.2f times the minimum, want at most %g", r.phase, ratio, maxCopiedRatio))
+			err = errors.Join(err, fmt.Errorf("phase %s: the pool copied %.2f times the minimum, want at most %g", r.phase, ratio, maxCopiedRatio))
 		}
 	}
 	return err

@@ -287,7 +287,8 @@ func (w *world) checkIngest(m *machine) {
 	}
 	w.locked(func() {
 		for _, r := range pending {
-			w.report(violation{property: copiesFit, record: r, text: fmt.Sprintf("is not ingested within %v during the drain of %s", ingestWithin, m)})
+			text := fmt.Sprintf("is not ingested within %v during the drain of %s", ingestWithin, m)
+			w.report(violation{property: copiesFit, record: r, text: text})
 		}
 	})
 }
