@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/internal/engine"
 )
 
 func rename(t testing.TB, from, to string) {
@@ -103,7 +104,7 @@ func TestRestoreRefusalChangesNothing(t *testing.T) {
 	newer := filepath.Join(t.TempDir(), "newer")
 	take(t, newer, checkpoint("a"), func(c *TakeConfig) { c.Head.Format = store.FormatNumber + 1 })
 	older := filepath.Join(t.TempDir(), "older")
-	take(t, older, checkpoint("a"), func(c *TakeConfig) { c.Head.Format = store.FormatNumber - 2 })
+	take(t, older, checkpoint("a"), func(c *TakeConfig) { c.Head.Format = engine.OldestFormat - 1 })
 	full := tree{"x": "y"}.write(t)
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
