@@ -162,7 +162,7 @@
 // WAY is "lost" (destroy I, add a machine, remove I), "wiped", "drained" (add a machine, drain and remove I) or "drained-first" (request
 // the drain a minute before adding the machine). With zones, "grow" adds the machines to the zones that health names.
 //
-// The scripts in testdata/growth need -script 'testdata/growth/*.txt'. Use -recover 10m to end a failing script sooner.
+// Use -recover 10m to end a failing script sooner.
 //
 // # Scenarios
 //
