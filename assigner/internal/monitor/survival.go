@@ -226,7 +226,7 @@ func keepersOf(publisher peer.ID, members []pool.Seen) []pool.Seen {
 func backfillProgress(publisher peer.ID, keepers []pool.Seen) string {
 	name := text.Short(publisher.String())
 	for _, m := range keepers {
-		if !works(m) || !m.Facts.Role(publisher).Filling {
+		if !works(m) || m.Facts.Node.Frozen || !m.Facts.Role(publisher).Filling {
 			continue
 		}
 		if copies := MemberOf(m).Copies; len(copies) > 0 {

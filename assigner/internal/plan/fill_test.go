@@ -45,6 +45,7 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 	}
 	lose := func(ix *Indexer) { ix.Lost, ix.Reachable = true, false }
 	drain := func(ix *Indexer) { ix.Draining = true }
+	fill := func(ix *Indexer) { ix.Held[0].Filling = true }
 	tooFull := func(ix *Indexer) { ix.Held[0].unfilledTo, ix.Held[0].unfilledBytes = "z", 70 }
 	// The other replica is complete in all cases. Its owner has the most room, but must not get a second replica of anything.
 	complete := []Indexer{filler("B", 0, "..y"), filler("F", 9000, "y..")}
@@ -67,6 +68,11 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 			"the rest of a partly filled range follows",
 			[]Indexer{filler("A", 0, "..x"), filler("E", 50, "z.."), filler("N", 0, "+cut..z")},
 			"E fills up to cut, stopping at [x]",
+		},
+		{
+			"an indexer that froze during a fill is not waited for",
+			[]Indexer{changed(filler("A", 0, "..x"), fill), filler("E", 50, "z.."), filler("N", 100, "")},
+			"N fills up to z, stopping at [x]",
 		},
 		{
 			"a borrowed range is replaced",
@@ -116,5 +122,16 @@ func TestLenderIsHandedOffAgainIfItsSuccessorHasNothing(t *testing.T) {
 	steps := Decide(View{Indexers: []Indexer{lender, empty, filler("N", 100, "")}, Replication: 1}).Steps
 	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "A" {
 		t.Errorf("got the steps %+v, want a handoff from A", steps)
+	}
+}
+
+// TestFrozenOwnerIsHandedOffBeforeItsPredecessors has a publisher that has not advertised since its first handoff, so that its later
+// owners have no ranges.
+func TestFrozenOwnerIsHandedOffBeforeItsPredecessors(t *testing.T) {
+	first, second, third := filler("A", 0, "..x"), filler("B", 0, "..x"), filler("C", 0, "x..")
+	second.Held[0].Ranges, second.Held[0].Continued, third.Held[0].Continued = nil, "A", "B"
+	steps := Decide(View{Indexers: []Indexer{first, second, third, filler("N", 100, "")}, Replication: 1}).Steps
+	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "C" {
+		t.Errorf("got the steps %+v, want a handoff from C", steps)
 	}
 }

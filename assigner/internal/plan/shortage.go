@@ -160,8 +160,8 @@ func (t *tally) handoffReason(c placement) Reason {
 //
 // An indexer with the roles API reports the ad after which it started to ingest. It has therefore taken over from an
 // indexer that stopped at that ad. If several indexers stopped at the same ad, each needs a different successor. An
-// indexer without the roles API reports no ad, only the ID of the indexer that it took over from. That ID also decides if ranges are
-// lent, because successive owners can then stop at the same ad, or have no range at all.
+// indexer without the roles API reports no ad, only the ID of the indexer that it took over from. That ID also decides if the
+// successor has stored nothing and has no range, and if ranges are lent, because successive owners can then stop at the same ad.
 func withSuccessor(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -195,8 +195,11 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	lends := hasSpans(copies)
 	for _, c := range sorted {
 		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, func(d placement) bool {
-			byName := c.on.Plain || d.on.Plain || lends && c.Role == admin.RoleHolder && !isDeadEnd(d, sorted, len(sorted))
-			return d.on != c.on && !d.on.Lost && byName && d.Continued == c.on.ID
+			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
+				return false
+			}
+			rangesDoNotShow := c.Role == admin.RoleHolder && (lends || len(d.Ranges) == 0)
+			return c.on.Plain || d.on.Plain || rangesDoNotShow && !isDeadEnd(d, sorted, len(sorted))
 		})
 	}
 	return done

@@ -103,6 +103,7 @@ func newTally(v View) *tally {
 		t.zoned = t.zoned || e.Zone != ""
 		for i, h := range e.Held {
 			e.multihashes += h.multihashes
+			h.Filling = h.Filling && !e.Frozen // a frozen indexer keeps the request, but makes no progress
 			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
 		}
 		for _, p := range e.Expected {
