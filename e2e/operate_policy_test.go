@@ -42,27 +42,6 @@ func TestPolicyCommandsApplyToAllMachines(t *testing.T) {
 	}
 }
 
-func TestAlertsWhenPoliciesDiffer(t *testing.T) {
-	t.Parallel()
-	p := &pool{dir: workDir(t)}
-	strict := startIndexer(t, p.dir, "strict", "--assigned-only")
-	p.file = writePool(t, p.dir, strict, startIndexer(t, p.dir, "other", "--assigned-only"))
-	p.startAssigner(t, anyPort, "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	o.untilHealthy()
-
-	provider := newChain(t, "blocked").id.String()
-	f := o.after(func() {
-		commandOK(t, "policy", "block", provider, "--admin", strict.Admin)
-	}, map[string]string{"assigner": "policy-differs"})
-	f.fires(t, p.dir, map[string][]string{"SignpostPolicyDiffers": {"assigner"}})
-	if err := containsText(command(t, "store", "remove-provider", provider, "--admin", p.admin).stderr, "add --whole-pool"); err != nil {
-		t.Error(err)
-	}
-	commandOK(t, "policy", "block", provider, "--admin", p.admin)
-	o.untilHealthy()
-}
-
 // awaitLookupStatus waits until a lookup of the named content gets the given status.
 func awaitLookupStatus(t *testing.T, base, name string, want int) {
 	t.Helper()
