@@ -46,6 +46,7 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 	lose := func(ix *Indexer) { ix.Lost, ix.Reachable = true, false }
 	drain := func(ix *Indexer) { ix.Draining = true }
 	fill := func(ix *Indexer) { ix.Held[0].Filling = true }
+	hasFilled := func(ix *Indexer) { ix.Held[0].filled = true }
 	tooFull := func(ix *Indexer) { ix.Held[0].unfilledTo, ix.Held[0].unfilledBytes = "z", 70 }
 	// The other replica is complete in all cases. Its owner has the most room, but must not get a second replica of anything.
 	complete := []Indexer{filler("B", 0, "..y"), filler("F", 9000, "y..")}
@@ -78,6 +79,13 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 			"a borrowed range is replaced",
 			[]Indexer{changed(filler("A", 0, "+gap..x"), lose), filler("E", 50, ".. -gap..x"), filler("N", 100, "")},
 			"N fills up to x, stopping at [gap]",
+		},
+		{
+			"fills do not continue past the start of a borrowed range",
+			[]Indexer{
+				filler("A", 0, "+a..c"), changed(filler("C", 0, "+b..d +a..b"), hasFilled), filler("E", 50, ".. -c..d -a..c"), filler("N", 100, ""),
+			},
+			"",
 		},
 		{
 			"a drain leaves room on an owner that is needed",

@@ -121,17 +121,20 @@ func (tr *tracer) follow(r admin.Range, borrowed bool) {
 		tr.join(path)
 		return
 	}
-	// A range that starts before a borrowed one would lead past its start. Only the earlier fills of the hole are known not to.
+	// A range that starts before a borrowed one would lead past its start. The earlier fills of the hole do not, but other fills can.
 	h, passed := &hole{top: r.To, borrowed: borrowed}, map[string]bool{r.To: true}
 	for {
 		next := slices.DeleteFunc(tr.endingAt(h.top), func(p piece) bool {
-			return passed[p.From] || borrowed && (!p.of.filled || p.From == "")
+			return passed[p.From] || borrowed && (!p.of.filled || h.top == r.To && tr.isBoundary(p.From))
 		})
 		if len(next) == 0 {
 			break
 		}
 		tr.join(next[:1])
 		h.top, passed[next[0].From] = next[0].From, true
+		if borrowed && tr.isBoundary(h.top) {
+			return // the pieces include the whole range, and further fills would only repeat older content
+		}
 	}
 	if borrowed && r.From != "" {
 		h.stops = []string{r.From}
@@ -142,6 +145,12 @@ func (tr *tracer) follow(r admin.Range, borrowed bool) {
 		}
 	}
 	tr.hole = cmp.Or(tr.hole, h)
+}
+
+// isBoundary reports whether an advertisement is known not to be in the middle of a borrowed range.
+func (tr *tracer) isBoundary(ad string) bool {
+	endsThere := func(r admin.Range) bool { return r.From == ad || r.To == ad }
+	return ad == "" || slices.ContainsFunc(tr.owner.borrowed, endsThere) || slices.ContainsFunc(tr.owner.Ranges, endsThere)
 }
 
 // pathBack returns adjoining pieces that lead from one advertisement back to an older one.
