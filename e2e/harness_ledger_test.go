@@ -116,7 +116,7 @@ func (b *ledger) parts(indexers []*indexer) (parts []part, owners []*indexer, er
 			if p.Role == admin.RoleOwner {
 				owners = append(owners, ix)
 			}
-			for _, r := range p.Ranges {
+			for _, r := range slices.Concat(p.Ranges, p.Spans) {
 				from, ferr := b.place(r.From, -1)
 				to, terr := b.place(r.To, len(b.ads)-1)
 				if err := errors.Join(ferr, terr); err != nil {

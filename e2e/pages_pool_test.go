@@ -180,7 +180,12 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	}
 
 	s.asks(t, "freeze", s.owner.ID, "--reason", "not for everybody")
-	s.problem(tb, s.owner, assigner.StateFrozen, `(?s)Note.*`+s.alias(s.owner)+` is frozen`)
+	s.problem(tb, s.owner, assigner.StateFrozen, `\d notes?`)
+	// The other indexer has room, so the freeze is only among the notes, which are collapsed.
+	eventually(t, "a note tells of the freeze", func() error {
+		notes := read(tb, "notes", chromedp.Evaluate[string](`document.querySelector("#problems details")?.textContent ?? ""`))
+		return containsText(notes, s.alias(s.owner)+" is frozen")
+	})
 	s.state(tb, s.owner, "frozen")
 	tells(tb, `(?s)Events.*is frozen`)
 	tells(tb, `(?s)Events.*moved from `+s.alias(s.owner)+` to `+s.alias(s.other)+`: its owner is frozen`)
