@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // noQuestions is the result for a shard in which there is nothing to ask.
@@ -47,6 +48,22 @@ func hasOpenQuestions(reports map[string]Holdings, n int) bool {
 		}
 	}
 	return false
+}
+
+// Many questions never get a positive answer. For example, an owner has not read the advertisements of the holders that precede it.
+// Repeating them in every round would cost each owner a ledger read for each frontend, holder and publisher, for ever.
+const (
+	// promptRounds is the number of rounds after a change of a shard in which its open questions are repeated. An answer can change
+	// holdings.ReportedAfter later than the report does.
+	promptRounds = int(holdings.ReportedAfter/holdings.PollEvery) + 2
+	// After that, they are repeated once in slowRounds rounds, in case a request has failed.
+	slowRounds = 10
+)
+
+// isRepetitionDue reports whether the open questions of shard n are asked again, after the given number of rounds without a change. The
+// shards take turns, which keeps the requests small.
+func isRepetitionDue(n, quietRounds int) bool {
+	return quietRounds <= promptRounds || (quietRounds+n)%slowRounds == 0
 }
 
 // neededEnds returns, for each publisher of shard n, the newest advertisements of the backends that others may have to replace.

@@ -30,6 +30,8 @@ type Poller struct {
 	roundDone chan struct{} // signals AwaitFirstRound that a polling round has ended
 
 	staleAtLastCheck []string // the stale backends in the last call of askBranches; used only by Run
+	// quietRounds counts, for each shard, the rounds since its reports last changed. It is used only by Run.
+	quietRounds [shardCount]int
 }
 
 // NewPoller returns a Poller that does nothing until Run is called.
@@ -191,7 +193,12 @@ func (p *Poller) askBranches(ctx context.Context, current, previous map[string]H
 	changed := changedShards(withoutBranches(sortedReports(slices.Collect(maps.Values(previous)))), withoutBranches(reports))
 	var needed [shardCount]*subjects // nil for the shards that need no questions
 	for n := range needed {
-		if changed[n] || hasOpenQuestions(previous, n) || !slices.Equal(stale, p.staleAtLastCheck) {
+		p.quietRounds[n]++
+		if changed[n] {
+			p.quietRounds[n] = 0
+		}
+		repeats := hasOpenQuestions(previous, n) && isRepetitionDue(n, p.quietRounds[n])
+		if changed[n] || repeats || !slices.Equal(stale, p.staleAtLastCheck) {
 			needed[n] = &subjects{neededEnds(reports, n, stale), gapsOf(reports, n)}
 		}
 	}

@@ -85,5 +85,5 @@ func (s *shards) find(publisher peer.ID) *admin.CoveredPublisher {
 // immutable.
 type shardBranches struct {
 	known branch.Known
-	open  bool // some questions have no positive answer yet, so they are asked again in the next round
+	open  bool // some questions have no positive answer yet, so they are asked again; see isRepetitionDue
 }

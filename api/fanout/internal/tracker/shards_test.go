@@ -27,6 +27,7 @@ type changingBackend struct {
 	versions []map[peer.ID]admin.CoveredPublisher
 	down     bool
 	forked   bool // simulates a fork: the backend reports that it lacks the other backends' advertisements
+	asked    int  // the number of calls of Progress
 }
 
 func (b *changingBackend) Coverage(ctx context.Context) (admin.Coverage, error) { return b.changes("") }
@@ -45,7 +46,7 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 		known = b.versions[n]
 	}
 	for id, p := range current {
-		if known[id].Mark != p.Mark {
+		if known[id].Mark != p.Mark || known[id].Retried != p.Retried {
 			c.Publishers = append(c.Publishers, p)
 		}
 	}
@@ -60,6 +61,7 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 func (b *changingBackend) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	b.asked++
 	if b.forked {
 		return make([]branch.Progress, len(ads)), nil
 	}
@@ -125,6 +127,33 @@ func TestIncrementalReportsGiveTheSameDecisions(t *testing.T) {
 	})
 }
 
+func TestIdlePoolRarelyRepeatsUnansweredQuestions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var members []*Member
+		var higher *changingBackend
+		for height, name := range []string{"lower", "higher"} {
+			higher = &changingBackend{header: admin.Coverage{ID: peer.ID(name), Replicas: 2}, forked: true}
+			higher.versions = append(higher.versions, make(map[peer.ID]admin.CoveredPublisher))
+			higher.setHeight("p", uint64(height+1))
+			members = append(members, newMember(name, deltaBackend{higher}))
+		}
+		pool := newFixedPool(members...)
+		go NewPoller(pool).Run(t.Context(), nil)
+		time.Sleep(100*holdings.PollEvery + time.Second)
+
+		higher.mu.Lock()
+		if higher.asked > 20 {
+			t.Errorf("got %d requests in 100 rounds, want at most 20", higher.asked)
+		}
+		higher.forked = false
+		higher.mu.Unlock()
+		time.Sleep(30 * time.Second)
+		if !pool.coverage.Load().CompleteWithout([]string{"lower"}, time.Now()) {
+			t.Error("the new answer is not known after 30 seconds")
+		}
+	})
+}
+
 // changePool makes at most one random change to the backends.
 func changePool(rng *rand.Rand, pool []*changingBackend) {
 	for _, b := range pool {
@@ -143,7 +172,13 @@ func changePool(rng *rand.Rand, pool []*changingBackend) {
 	case 7:
 		b.down = !b.down && rng.IntN(3) == 0
 	case 8:
+		// A backend learns of advertisements only by reading chains, which changes its report.
 		b.forked = !b.forked
+		current := b.versions[len(b.versions)-1]
+		for id, p := range current {
+			p.Retried = fmt.Sprint(len(b.versions))
+			current[id] = p
+		}
 	case 9:
 		b.header.Frozen = rng.IntN(4) == 0
 	case 10:
