@@ -288,7 +288,7 @@ func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 			return err
 		}
 		switch {
-		case known || n.head == head:
+		case known || n.head == head || s.i.skimmed().Has(n.head):
 			done = append(done, n)
 		case time.Since(n.at) >= lags:
 			s.i.log.Warn(

@@ -5,7 +5,7 @@ package ingest
 // A walk records every advertisement, even in a frozen store, so its disk usage grows with the chain. When the store has no room for
 // that, the worker skims the unread sections of the chain instead. It applies removals, metadata and addresses to the existing records,
 // and keeps its progress only in memory. The stored progress does not change, so ordinary walks read the same sections when there is
-// room again.
+// room again. Package skimmed passes the progress on to the indexer's reports.
 
 import (
 	"context"
@@ -17,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -30,6 +31,31 @@ type skim struct {
 	head      cid.Cid                 // the last head that got a section
 	cursors   map[store.Position]bool // the unfinished walks that got a section
 	sections  []*section              // the unfinished sections, in the order in which they were added
+
+	// belowCursors and belowHeads count the ads of the finished sections of each kind.
+	belowCursors, belowHeads uint64
+}
+
+// finish removes section n, which has reached its end.
+func (k *skim) finish(n int) {
+	sec := k.sections[n]
+	k.sections = slices.Delete(k.sections, n, n+1)
+	switch {
+	case !sec.fromHead:
+		k.belowCursors += sec.ads
+	case sec.stop.Defined() && sec.next != sec.stop: // the chain has forked, so the section has read all of those ads again
+		k.belowHeads = sec.ads
+	default:
+		k.belowHeads += sec.ads
+	}
+}
+
+func (k *skim) progress() skimmed.Progress {
+	p := skimmed.Progress{Ads: k.belowCursors + k.belowHeads, Complete: len(k.sections) == 0}
+	for _, sec := range k.sections {
+		p.Ads += sec.ads
+	}
+	return p
 }
 
 // section is a part of a chain that is skimmed from its newest ad to its oldest.
@@ -41,7 +67,7 @@ type section struct {
 	pos      store.Position // of next
 	fromHead bool           // the ads share one position
 	stop     cid.Cid        // the previous head, if fromHead is set
-	started  bool
+	ads      uint64         // the number that it has read
 	trouble  store.Trouble
 
 	overtaken bool              // a newer section has started, so this one applies only removals
@@ -52,6 +78,7 @@ type section struct {
 // startSkim returns the worker's skim. It starts from scratch if there is none, or if the store has recovered from a failure.
 func (s *session) startSkim() *skim {
 	if s.w.skim == nil || s.w.skim.recovered != s.recovered {
+		s.w.dropSkim()
 		s.w.skim = &skim{recovered: s.recovered, cursors: make(map[store.Position]bool)}
 	}
 	return s.w.skim
@@ -60,10 +87,20 @@ func (s *session) startSkim() *skim {
 // endSkim ends skimming, and requests a sync that records the skimmed heads.
 func (w *worker) endSkim() {
 	if w.skim != nil {
-		w.skim = nil
+		w.dropSkim()
 		w.requeue(syncRequest{}, time.Now())
 	}
 }
+
+// dropSkim discards the progress of skimming, if there is any.
+func (w *worker) dropSkim() {
+	if w.skim != nil {
+		w.skim = nil
+		w.i.skimmed().SetProgress(w.publisher, skimmed.Progress{})
+	}
+}
+
+func (i *Ingester) skimmed() *skimmed.Tracker { return storeapi.Of(i.cfg.Store).Skimmed }
 
 // skimFromHead schedules the ads from a new head back to the previous one.
 func (s *session) skimFromHead(head cid.Cid, depth int) error {
@@ -82,7 +119,7 @@ func (s *session) skimFromHead(head cid.Cid, depth int) error {
 	if len(scans) == 0 { // store one cursor, so that the chain is not reported as completely read
 		return st.AddScanned(s.publisher, nil, 0, &store.Scan{Next: head, Pos: top + positionStride, Depth: depth})
 	}
-	if n := len(k.sections); n > 0 && k.sections[n-1].fromHead && !k.sections[n-1].started {
+	if n := len(k.sections); n > 0 && k.sections[n-1].fromHead && k.sections[n-1].ads == 0 {
 		k.sections[n-1].next, k.sections[n-1].trouble = head, store.Trouble{}
 	} else if err := s.addSection(&section{next: head, pos: top + 1, fromHead: true, stop: k.head}); err != nil {
 		return err
@@ -91,9 +128,11 @@ func (s *session) skimFromHead(head cid.Cid, depth int) error {
 	return nil
 }
 
-// addSection schedules a section, unless the store has no older ad that the section could affect.
+// addSection schedules a section, unless the store has no older ad that the section could affect. A member of a pool reads it anyway,
+// because frontends compare how many ads the replicas have read.
 func (s *session) addSection(sec *section) error {
-	if _, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, sec.pos); err != nil || !ok {
+	_, assigned := s.i.cfg.Store.Assignment(s.publisher)
+	if _, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, sec.pos); err != nil || !ok && !assigned {
 		return err
 	}
 	sec.contexts, sec.providers = make(map[[16]byte]bool), make(map[peer.ID]bool)
@@ -129,8 +168,9 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 	}
 	done, err := k.sections[n].run(ctx, s)
 	if done {
-		k.sections = slices.Delete(k.sections, n, n+1)
+		k.finish(n)
 	}
+	s.i.skimmed().SetProgress(s.publisher, k.progress())
 	return true, err
 }
 
@@ -155,7 +195,9 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 		if done, err = stopsAt(ad.PreviousID); err != nil {
 			return false, err
 		}
-		sec.next, sec.started, sec.trouble = ad.PreviousID, true, store.Trouble{}
+		s.i.skimmed().Add(sec.next)
+		sec.next, sec.trouble = ad.PreviousID, store.Trouble{}
+		sec.ads++
 		if !sec.fromHead {
 			sec.pos--
 		}
@@ -202,6 +244,11 @@ func (sec *section) apply(s *session, ad *schema.Advertisement) error {
 	}
 	if err := s.i.inventory.ApplyUnrecorded(change); err != nil {
 		return err
+	}
+	if change.Remove { // the pool may confirm the removal as soon as the ad counts as skimmed
+		if err := errors.Join(s.i.cfg.Store.Sync(), s.checkNotRecovered()); err != nil {
+			return err
+		}
 	}
 	if len(change.Metadata) > 0 {
 		sec.contexts[contextOf(ad)] = true

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 
+	"github.com/signpost-index/signpost/internal/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -61,6 +62,7 @@ func newHandle(s *state.State) *storeapi.Handle {
 		Damage:     integrity.On(s),
 		Changes:    &s.ChangeLog,
 		Rejections: &s.Rejections,
+		Skimmed:    skimmed.NewTracker(s.ChangeLog.Note),
 	}
 }
 

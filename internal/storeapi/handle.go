@@ -10,6 +10,7 @@ package storeapi
 import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/skimmed"
 )
 
 // Handle is the internal API of one open store. store.Open sets all fields, which stay valid when the store recovers from a disk
@@ -22,6 +23,7 @@ type Handle struct {
 	Damage     Damage
 	Changes    *changelog.Log
 	Rejections *rejected.Tally
+	Skimmed    *skimmed.Tracker
 }
 
 // Wrapper holds a Handle. It has no exported fields or methods, so a type that embeds it does not offer the Handle to other modules.

@@ -4,6 +4,7 @@ package chainstatus
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -74,14 +75,16 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 			}
 			mark, ok := marks[st.Publisher]
 			if !ok {
-				mark = positions{s.completeUpTo(st.Publisher), s.checkpoint(st.Publisher)}
+				mark = s.positionsOf(st.Publisher)
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
-			out[n].Early = (out[n].Indexed || st.Durable && st.Reason == storeapi.BorrowedReason) && st.Pos > mark.checkpoint
+			out[n].Early = (out[n].Indexed || st.Durable && st.Reason == storeapi.BorrowedReason) && mark.isEarly(st.Pos)
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}
+		} else if storeapi.Of(s.cfg.Store).Skimmed.Has(c) {
+			describe(&out[n], store.AdState{Verdict: store.SkippedFrozen, Durable: true})
 		}
 		if stages, ok := s.cfg.Ingester.Stages(c); ok {
 			out[n].Stages = new(adstatus.Stages(stages))
@@ -90,8 +93,22 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 	return out, nil
 }
 
-// positions holds the results of completeUpTo and checkpoint for one publisher.
-type positions struct{ complete, checkpoint store.Position }
+// positions holds the results of completeUpTo and checkpoint for one publisher, and the position of its progress mark.
+type positions struct {
+	complete, mark store.Position
+	checkpoint     func() store.Position // lazy, because it scans a part of the backlog
+}
+
+func (s *Source) positionsOf(publisher peer.ID) positions {
+	return positions{
+		complete:   s.completeUpTo(publisher),
+		mark:       s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos,
+		checkpoint: sync.OnceValue(func() store.Position { return s.checkpoint(publisher) }),
+	}
+}
+
+// isEarly reports whether a position is beyond the checkpoint, which is never beyond the mark.
+func (p positions) isEarly(pos store.Position) bool { return pos > p.mark || pos > p.checkpoint() }
 
 // checkpoint returns the position of the checkpoint in the indexer's reports, or 0 if it cannot be read. It is before any content that
 // a freeze has skipped.

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -132,6 +133,9 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
 	p.Reading = st.Walks > st.Gaps
+	skimmed := storeapi.Of(k.cfg.Store).Skimmed.Progress(st.Publisher)
+	p.Ahead += skimmed.Ads
+	p.Walking = p.Walking && !skimmed.Complete
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped

@@ -162,7 +162,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	// frontends do not conclude from it that any ad is indexed.
 	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
 	if st.Role == store.RoleHolder || st.Role == store.RoleOwner && r.cfg.Store.Frozen() {
-		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead)
+		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead) + storeapi.Of(r.cfg.Store).Skimmed.Progress(st.Publisher).Ads
 		info.ReadAgeSeconds = ageOf(r.cfg.Store.DurableProgressSummary(st.Publisher).MarkTime, time.Now()).Seconds()
 	}
 	if err == nil && (!known || st.Role != store.RoleOwner) {
