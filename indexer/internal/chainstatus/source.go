@@ -125,10 +125,19 @@ func (s *Source) checkpoint(publisher peer.ID) store.Position {
 
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s *Source) completeUpTo(publisher peer.ID) store.Position {
-	if a, _ := s.cfg.Store.Assignment(publisher); s.cfg.PoolMap.Replicas() > 1 && replica.JustTakenOver(a) {
+	a, _ := s.cfg.Store.Assignment(publisher)
+	if s.cfg.PoolMap.Replicas() > 1 && replica.JustTakenOver(a) {
 		return 0
 	}
 	mark := s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos
+	// The mark of a holder or a frozen owner passes the advertisements whose content it skips.
+	if a.Role == store.RoleHolder {
+		mark = min(mark, s.endOfRanges(a))
+	} else if s.cfg.Store.Frozen() {
+		if role, _, err := s.cfg.Store.RoleState(publisher); err != nil || role.LeftOut > 0 {
+			mark = min(mark, role.Pos)
+		}
+	}
 	revisit, _, err := s.cfg.Store.Revisit(publisher)
 	switch {
 	case err != nil:
@@ -137,6 +146,18 @@ func (s *Source) completeUpTo(publisher peer.ID) store.Position {
 		return min(mark, revisit.Floor.Pos)
 	}
 	return mark
+}
+
+// endOfRanges returns the position at which the last range of a holder ends, or 0 if it has none or the position is unknown.
+func (s *Source) endOfRanges(a store.Assignment) store.Position {
+	if len(a.Ranges) == 0 {
+		return 0
+	}
+	end, known, err := s.cfg.Store.AdState(a.Ranges[len(a.Ranges)-1].To)
+	if err != nil || !known || end.Publisher != a.Publisher {
+		return 0
+	}
+	return end.Pos
 }
 
 // describe copies an advertisement's stored state into its API representation. It sets both storetheindex's fields and
