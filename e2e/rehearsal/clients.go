@@ -41,6 +41,7 @@ type clients struct {
 	published  atomic.Int64   // the number of published advertisements
 	reportedAt []atomic.Int64 // for each advertisement, in Unix nanoseconds; 0 until it is reported
 	logs       rate.Sometimes
+	wrongLogs  rate.Sometimes // separate, so that failed requests do not hide a wrong answer
 	running    sync.WaitGroup
 
 	mu      sync.Mutex
@@ -50,6 +51,7 @@ type clients struct {
 func newClients(w *mix.Workload, publishers *rig.Publishers, published int) *clients {
 	c := &clients{workload: w, publishers: publishers, reportedAt: make([]atomic.Int64, len(w.Ads))}
 	c.logs = rate.Sometimes{First: 10, Interval: time.Second}
+	c.wrongLogs = rate.Sometimes{First: 100, Interval: time.Second}
 	c.machines.Store(new([]*machine))
 	for n := range published {
 		publishers.Publish(n)
@@ -58,26 +60,35 @@ func newClients(w *mix.Workload, publishers *rig.Publishers, published int) *cli
 	return c
 }
 
+// traffic describes what the clients send.
+type traffic struct {
+	bursts, ads, statuses int // per second
+	lookupsPerBurst       int
+	timesNewContent       bool // look up the content of each new advertisement until it is found
+}
+
 // start starts the clients, which run until ctx is done.
-func (c *clients) start(ctx context.Context, adsPerSecond int) {
-	c.repeat(ctx, lookupsPerSecond, func(rnd *rand.Rand) {
-		key, filter := c.workload.NextLookup(rnd), mix.AnyProtocol
-		if rnd.Float64() < rig.RoutingShare {
-			filter = mix.IPFS
+func (c *clients) start(ctx context.Context, t traffic) {
+	c.repeat(ctx, t.bursts, func(rnd *rand.Rand) {
+		for range t.lookupsPerBurst {
+			key, filter := c.workload.NextLookup(rnd), mix.AnyProtocol
+			if rnd.Float64() < rig.RoutingShare {
+				filter = mix.IPFS
+			}
+			c.running.Go(func() {
+				_, latency := c.check(ctx, key, filter)
+				c.note(func(s *sample) { s.Lookups = append(s.Lookups, latency) })
+			})
 		}
-		c.running.Go(func() {
-			_, latency := c.check(ctx, key, filter)
-			c.note(func(s *sample) { s.Lookups = append(s.Lookups, latency) })
-		})
 	})
-	c.repeat(ctx, adsPerSecond, func(*rand.Rand) {
+	c.repeat(ctx, t.ads, func(*rand.Rand) {
 		if n := int(c.published.Load()); n < len(c.workload.Ads) {
 			c.published.Add(1)
 			publisher := c.publishers.Publish(n)
-			c.running.Go(func() { c.announce(ctx, n, publisher) })
+			c.running.Go(func() { c.announce(ctx, n, publisher, t.timesNewContent) })
 		}
 	})
-	c.repeat(ctx, statusesPerSecond, func(rnd *rand.Rand) {
+	c.repeat(ctx, t.statuses, func(rnd *rand.Rand) {
 		// Prefer the advertisements that lookups depend on most often.
 		for range 20 {
 			ads := c.workload.AdsOf(c.workload.NextLookup(rnd))
@@ -168,7 +179,7 @@ func (c *clients) check(ctx context.Context, key mix.Key, filter mix.Filter) (fo
 	}
 	if err := m.checker.CompareProviders(body, allowed); err != nil {
 		c.note(func(s *sample) { s.Wrong++ })
-		c.logs.Do(func() {
+		c.wrongLogs.Do(func() {
 			log.Printf("wrong answer of machine %d for %s (key %#x): %v", m.number, m.checker.CIDOf(key), key, err)
 		})
 	}
@@ -191,8 +202,9 @@ func (c *clients) callEmpty(ctx context.Context) {
 	}
 }
 
-// announce announces advertisement n. If its publisher is healthy, it measures when the content is found, and waits for its report.
-func (c *clients) announce(ctx context.Context, n int, publisher *rig.Publisher) {
+// announce announces advertisement n. If its publisher is healthy, it waits for its report. If timed is set, it first measures when
+// the content is found.
+func (c *clients) announce(ctx context.Context, n int, publisher *rig.Publisher, timed bool) {
 	m, began := c.pick(), time.Now()
 	if err := c.publishers.Announce(ctx, m.url, false, publisher); err != nil {
 		c.fail(ctx, m, "announce", err)
@@ -201,7 +213,7 @@ func (c *clients) announce(ctx context.Context, n int, publisher *rig.Publisher)
 	if publisher.Health != mix.Healthy {
 		return
 	}
-	if ad := &c.workload.Ads[n]; ad.Kind == mix.Content && ad.ChangedBy == 0 {
+	if ad := &c.workload.Ads[n]; timed && ad.Kind == mix.Content && ad.ChangedBy == 0 {
 		// Three round trips are the minimum. From there, the pauses add at most a fifth to the time.
 		for pause := 3 * distance; rig.Sleep(ctx, pause) == nil; pause = time.Since(began) / 5 {
 			if found, _ := c.check(ctx, mix.OwnKey(n), mix.AnyProtocol); found {

@@ -9,12 +9,16 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 	"github.com/signpost-index/signpost/e2e/internal/rig"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -32,17 +36,27 @@ const (
 	machinesPerReplica = 3
 	// A machine freezes when its quota has about quotaPerEntry bytes for each entry of the production mix, in addition to emptyQuota.
 	// That includes the reserve for compactions. The report shows how much the machines have really stored.
-	quotaPerEntry = 13
+	quotaPerEntry = 12
 	emptyQuota    = 2 << 20
 	// maxMachines ends a job in which health keeps asking for machines.
 	maxMachines = 16
-	// growthAdsPerSecond is low enough that the live advertisements do not dominate a small backlog.
-	growthAdsPerSecond = 1
-	// settledSamples is the number of consecutive samples in which the pool must be settled.
-	settledSamples = 2
-	// sweptAds is the number of advertisements that are looked up after each phase.
-	sweptAds = 2000
+	// The number of publishers and the largest advertisements are proportional to the backlog. Otherwise a small machine would use much of
+	// its space for the advertisements that its freeze interrupts. With 10^8 entries, only live advertisements are affected.
+	backlogAdDivisor    = 50
+	entriesPerPublisher = 100_000
+	liveAdDivisor       = 2000
+	// The operator polls health every pollEvery. A phase ends when the pool is settled in settledPolls consecutive polls.
+	pollEvery    = time.Second
+	settledPolls = 3
+	// After each phase, sweepClients clients look up one in sweepStride advertisements, but at most about maxSweptAds.
+	sweepClients = 4
+	sweepStride  = 4
+	maxSweptAds  = 2000
 )
+
+// growthTraffic is light, because each lookup queries most machines, and they all share one computer. The lookups come in bursts, because
+// a machine throttles its ingest for 100 ms after each. On a busy computer, a steady stream would starve ingest.
+var growthTraffic = traffic{bursts: 1, lookupsPerBurst: 10, ads: 1, statuses: 1}
 
 // growth runs the phases of -growth.
 type growth struct {
@@ -51,6 +65,7 @@ type growth struct {
 	quotaBytes int64
 	started    int // the number of machines that were ever started
 	results    []growthResult
+	synced     bool // the pool has reported the end of its initial sync
 }
 
 func runGrowth(ctx context.Context, opts options) error {
@@ -74,8 +89,12 @@ func runGrowth(ctx context.Context, opts options) error {
 
 func (g *growth) run(ctx context.Context) error {
 	log.Printf("generating %g entries", g.opts.entries)
-	liveAds := 600 + g.record.Size/20_000 // enough for ten minutes, and for an hour and a half with 10^8 entries
-	w, err := mix.FirstSync(1, g.record.Size, liveAds)
+	liveAds := 900 + g.record.Size/20_000 // enough for 15 minutes, and for an hour and a half with 10^8 entries
+	w, err := mix.ScaledSync(1, g.record.Size, liveAds, mix.Limits{
+		Publishers:     max(g.record.Size/entriesPerPublisher, mix.MinPublishers),
+		BacklogEntries: g.record.Size / backlogAdDivisor,
+		LiveEntries:    g.record.Size / liveAdDivisor,
+	})
 	if err != nil {
 		return err
 	}
@@ -89,7 +108,10 @@ func (g *growth) run(ctx context.Context) error {
 	}
 	defer publishers.Stop()
 	g.clients = newClients(w, publishers, w.Backlog.To)
-	followed, err := startFollowed(publishers, "127.2.1.1:0")
+	// The first machine must not start alone, or the second would copy a part of the backlog instead of ingesting it.
+	formed, markFormed := context.WithCancel(ctx)
+	defer markFormed()
+	followed, err := startFollowed(publishers, "127.2.1.1:0", func() { <-formed.Done() })
 	if err != nil {
 		return err
 	}
@@ -107,7 +129,11 @@ func (g *growth) run(ctx context.Context) error {
 			return err
 		}
 	}
-	g.clients.start(ctx, growthAdsPerSecond)
+	if err := rig.Sleep(ctx, holdings.DiscoveryTime); err != nil { // a new member gets no work before that
+		return err
+	}
+	markFormed()
+	g.clients.start(ctx, growthTraffic)
 	if err := g.runGrowthPhase(ctx, "grow", nil); err != nil {
 		return err
 	}
@@ -129,8 +155,7 @@ func (g *growth) addMachine(ctx context.Context) error {
 	}
 	flags := []string{
 		"--follow", g.followed, "--replication", fmt.Sprint(growthReplicas), "--disk-quota", fmt.Sprintf("%dKiB", g.quotaBytes>>10),
-		"--store-memory", "128MiB", "--ingest-memory", "64MiB", // all machines share one computer
-		"--grace", "10s",
+		"--store-memory", "256MiB", "--ingest-memory", "256MiB", // all machines share one computer
 	}
 	if len(g.machines) > 0 {
 		flags = append(flags, joinFlags(g.machines[0].addrs.pool, g.machines[0].dir)...)
@@ -141,14 +166,14 @@ func (g *growth) addMachine(ctx context.Context) error {
 	}
 	log.Printf("machine %d starts", m.number)
 	g.machines = append(g.machines, m)
-	if g.opts.profile {
-		go m.saveProfiles(ctx)
-	}
 	if err := m.awaitListening(ctx); err != nil {
 		return err
 	}
+	if g.opts.profile {
+		go m.saveProfiles(context.WithoutCancel(ctx)) // the machine outlasts the phase
+	}
 	g.clients.machines.Store(new(slices.Clone(g.machines)))
-	return nil
+	return awaitMember(ctx, g.machines[0], m) // until then, health would ask for this machine again
 }
 
 // leave takes a machine out of the load balancer, and stops measuring it.
@@ -182,7 +207,11 @@ func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(co
 	if err := g.awaitSettled(ctx, name); err != nil {
 		return err
 	}
-	g.clients.noteReported(g.clients.workload.Backlog)
+	if remove == nil { // lookups need not reflect the backlog until the caches have expired
+		if err := rig.Sleep(ctx, cachedFor); err != nil {
+			return err
+		}
+	}
 	if err := g.sweep(ctx); err != nil {
 		return err
 	}
@@ -199,13 +228,13 @@ func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(co
 
 // awaitSettled waits until the pool has the backlog and all replicas, and needs no machine. It logs what it is waiting for.
 func (g *growth) awaitSettled(ctx context.Context, phase string) error {
-	settled, awaited := 0, ""
-	return g.operateUntil(ctx, phase, func(pool metrics, report health.Report) bool {
+	settled, logs := 0, rate.Sometimes{Interval: sampleEvery}
+	return g.operateUntil(ctx, phase, func(report health.Report) bool {
 		var missing []string
-		if len(g.results) == 0 && !hasFinishedSync(pool) {
+		if !g.synced {
 			missing = append(missing, "the initial sync")
 		}
-		if pool.sum("signpost_assigner_survives_indexer_loss") != 1 {
+		if !strings.HasPrefix(report.Survival, "the pool would survive") {
 			missing = append(missing, "redundancy ("+report.Survival+")")
 		}
 		if report.Needed.Count() > 0 {
@@ -213,37 +242,36 @@ func (g *growth) awaitSettled(ctx context.Context, phase string) error {
 		}
 		if len(missing) == 0 {
 			settled++
-			return settled == settledSamples
+			return settled == settledPolls
 		}
-		if text := strings.Join(missing, ", "); text != awaited {
-			log.Printf("%s: waiting for %s", phase, text)
-			awaited = text
-		}
+		logs.Do(func() { log.Printf("%s: waiting for %s", phase, strings.Join(missing, ", ")) })
 		settled = 0
 		return false
 	})
 }
 
-// operateUntil takes samples, and adds the machines that health asks for, until done returns true. The metrics that it passes to done
-// are those of the primary assigner's machine.
-func (g *growth) operateUntil(ctx context.Context, phase string, done func(metrics, health.Report) bool) error {
+// operateUntil takes samples, and adds the machines that health asks for, until done returns true.
+func (g *growth) operateUntil(ctx context.Context, phase string, done func(health.Report) bool) error {
 	for {
-		if err := rig.Sleep(ctx, time.Until(g.sampled.Add(sampleEvery))); err != nil {
+		if err := rig.Sleep(ctx, pollEvery); err != nil {
 			return err
 		}
-		pool, err := g.sample(ctx, phase)
-		if err != nil {
-			return err
+		if time.Since(g.sampled) >= sampleEvery {
+			pool, err := g.sample(ctx, phase)
+			if err != nil {
+				return err
+			}
+			if hasFinishedSync(pool) {
+				g.synced = true
+				g.clients.noteReported(g.clients.workload.Backlog)
+			}
 		}
 		report, err := poolHealth(ctx, g.machines[0])
-		if err != nil { // the assigner's machine may have been destroyed
+		if err != nil {
 			log.Printf("%s: no health report: %v", phase, err)
 			continue
 		}
 		wanted := report.Needed.Count()
-		if slices.ContainsFunc(g.machines, func(m *machine) bool { return !m.ready.Load() }) {
-			wanted = 0 // health may not count that machine yet
-		}
 		if wanted > 0 {
 			log.Printf("%s: health asks for %d more machines", phase, wanted)
 		}
@@ -252,20 +280,22 @@ func (g *growth) operateUntil(ctx context.Context, phase string, done func(metri
 				return err
 			}
 		}
-		if done(pool, report) {
+		if done(report) {
 			return nil
 		}
 	}
 }
 
 // destroy kills a machine and deletes its data. It then adds another, and removes the first from the pool.
+//
+// A drain starts the repair without waiting for --grace. A short --grace would instead declare working machines lost on a busy computer.
 func (g *growth) destroy(ctx context.Context, phase string, m *machine) error {
 	g.leave(m)
 	m.Kill()
 	if err := os.RemoveAll(m.dir); err != nil {
 		return err
 	}
-	if err := g.addMachine(ctx); err != nil {
+	if err := g.addAndDrain(ctx, phase, m); err != nil {
 		return err
 	}
 	return g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
@@ -273,18 +303,22 @@ func (g *growth) destroy(ctx context.Context, phase string, m *machine) error {
 	})
 }
 
-// retire adds a machine, drains m, and removes it as soon as the pool allows that.
-func (g *growth) retire(ctx context.Context, phase string, m *machine) error {
+// addAndDrain adds a machine, and requests the drain of m.
+func (g *growth) addAndDrain(ctx context.Context, phase string, m *machine) error {
 	if err := g.addMachine(ctx); err != nil {
 		return err
 	}
-	err := g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+	return g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
 		return c.Drain(ctx, m.addrs.pool, assigner.Wish{})
 	})
-	if err != nil {
+}
+
+// retire adds a machine, drains m, and removes it as soon as the pool allows that.
+func (g *growth) retire(ctx context.Context, phase string, m *machine) error {
+	if err := g.addAndDrain(ctx, phase, m); err != nil {
 		return err
 	}
-	err = g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
+	err := g.awaitCommand(ctx, phase, func(c *assigner.Client) (assigner.Done, error) {
 		return c.Remove(ctx, m.addrs.pool, true, assigner.Wish{})
 	})
 	if err != nil {
@@ -298,20 +332,48 @@ func (g *growth) retire(ctx context.Context, phase string, m *machine) error {
 	if err != nil {
 		return err
 	}
-	return g.operateUntil(ctx, phase, func(metrics, health.Report) bool { return m.Alive() != nil }) // a removed machine exits
+	return g.operateUntil(ctx, phase, func(health.Report) bool { return m.Alive() != nil }) // a removed machine exits
 }
 
-// awaitCommand sends an operator's command after each sample, until the pool accepts it.
+// awaitCommand sends an operator's command after each poll, until the pool accepts it.
 func (g *growth) awaitCommand(ctx context.Context, phase string, command func(*assigner.Client) (assigner.Done, error)) error {
 	var refusal error
-	err := g.operateUntil(ctx, phase, func(metrics, health.Report) bool {
+	logs := rate.Sometimes{Interval: sampleEvery}
+	err := g.operateUntil(ctx, phase, func(health.Report) bool {
 		refusal = sendCommand(g.machines[0], command)
+		if refusal != nil {
+			logs.Do(func() { log.Printf("%s: the command is refused: %.200v", phase, refusal) })
+		}
 		return refusal == nil
 	})
 	return errors.Join(err, refusal)
 }
 
+// awaitMember waits until the assigner has polled m. It sends its requests to the machine at.
+func awaitMember(ctx context.Context, at, m *machine) error {
+	return rig.Poll(ctx, rig.Patience, m.addrs.pool+" to join", func() (joined bool, _ error) {
+		err := withAssigner(at, func(c *assigner.Client) error {
+			pool, err := c.Pool(ctx)
+			for _, ix := range pool.Members {
+				joined = joined || strings.HasSuffix(ix.Admin, m.addrs.pool) && ix.ID != ""
+			}
+			return err
+		})
+		return err == nil && joined, errors.Join(m.Alive(), rig.Sleep(ctx, pollEvery/4)) // the first assigner may still be starting
+	})
+}
+
 func sendCommand(at *machine, command func(*assigner.Client) (assigner.Done, error)) error {
+	return withAssigner(at, func(c *assigner.Client) error {
+		done, err := command(c)
+		if err == nil && !done.DryRun {
+			log.Println(done.Text, done.Note)
+		}
+		return err
+	})
+}
+
+func withAssigner(at *machine, use func(*assigner.Client) error) error {
 	member, err := membership.NewClient(at.dir)
 	if err != nil {
 		return err
@@ -321,21 +383,21 @@ func sendCommand(at *machine, command func(*assigner.Client) (assigner.Done, err
 	if err != nil {
 		return err
 	}
-	done, err := command(client)
-	if err == nil && !done.DryRun {
-		log.Println(done.Text, done.Note)
-	}
-	return err
+	return use(client)
 }
 
 // sweep looks up the effect of evenly spaced advertisements. The other lookups follow Zipf's law, and could overlook a missing range.
 func (g *growth) sweep(ctx context.Context) error {
-	if err := rig.Sleep(ctx, cachedFor); err != nil {
-		return err
-	}
 	published := int(g.clients.published.Load())
-	for n := 0; n < published; n += published/sweptAds + 1 {
-		g.clients.check(ctx, g.clients.workload.KeyShowing(n), mix.AnyProtocol)
+	stride := max(sweepStride, published/maxSweptAds)
+	var clients sync.WaitGroup
+	for client := range sweepClients {
+		clients.Go(func() {
+			for n := len(g.results) + client*stride; n < published; n += sweepClients * stride { // each phase checks other advertisements
+				g.clients.check(ctx, g.clients.workload.KeyShowing(n), mix.AnyProtocol)
+			}
+		})
 	}
+	clients.Wait()
 	return ctx.Err()
 }

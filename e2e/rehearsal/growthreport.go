@@ -18,6 +18,12 @@ const (
 	maxStoredRatio = 1.15
 	// maxCopiedRatio limits the entries that the pool writes to replace a machine, relative to those of that machine.
 	maxCopiedRatio = 1.2
+	// maxGrownMachines limits the pool that has ingested the backlog. Each replica needs one more machine for new content, and health
+	// may ask for another just before a compaction frees space.
+	maxGrownMachines = growthReplicas*(machinesPerReplica+1) + 1
+	// maxFailedShare limits the requests that fail while a machine is replaced, relative to the lookups. It is not zero, because requests
+	// time out on a busy computer. If lookups need the lost machine, most of them fail.
+	maxFailedShare = 0.05
 )
 
 // storeSize is the size of a machine's store. The entries do not include removed ones.
@@ -62,8 +68,9 @@ func (m *machine) measureStore(ctx context.Context) (storeSize, error) {
 	return storeSize{m, node.Frozen, int64(store.Postings), store.Bytes.Total}, errors.Join(nodeErr, storeErr)
 }
 
+// fullestFrozen leaves out the first machine, which runs the primary assigner. A failover would only add half a minute of waiting.
 func (r growthResult) fullestFrozen() (fullest storeSize, _ error) {
-	for _, s := range r.stores {
+	for _, s := range r.stores[1:] {
 		if s.frozen && s.entries > fullest.entries {
 			fullest = s
 		}
@@ -118,13 +125,19 @@ func (g *growth) costs(r growthResult) (c growthCosts) {
 	return c
 }
 
-// brokenPromises returns an error if an answer was wrong, or the pool has stored or copied too much.
+// brokenPromises returns an error if an answer was wrong, lookups have needed a removed machine, or the pool has used too much.
 func (g *growth) brokenPromises() (err error) {
 	if wrong := merge(g.record.samples).Wrong; wrong > 0 {
 		err = fmt.Errorf("%d answers were wrong", wrong)
 	}
 	for _, r := range g.results {
-		c := g.costs(r)
+		c, s := g.costs(r), merge(g.record.of(r.phase))
+		if r.removed.machine == nil && len(r.stores) > maxGrownMachines {
+			err = errors.Join(err, fmt.Errorf("phase %s: got %d machines, want at most %d", r.phase, len(r.stores), maxGrownMachines))
+		}
+		if r.removed.machine != nil && float64(s.Failed) > maxFailedShare*float64(len(s.Lookups)) {
+			err = errors.Join(err, fmt.Errorf("phase %s: %d requests failed during %d lookups", r.phase, s.Failed, len(s.Lookups)))
+		}
 		if ratio := c.storedEntries.ratio(); ratio > maxStoredRatio {
 			err = errors.Join(err, fmt.Errorf("phase %s: the pool stores %.2f times the minimum, want at most %g", r.phase, ratio, maxStoredRatio))
 		}
@@ -152,7 +165,7 @@ func (g *growth) report() string {
 		g.record.Entries, g.record.Ads, replica, float64(g.quotaBytes)/1e6)
 	fmt.Fprintf(&b, "%d lookups were timed, and %d answers had to contain a provider. %d answers were wrong, and %d requests failed.\n",
 		len(all.Lookups), all.Required, all.Wrong, all.Failed)
-	fmt.Fprintf(&b, "CPU: %s.\n\n", rig.Processor())
+	fmt.Fprintf(&b, "CPU: %s. The machines used %v of CPU time.\n\n", rig.Processor(), all.CPU.Round(time.Second))
 
 	b.WriteString("| phase | time | machines | failed requests | stored, million entries | stored, MB | downloaded, MB | ")
 	b.WriteString("copied, million entries | copied, MB |\n" + strings.Repeat("|---", 9) + "|\n")

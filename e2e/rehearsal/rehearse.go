@@ -51,7 +51,7 @@ func rehearse(ctx context.Context, opts options, rec *record, end int) error {
 	if err := rec.save(); err != nil {
 		return err
 	}
-	followed, err := startFollowed(publishers, followedAddr)
+	followed, err := startFollowed(publishers, followedAddr, func() {})
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,9 @@ func (r *rehearsal) resume(ctx context.Context) error {
 		}
 	}
 	r.sampled = time.Now()
-	r.clients.start(ctx, liveAdsPerSecond)
+	r.clients.start(ctx, traffic{
+		bursts: lookupsPerSecond, lookupsPerBurst: 1, ads: liveAdsPerSecond, statuses: statusesPerSecond, timesNewContent: true,
+	})
 	r.clients.startCallingEmpty(ctx)
 	return nil
 }
@@ -231,5 +233,5 @@ func logProgress(s sample) {
 	log.Printf("%s: %.0f entries/s, %.2f cores, %d MiB memory, %d MiB disk; "+
 		"p99 %.1f ms, empty %.1f ms, findable %.0f ms; %d wrong, %d failed %v",
 		s.Phase, float64(s.Ingested)/s.Elapsed.Seconds(), s.cores(), s.Memory>>20, s.Disk>>20,
-		p99(s.Lookups), p99(s.Empty), p99(s.Findable), s.Wrong, s.Failed, codes)
+		p99(s.Lookups), p99(s.Empty), p99(s.Findable), s.Wrong, s.Failed, slices.Compact(slices.Sorted(slices.Values(codes))))
 }

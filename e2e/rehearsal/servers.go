@@ -51,14 +51,15 @@ func startPublishers(w *mix.Workload, port int, longestWalk time.Duration) (*rig
 }
 
 // startFollowed starts the index that the machines follow. Like storetheindex, it has no long poll. The server's Addr has the port
-// that was chosen.
-func startFollowed(publishers *rig.Publishers, addr string) (*http.Server, error) {
+// that was chosen. Each request first calls await.
+func startFollowed(publishers *rig.Publishers, addr string, await func()) (*http.Server, error) {
 	type provider struct {
 		AddrInfo, Publisher peer.AddrInfo
 		LastAdvertisement   cid.Cid
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /providers", func(w http.ResponseWriter, _ *http.Request) {
+		await()
 		var list []provider
 		for _, p := range publishers.All {
 			info := peer.AddrInfo{ID: p.ID, Addrs: []multiaddr.Multiaddr{p.Addr}}

@@ -10,6 +10,7 @@
 package mix
 
 import (
+	"cmp"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -22,6 +23,8 @@ import (
 const (
 	// MinSize is the smallest number of advertisements that Production accepts.
 	MinSize = 100
+	// MinPublishers is the number of publishers of that workload. It includes every kind of fault.
+	MinPublishers = MinSize / 4
 	// FullSize is the smallest workload, in advertisements, in which the popular multihashes have their full number of
 	// records. An advertisement adds at most one record to a multihash, so smaller workloads reduce the number of
 	// records in proportion.
@@ -121,30 +124,43 @@ func Production(seed uint64, size int) (*Workload, error) {
 // FirstSync returns the production mix with a backlog of about the given number of entries, followed by liveAds advertisements. A
 // third of its unhealthy publishers are broken.
 func FirstSync(seed uint64, entries, liveAds int) (*Workload, error) {
+	return ScaledSync(seed, entries, liveAds, Limits{})
+}
+
+// Limits scale down the parts of a workload that would dominate a small backlog. Zero means no limit.
+type Limits struct {
+	Publishers int // at least MinPublishers
+	// BacklogEntries and LiveEntries limit the size of an advertisement in and after the backlog, without the popular multihashes.
+	BacklogEntries, LiveEntries int
+}
+
+// ScaledSync is like FirstSync, within the given limits.
+func ScaledSync(seed uint64, entries, liveAds int, limits Limits) (*Workload, error) {
 	const entriesPerAd = 1750 // slightly below the mean, so that the backlog is not too small
 	backlog := max(entries/entriesPerAd, MinSize, liveAds/2)
-	w := plan(seed, backlog+liveAds, liveAds/2, []Health{Slow, Dead, Broken})
+	w := plan(seed, backlog+liveAds, liveAds/2, []Health{Slow, Dead, Broken}, limits)
 	return w, w.encode()
 }
 
 // planProduction decides everything about the production mix, but encodes no blocks.
 func planProduction(seed uint64, size int) *Workload {
-	return plan(seed, size, min(maxLiveAds, size/5), []Health{Slow, Dead})
+	return plan(seed, size, min(maxLiveAds, size/5), []Health{Slow, Dead}, Limits{})
 }
 
 // plan plans size advertisements, of which each live phase has live. The unhealthy publishers have the given faults in equal shares.
-func plan(seed uint64, size, live int, faults []Health) *Workload {
+func plan(seed uint64, size, live int, faults []Health, limits Limits) *Workload {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	w := &Workload{
 		seed:       seed,
-		Publishers: productionPublishers(min(maxPublishers, size/4), faults),
+		Publishers: productionPublishers(min(maxPublishers, size/4, cmp.Or(limits.Publishers, maxPublishers)), faults),
 		Backlog:    Phase{0, size - 2*live},
 		Live:       [2]Phase{{size - 2*live, size - live}, {size - live, size}},
 	}
 	w.assignPublishers(rnd, size)
 	w.assignChanges(rnd)
-	for _, phase := range []Phase{w.Backlog, w.Live[0], w.Live[1]} {
-		w.assignSizes(rnd, phase)
+	w.assignSizes(rnd, w.Backlog, cmp.Or(limits.BacklogEntries, math.MaxInt))
+	for _, phase := range w.Live {
+		w.assignSizes(rnd, phase, cmp.Or(limits.LiveEntries, math.MaxInt))
 	}
 	w.withholdBlocks()
 	w.assignPopular(rnd)
@@ -256,7 +272,7 @@ func (w *Workload) assignChanges(rnd *rand.Rand) {
 
 // assignSizes gives the content advertisements of a phase their sizes and protocols. It uses evenly spaced quantiles
 // instead of random samples, so that the heavy tail does not make the amount of work depend on the seed.
-func (w *Workload) assignSizes(rnd *rand.Rand, p Phase) {
+func (w *Workload) assignSizes(rnd *rand.Rand, p Phase, maxEntries int) {
 	var content []*Ad
 	for n := p.From; n < p.To; n++ {
 		if w.Ads[n].Kind == Content {
@@ -265,7 +281,7 @@ func (w *Workload) assignSizes(rnd *rand.Rand, p Phase) {
 	}
 	for k, rank := range rnd.Perm(len(content)) {
 		ad := content[k]
-		ad.slots = uint64(adSize((float64(rank)+0.5)/float64(len(content))) - 1)
+		ad.slots = uint64(min(adSize((float64(rank)+0.5)/float64(len(content))), maxEntries) - 1)
 		ad.protocol = gateway
 		if ad.slots > 0 {
 			ad.protocol = []protocol{graphsync, bitswap, gateway}[rank%3]

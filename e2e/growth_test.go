@@ -1,0 +1,27 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// TestPoolOutgrowsItsMachines runs a small version of "make growth", which exits with an error if the pool breaks a promise. It spends most
+// of its time waiting for the pool's timers.
+func TestPoolOutgrowsItsMachines(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	job := filepath.Join(dir, "rehearsal")
+	compile := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", job, "./rehearsal")
+	compile.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := compile.CombinedOutput(); err != nil {
+		t.Fatalf("build the job: %v\n%s", err, out)
+	}
+	cmd := exec.Command(job, "-growth", "-entries", "1e6", "-timeout", "8m", "-binary", signpost, "-dir", filepath.Join(dir, "data"))
+	cmd.Stdout = t.Output()
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Run(); err != nil {
+		t.Errorf("the job has failed: %v", err)
+	}
+}
