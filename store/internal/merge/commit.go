@@ -90,6 +90,9 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 			return err
 		}
 	}
+	if err := p.endLoadedLoans(t); err != nil {
+		return err
+	}
 	stand := rows.Stand{Ad: to.Ad, Pos: to.pos, Height: p.source.Checkpoint.Height}
 	if err := chains.EndRevisitBelow(t, publisher, stand, p.expected.Takes); err != nil {
 		return err
@@ -106,6 +109,21 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	}
 	place := rows.Place{Chain: p.source.Checkpoint.Chain, Height: p.source.Checkpoint.ChainHeight}
 	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, stand.Height, place)
+}
+
+// endLoadedLoans drops the loans whose content the target has loaded to catch up. They would otherwise become gaps between its ranges,
+// so that the pool would still need the lender although the target has the content too.
+func (p *plan) endLoadedLoans(t *state.Tx) error {
+	a := t.Publisher(p.source.Publisher).Assignment
+	if !p.expected.Takes || p.hasContent || len(a.Loans) == 0 {
+		return nil
+	}
+	floor, passed := t.Stand(a.Publisher).Pos, append(slices.Clip(p.passed), *p.checkpoint)
+	a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), func(l rows.Loan) bool {
+		sourceLacks := func(s step) bool { return l.Has(s.pos) && !tookEffect(rows.Verdict(s.Verdict)) }
+		return l.First > floor && l.Last <= p.checkpoint.pos && !slices.ContainsFunc(passed, sourceLacks)
+	})
+	return t.Assign(a)
 }
 
 // closeGap deletes the target's walk that would resume at an ad, if there is one.
