@@ -48,7 +48,7 @@ func (t *tally) shortages() []shortage {
 			return
 		}
 		s := t.shortageOf(p)
-		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0
+		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0 || t.replacedOwner(&s) != nil
 		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil || t.strandedOwner(p) != nil
 		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
@@ -343,9 +343,27 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }
 
+// replacedOwner returns a frozen owner that has content beyond its checkpoint and will get no successor, because the publisher has
+// enough other owners. It returns nil if there is none. Such an owner must be closed, because only a holder's tail can be compared exactly.
+func (t *tally) replacedOwner(s *shortage) *placement {
+	cs := t.placements[s.publisher]
+	i := slices.IndexFunc(cs, func(c placement) bool {
+		return c.Role == admin.RoleOwner && c.on.Frozen && c.Above > 0 && c.on.Reachable && !c.on.refused[s.publisher]
+	})
+	if i < 0 || s.stale || s.missing > 0 || s.owned < s.desired {
+		return nil
+	}
+	return &cs[i]
+}
+
 // closeSurplus appends Close steps, which make surplus owners stop ingesting. It starts with the owner that is furthest
 // behind, among those in the zones with the most owners.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
+	if c := t.replacedOwner(s); c != nil {
+		s.stepped = true
+		t.stop(c)
+		steps = append(steps, Step{Kind: Close, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonFrozen})
+	}
 	if s.surplus <= 0 {
 		return steps
 	}
