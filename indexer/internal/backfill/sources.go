@@ -93,6 +93,7 @@ func (c *Copier) sortSources(all []Source) {
 			cmp.Compare(len(b.Parts), len(a.Parts)),
 			cmp.Compare(a.partsBehind(), b.partsBehind()),
 			cmp.Compare(b.divisibleParts(), a.divisibleParts()),
+			cmp.Compare(a.multihashes(), b.multihashes()),
 			cmp.Compare(a.ID, b.ID),
 		)
 	})
@@ -115,6 +116,15 @@ func (s Source) divisibleParts() (n int) {
 		if p.Divisible {
 			n++
 		}
+	}
+	return n
+}
+
+// multihashes returns how much the source has stored for the publishers of the parts. A source with more may have content twice, and
+// would send it twice.
+func (s Source) multihashes() (n uint64) {
+	for _, p := range s.Parts {
+		n += p.Multihashes
 	}
 	return n
 }
