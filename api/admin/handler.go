@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -171,6 +172,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
 		if f, ok := k.(rangeFiller); ok {
 			mux.HandleFunc(fill.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[fill.Request], f.Fill)}))
+		}
+		if m, ok := k.(measurer); ok {
+			mux.HandleFunc(measure.Path, h.serve(methods{http.MethodPost: measureEndpoint(m)}))
 		}
 	}
 	if cfg.PoolState != nil {

@@ -57,6 +57,9 @@ type Spans interface {
 	// Count returns the number of multihashes in each of the parts, with one scan of the records. It calls pause regularly, and stops
 	// if that returns an error.
 	Count(parts map[peer.ID]ChainPart, pause func() error) (map[peer.ID]uint64, error)
+	// CountFrom scans the records from a cursor, which is initially 0, and adds their multihashes to the counters. If ctx ends first, it
+	// returns the cursor at which to continue, and otherwise 0.
+	CountFrom(ctx context.Context, cursor uint64, counters []Counter) (next uint64, err error)
 	// Cut returns the advertisement that precedes the largest section of a part that ends with the part and has at most limit
 	// multihashes. It returns cid.Undef if there is no such section. It scans the records and the ledger.
 	Cut(publisher peer.ID, part ChainPart, limit uint64, pause func() error) (cid.Cid, error)
@@ -105,4 +108,11 @@ func AdOfKey(key []byte) cid.Cid {
 // KeyOfAd is the inverse of [AdOfKey]. ok is false for all other CIDs.
 func KeyOfAd(ad cid.Cid) (key string, ok bool) {
 	return strings.CutPrefix(ad.KeyString(), keyedAdPrefix)
+}
+
+// Counter receives the number of multihashes in some of a publisher's content.
+type Counter struct {
+	Publisher peer.ID
+	Has       func(first, last uint64) bool // see ChainPart.Has
+	Entries   *int64
 }

@@ -21,41 +21,66 @@ import (
 
 // scanGenerations calls visit for the generations of all records. It calls endPage after each page of records, without a snapshot.
 func (c Store) scanGenerations(visit func(record uint64, publisher peer.ID, gen rows.Generation), endPage func() error) error {
-	for from, more := uint64(0), true; more; {
-		more = false
-		err := c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
-			read := 0
-			return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
-				id, err := rows.ParseIDKey(rows.PrefixRecord, k)
-				if err != nil || rows.IsForward(v) {
-					return err
-				}
-				read++
-				if read > readRows {
-					from, more = id, true
-					return engine.ErrStop
-				}
-				rec, err := rows.DecodeRecord(id, v)
-				if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
-					return err
-				}
-				return records.Generations(r, id, rec, func(gen rows.Generation) error {
-					publisher, err := c.s.Peers.Name(r, gen.Publisher)
-					if err == nil {
-						visit(id, publisher, gen)
-					}
-					return err
-				})
-			})
-		})
+	for from := uint64(0); ; {
+		next, err := c.scanPage(from, visit)
 		if err != nil {
 			return err
 		}
-		if err := endPage(); err != nil {
+		if err := endPage(); err != nil || next == 0 {
 			return err
 		}
+		from = next
 	}
-	return nil
+}
+
+// scanPage calls visit for the generations of one page of records. It returns the first record of the next page, or 0 if there is none.
+func (c Store) scanPage(from uint64, visit func(record uint64, publisher peer.ID, gen rows.Generation)) (next uint64, err error) {
+	err = c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
+		read := 0
+		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
+			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
+			if err != nil || rows.IsForward(v) {
+				return err
+			}
+			read++
+			if read > readRows {
+				next = id
+				return engine.ErrStop
+			}
+			rec, err := rows.DecodeRecord(id, v)
+			if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
+				return err
+			}
+			return records.Generations(r, id, rec, func(gen rows.Generation) error {
+				publisher, err := c.s.Peers.Name(r, gen.Publisher)
+				if err == nil {
+					visit(id, publisher, gen)
+				}
+				return err
+			})
+		})
+	})
+	return next, err
+}
+
+// CountFrom implements storeapi.Spans.
+func (c Store) CountFrom(ctx context.Context, cursor uint64, counters []storeapi.Counter) (next uint64, err error) {
+	byPublisher := make(map[peer.ID][]storeapi.Counter)
+	for _, counter := range counters {
+		byPublisher[counter.Publisher] = append(byPublisher[counter.Publisher], counter)
+	}
+	for {
+		cursor, err = c.scanPage(cursor, func(_ uint64, publisher peer.ID, gen rows.Generation) {
+			for _, counter := range byPublisher[publisher] {
+				if counter.Has(uint64(gen.First), uint64(gen.Last)) {
+					*counter.Entries += int64(gen.Postings)
+				}
+			}
+		})
+		if err != nil || cursor == 0 || ctx.Err() != nil {
+			return cursor, err
+		}
+	}
 }
 
 // Count implements storeapi.Spans.
