@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -15,7 +14,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // maxListed limits the number of items, such as publishers or events, that a response lists.
@@ -230,25 +228,6 @@ func (ctl *Controller) Look(id peer.ID) Explanation {
 	slices.SortFunc(x.Places, func(a, b Place) int { return cmp.Compare(a.Indexer, b.Indexer) })
 	x.Events, _ = ctl.Events.Find(events.Query{Publisher: id, Limit: maxListed})
 	return x
-}
-
-// clean handles the command that makes subsequent plans delete surplus replicas. A dry run only lists those replicas.
-func (ctl *Controller) clean(r *request) (Done, error) {
-	dry := r.boolParam("dry-run", true)
-	if r.err != nil {
-		return Done{}, r.err
-	}
-	steps := plan.Surplus(ctl.Pool.Planner.Peek(time.Now()))
-	if !dry {
-		ctl.Pool.Planner.Clean()
-		return Done{Text: fmt.Sprintf("releasing %s", text.Count(len(steps), "surplus replica"))}, nil
-	}
-	var names []string
-	for _, s := range steps {
-		names = append(names, fmt.Sprintf("%s on %s", s.Publisher, s.Indexer))
-	}
-	summary := fmt.Sprintf("would release %s: %s", text.Count(len(steps), "surplus replica"), text.Some(names, maxListed, ", "))
-	return Done{DryRun: true, Text: strings.TrimSuffix(summary, ": ")}, nil
 }
 
 func (ctl *Controller) getAdvice(*http.Request) (any, error) {

@@ -67,15 +67,26 @@ func surplusSteps(v View, verify bool) []Step {
 	return steps
 }
 
-// surplus appends a Release step for each former owner of publisher p whose content is redundant, starting with the
-// indexer that has the least free space.
+// cleanupOrder sorts indexers by how much the pool gains from their space. Those that still ingest come first, and then the fullest and
+// the largest.
+func cleanupOrder(a, b *entry) int {
+	return cmp.Or(falseFirst(a.Frozen, b.Frozen), cmp.Compare(a.Room, b.Room), cmp.Compare(b.Stored, a.Stored), cmp.Compare(a.ID, b.ID))
+}
+
+// surplus appends a Release step for each former owner of publisher p whose content is redundant, in cleanupOrder.
 func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
+	owners := 0
+	for _, c := range t.placements[p] {
+		if t.owns(c) {
+			owners++
+		}
+	}
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
-		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]
+		// A frozen owner is never closed if the other owners have taken over from other indexers.
+		stopped := c.Role == admin.RoleHolder || c.on.Frozen && owners >= t.desiredReplicas(p)
+		return !stopped || !c.on.Reachable || c.on.refused[p]
 	})
-	slices.SortFunc(holders, func(a, b placement) int {
-		return cmp.Or(cmp.Compare(a.on.Room, b.on.Room), cmp.Compare(a.on.ID, b.on.ID))
-	})
+	slices.SortFunc(holders, func(a, b placement) int { return cleanupOrder(a.on, b.on) })
 	gone := make(map[peer.ID]bool)
 	for _, c := range holders {
 		others := slices.DeleteFunc(t.replicas(p, c.on), func(r holdings.Replica) bool { return gone[r.End.Indexer] })
@@ -83,12 +94,25 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 			t.addBranches(others)
 		}
 		replicated := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(p)).Enough()
-		if replicated && t.compareAcrossZones(c, others, max(t.ownerDomains(p)-1, 1)).Enough() {
+		if replicated && t.staysIndependent(c, gone) && t.compareAcrossZones(c, others, max(t.ownerDomains(p)-1, 1)).Enough() {
 			gone[c.on.ID] = true
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
 		}
 	}
 	return steps
+}
+
+// staysIndependent reports whether c's publisher has enough replicas that share no indexer, without c and the indexers that are gone.
+// Otherwise the next plan would copy the deleted content again.
+func (t *tally) staysIndependent(c placement, gone map[peer.ID]bool) bool {
+	var parts []holdings.Part
+	for _, other := range t.placements[c.Publisher] {
+		if other.on != c.on && !gone[other.on.ID] && other.countsAsReplica() {
+			parts = append(parts, other.part())
+		}
+	}
+	desired := t.desiredReplicas(c.Publisher)
+	return holdings.IndependentCopies(parts, desired) >= desired
 }
 
 // lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer

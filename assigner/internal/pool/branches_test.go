@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
@@ -43,9 +42,8 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 		owner := member("owner", admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "new", Height: 3})
 		p.Planner.Clean()
 		p.Poller.readBranches(t.Context(), has, nil, owner.facts)
-		var d plan.Decision
-		p.Planner.addSurplus(p.Planner.Peek(now), &d)
-		released, replaced := len(d.Steps) > 0, len(p.Lost.missingRoles(p.Registry.snapshots(now), holder.facts, true)) == 0
+		steps := p.Planner.withCleanup(p.Planner.Peek(now), nil)
+		released, replaced := len(steps) > 0, len(p.Lost.missingRoles(p.Registry.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

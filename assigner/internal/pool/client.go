@@ -8,6 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
@@ -58,16 +59,28 @@ type rangeFiller interface {
 	Fill(ctx context.Context, requests []fill.Request) ([]admin.Outcome, error)
 }
 
+// measurer is a Client that can ask its indexer for the size of ranges.
+type measurer interface {
+	Measure(ctx context.Context, request measure.Request) (measure.Response, error)
+}
+
 // The pool finds these optional interfaces with type assertions.
 var (
 	_ branch.Witness = httpClient{}
 	_ rangeFiller    = httpClient{}
+	_ measurer       = httpClient{}
 )
 
 // Fill implements rangeFiller.
 func (c httpClient) Fill(ctx context.Context, requests []fill.Request) (done []admin.Outcome, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: fill.Path, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
+}
+
+// Measure implements measurer.
+func (c httpClient) Measure(ctx context.Context, request measure.Request) (response measure.Response, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: measure.Path, Body: request, Limit: 1 << 20}, &response)
+	return response, err
 }
 
 // Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/assigner/internal/events"
@@ -12,14 +11,15 @@ import (
 )
 
 // Planner connects the pure functions of package plan to the pool. It builds their input from the members (view.go), passes the
-// steps to the Executor, and keeps the last plan. It also tracks the progress of drains (leaving.go), and detects when no new plan is
-// needed (settled.go).
+// steps to the Executor, and keeps the last plan. It also tracks the progress of drains (leaving.go) and cleanups (cleanup.go), and
+// detects when no new plan is needed (settled.go).
 type Planner struct {
 	cfg      *Config
 	registry *Registry
 	executor *Executor
 	// cleaning is true while plans should delete surplus replicas. Clean sets it.
-	cleaning atomic.Bool
+	cleaning    atomic.Bool
+	relocations relocations
 
 	// Registry.mu guards the fields below.
 	moves  *rate.Limiter // limits rebalancing moves
@@ -29,14 +29,17 @@ type Planner struct {
 
 func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
-	return &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves}
+	p := &Planner{cfg: cfg, registry: registry, executor: executor, moves: moves}
+	p.relocations.surveys = make(chan chan<- Duplicates, 1)
+	return p
 }
 
 // Plan computes a plan and dispatches its steps.
 func (p *Planner) Plan(now time.Time) {
 	v := p.plannerInput(now)
 	d := plan.Decide(v)
-	p.addSurplus(v, &d)
+	p.advanceCleanup(v, d.Steps, now)
+	d.Steps = p.withCleanup(v, d.Steps)
 	p.Dispatch(d, now)
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
@@ -79,29 +82,4 @@ func (p *Planner) Outcome() plan.Decision {
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()
 	return p.last
-}
-
-// Clean makes subsequent plans delete surplus replicas until none remain.
-func (p *Planner) Clean() {
-	p.cleaning.Store(true)
-	p.registry.requestPlan()
-}
-
-// addSurplus adds steps that delete surplus replicas to the plan d, if Clean was called.
-func (p *Planner) addSurplus(v plan.View, d *plan.Decision) {
-	if !p.cleaning.Load() {
-		return
-	}
-	busy := make(map[peer.ID]bool, len(d.Steps))
-	for _, s := range d.Steps {
-		busy[s.Publisher] = true
-	}
-	for _, s := range plan.VerifiedSurplus(v) {
-		if !busy[s.Publisher] {
-			d.Steps = append(d.Steps, s)
-		}
-	}
-	if len(d.Steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
-		p.cleaning.Store(false)
-	}
 }

@@ -74,12 +74,8 @@ func (p *Planner) recheckReleases(indexer peer.ID) DeletionCheck {
 				ix.Reachable = false
 			}
 		}
-		steps := plan.Plan(v)
-		if p.cleaning.Load() {
-			steps = append(steps, plan.VerifiedSurplus(v)...)
-		}
 		planned := make(map[peer.ID]bool)
-		for _, s := range steps {
+		for _, s := range p.withCleanup(v, plan.Plan(v)) {
 			if s.Kind == plan.Release && s.Indexer == indexer {
 				planned[s.Publisher] = true
 			}

@@ -24,6 +24,7 @@ func (p *Pool) Run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { p.MapWriter.run(ctx) })
 	wg.Go(func() { p.Marks.run(ctx) })
+	wg.Go(func() { p.Planner.runSurveys(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
 	defer markReady()

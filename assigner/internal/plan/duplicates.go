@@ -1,0 +1,175 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/measure"
+)
+
+// This file finds the indexers that have duplicates of a publisher's content besides content that a replica needs, so that Surplus cannot
+// release them. relocate.go frees them. There are three kinds of duplicates:
+//
+//   - A range that no replica needs.
+//   - Content outside all ranges, such as a tail that the next owner has stored again, or the rest of an unfinished copy.
+//   - Content that a store has twice within one range, after a merge.
+//
+// Reports show only the first kind, and no sizes. The indexers therefore count their entries. An indexer's duplicates are its entries minus
+// the size of its needed ranges, and the size of a range is the lowest count of any indexer that has it.
+
+// maxCopiedPerFreed is the number of entries that a cleanup may copy to free one. The duplicates that remain are therefore at most an
+// eighth of the needed content.
+const maxCopiedPerFreed = 8
+
+// Counts has, for each indexer, the number of entries in the parts that it stores completely.
+type Counts map[peer.ID]map[measure.Part]int64
+
+// Survey describes which content the pool needs on each indexer.
+type Survey struct {
+	// Parts lists what each indexer should count.
+	Parts map[peer.ID][]measure.Part
+
+	shares []share
+}
+
+// share is one indexer's content of one publisher. That of an owner ends at its checkpoint.
+type share struct {
+	on  *entry
+	all measure.Part
+	// needed has the ranges that the pool would need after the steps of Surplus. moved has those that it needs even before, and essential
+	// is the role with only those. A relocation precedes these steps, so that it does not copy what a surplus replica has.
+	needed, moved []measure.Part
+	essential     Held
+}
+
+// NewSurvey examines the publishers that have all their owners and replicas, and no step in progress.
+func NewSurvey(v View) Survey {
+	t, withSurplus := newTally(v), newTally(v)
+	surplus := make(map[peer.ID][]peer.ID)
+	for _, s := range Surplus(v) {
+		surplus[s.Publisher] = append(surplus[s.Publisher], s.Indexer)
+		t.placements[s.Publisher] = slices.DeleteFunc(t.placements[s.Publisher], func(c placement) bool { return c.on.ID == s.Indexer })
+	}
+	s := Survey{Parts: make(map[peer.ID][]measure.Part)}
+	for _, p := range slices.Sorted(maps.Keys(t.placements)) {
+		if t.busy[p] || isFilling(t.placements[p]) || !t.mayRelocate(p) {
+			continue
+		}
+		t.dropUnneededRanges(p, nil)
+		withSurplus.dropUnneededRanges(p, surplus[p])
+		var ranges []measure.Part
+		for _, c := range t.placements[p] {
+			if c.OffChain || c.Role == admin.RoleOwner && c.Mark == "" {
+				continue // its content has no range to compare
+			}
+			own := shareOf(c)
+			for _, same := range withSurplus.placements[p] {
+				if same.on.ID == c.on.ID {
+					own.moved, own.essential = shareOf(same).needed, same.Held
+				}
+			}
+			s.shares = append(s.shares, own)
+			s.Parts[c.on.ID] = append(s.Parts[c.on.ID], own.all)
+			for _, r := range slices.Concat(own.needed, own.moved) {
+				if !slices.Contains(ranges, r) {
+					ranges = append(ranges, r)
+				}
+			}
+		}
+		for _, c := range t.placements[p] {
+			s.Parts[c.on.ID] = append(s.Parts[c.on.ID], ranges...)
+		}
+	}
+	return s
+}
+
+// dropUnneededRanges removes closed ranges from the placements of publisher p, as long as it keeps its replicas and their zones. It does
+// not change the exempt indexers.
+func (t *tally) dropUnneededRanges(p peer.ID, exempt []peer.ID) {
+	cs := t.placements[p]
+	slices.SortFunc(cs, func(a, b placement) int { return cleanupOrder(a.on, b.on) })
+	domains := append(t.otherDomains(cs[0]), cs[0].on.domain)
+	suffices := func() bool {
+		return !t.lacksReplicas(p, t.desiredReplicas(p)) && (!t.usesZones(p) || t.survivesLoss(p, domains, t.ownerDomains(p)-1))
+	}
+	for i := range cs {
+		if slices.Contains(exempt, cs[i].on.ID) {
+			continue
+		}
+		for _, ranges := range []*[]admin.Range{&cs[i].spans, &cs[i].Ranges} {
+			for n, r := range slices.Backward(*ranges) {
+				before := *ranges
+				*ranges = slices.Concat(before[:n], before[n+1:])
+				if r.To == "" || !suffices() {
+					*ranges = before
+				}
+			}
+		}
+	}
+}
+
+func shareOf(c placement) share {
+	s := share{on: c.on, all: measure.Part{Publisher: c.Publisher, All: true}}
+	if c.Role == admin.RoleOwner {
+		s.all.To = c.Mark
+	}
+	for _, r := range slices.Concat(c.Ranges, c.spans) {
+		part := measure.Part{Publisher: c.Publisher, From: r.From, To: cmp.Or(r.To, c.Mark)}
+		switch last := len(s.needed) - 1; {
+		case part.From == part.To:
+		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r):
+			s.needed[last].To = part.To // a context that spans both ranges would otherwise count twice
+		default:
+			s.needed = append(s.needed, part)
+		}
+	}
+	return s
+}
+
+// Relocations returns the relocations that free enough duplicates, at most one for each indexer, in the order in which they should run.
+func (s Survey) Relocations(counts Counts) (all []Relocation) {
+	byIndexer := make(map[*entry]Relocation)
+	for _, own := range s.shares {
+		needed, known := counts.size(own.needed)
+		duplicates := counts[own.on.ID][own.all] - needed
+		if !known || duplicates*maxCopiedPerFreed <= needed {
+			continue
+		}
+		r := byIndexer[own.on]
+		r.Indexer = own.on.ID
+		r.Publishers = append(r.Publishers, own.all.Publisher)
+		moved, known := counts.size(own.moved)
+		if !known {
+			moved = needed
+		}
+		r.essential = append(r.essential, own.essential)
+		r.Needed += moved
+		r.Duplicates += duplicates + needed - moved
+		byIndexer[own.on] = r
+	}
+	for _, e := range slices.SortedFunc(maps.Keys(byIndexer), cleanupOrder) {
+		all = append(all, byIndexer[e])
+	}
+	return all
+}
+
+// size returns the number of entries in some ranges. It reports false if no indexer has counted one of them.
+func (c Counts) size(ranges []measure.Part) (entries int64, known bool) {
+	for _, r := range ranges {
+		var all []int64
+		for _, counted := range c {
+			if n, ok := counted[r]; ok {
+				all = append(all, n)
+			}
+		}
+		if len(all) == 0 {
+			return 0, false
+		}
+		entries += slices.Min(all)
+	}
+	return entries, true
+}

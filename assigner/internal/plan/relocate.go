@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// reasonDuplicates replaces ReasonDrain in the steps of a Relocation.
+const reasonDuplicates Reason = "the indexer has duplicates of its content"
+
+// keptRoomDivisor gives the share of an indexer's capacity that a copy is expected to leave for new advertisements.
+const keptRoomDivisor = 8
+
+// Relocation frees the duplicates on an indexer by draining only some of its publishers. Other indexers copy the ranges that the replicas
+// need, and the indexer then releases each publisher as a whole. A store therefore never has to decide which of its entries belong to a
+// range, and the deletion requires the same evidence as that of any drain.
+type Relocation struct {
+	Indexer    peer.ID
+	Publishers []peer.ID
+	// Needed is the number of entries that are copied, and Duplicates the number by which the pool shrinks.
+	Needed, Duplicates int64
+
+	essential []Held // the indexer's roles with only the ranges that are copied
+}
+
+// SurplusAfter predicts the result of Surplus once the relocations are done.
+func SurplusAfter(v View, relocations []Relocation) []Step {
+	v.Indexers = slices.Clone(v.Indexers)
+	for _, r := range relocations {
+		relocated := setOf(r.Publishers)
+		for i, ix := range v.Indexers {
+			if ix.ID == r.Indexer {
+				others := slices.DeleteFunc(slices.Clone(ix.Held), func(h Held) bool { return relocated[h.Publisher] })
+				v.Indexers[i].Held = append(others, r.essential...)
+			}
+		}
+	}
+	return Surplus(v)
+}
+
+// RelocationPlan is the result of Relocation.Plan.
+type RelocationPlan struct {
+	// Publishers lists those that have yet to leave the indexer. Steps replaces all other steps for them.
+	Publishers []peer.ID
+	Steps      []Step
+	Copying    bool // a copy is in progress
+	Stuck      bool // the relocation cannot finish, usually for lack of room
+}
+
+// Plan returns the next steps of the relocation. It leaves a publisher to the regular plan once one of its indexers is lost or drained.
+func (r Relocation) Plan(v View) RelocationPlan {
+	var result RelocationPlan
+	t := newTally(v)
+	for _, p := range r.Publishers {
+		cs := t.placements[p]
+		remains := slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == r.Indexer })
+		if remains && !slices.ContainsFunc(cs, func(c placement) bool { return !c.countsAsReplica() }) {
+			result.Publishers = append(result.Publishers, p)
+			result.Copying = result.Copying || isFilling(cs)
+		}
+	}
+	relocated := setOf(result.Publishers)
+	v.Moves, v.Wanted = 0, result.Publishers
+	v.Busy, v.Indexers = slices.Clone(v.Busy), slices.Clone(v.Indexers)
+	for p := range t.placements {
+		if !relocated[p] {
+			v.Busy = append(v.Busy, p)
+		}
+	}
+	for i := range v.Indexers {
+		if v.Indexers[i].ID == r.Indexer {
+			v.Indexers[i].Draining = true
+		}
+	}
+	d := Decide(v)
+	result.Stuck = d.Stuck[r.Indexer] > 0
+	for _, s := range d.Steps {
+		if s.Why == ReasonDrain {
+			s.Why = reasonDuplicates
+		}
+		result.Steps = append(result.Steps, s)
+	}
+	return result
+}
+
+// Fits reports whether the relocation is expected to finish. One that ends early would leave more duplicates than before.
+func (r Relocation) Fits(v View) bool {
+	t := newTally(v)
+	i := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == r.Indexer })
+	if i < 0 || r.Plan(v).Stuck {
+		return false
+	}
+	source := t.indexers[i]
+	source.Draining = true
+	bytes := float64(source.Stored) * float64(r.Needed) / float64(max(int64(source.multihashes), r.Needed+r.Duplicates))
+	usable := make(map[*entry]bool) // the indexers that are outside the other replicas of some publisher
+	for _, p := range r.Publishers {
+		var others []*lineage
+		if t.lacksReplicas(p, t.desiredReplicas(p)) {
+			others = slices.DeleteFunc(t.lineages(t.placements[p]), func(l *lineage) bool { return l.hole != nil })
+		}
+		for _, e := range t.indexers {
+			usable[e] = usable[e] || !slices.ContainsFunc(others, func(l *lineage) bool { return l.has(e) })
+		}
+	}
+	for _, e := range t.indexers {
+		switch {
+		case !usable[e] || !e.acceptsPublishers():
+		case e.Room < 0:
+			return true
+		default:
+			bytes -= float64(max(e.Room-(e.Room+e.Stored)/keptRoomDivisor, 0))
+		}
+	}
+	return bytes <= 0
+}
+
+// mayRelocate reports whether publisher p needs no repair, and the counts of all its indexers are available and comparable.
+func (t *tally) mayRelocate(p peer.ID) bool {
+	cs := t.placements[p]
+	unsettled := func(c placement) bool { return !c.on.Reachable || c.on.Damaged || !c.countsAsReplica() }
+	return t.fillsRanges(p) && !isHidden(cs) && !slices.ContainsFunc(cs, unsettled) && !t.lacksReplicas(p, t.desiredReplicas(p))
+}

@@ -1,0 +1,71 @@
+package pool
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/measure"
+)
+
+// Duplicates is the result of Planner.FindDuplicates.
+type Duplicates struct {
+	Relocations []plan.Relocation
+	// Err names the members that have not counted their entries. Their duplicates are missing from Relocations.
+	Err error
+}
+
+// FindDuplicates asks the members to count their entries, which can take minutes in a large store. It changes nothing.
+func (p *Planner) FindDuplicates(ctx context.Context) Duplicates {
+	now := time.Now()
+	survey := plan.NewSurvey(p.Peek(now))
+	members := slices.DeleteFunc(p.registry.Members(now), func(m Seen) bool { return len(survey.Parts[m.ID()]) == 0 })
+	answers, errs := fetch.All(members, max(len(members), 1), func(m Seen) (map[measure.Part]int64, error) {
+		return countEntries(ctx, m.Client, survey.Parts[m.ID()])
+	})
+	counts := make(plan.Counts)
+	for i, m := range members {
+		counts[m.ID()] = answers[i]
+		if errs[i] != nil {
+			errs[i] = fmt.Errorf("indexer %s: %w", m.Host(), WithCause(errs[i]))
+		}
+	}
+	return Duplicates{Relocations: survey.Relocations(counts), Err: errors.Join(errs...)}
+}
+
+// countEntries returns the number of entries in each of the parts that an indexer stores completely.
+func countEntries(ctx context.Context, ix Client, parts []measure.Part) (map[measure.Part]int64, error) {
+	m, ok := ix.(measurer)
+	if !ok {
+		return nil, errors.ErrUnsupported
+	}
+	counts := make(map[measure.Part]int64, len(parts))
+	for _, part := range parts {
+		counts[part] = 0
+	}
+	for batch := range slices.Chunk(parts, measure.MaxParts) {
+		request := measure.Request{Parts: batch}
+		for more := true; more; more = request.Cursor != 0 {
+			response, err := m.Measure(ctx, request)
+			if err != nil {
+				return nil, err
+			}
+			if len(response.Entries) != len(batch) || response.Next != 0 && response.Next <= request.Cursor {
+				return nil, errors.New("its counts do not match the request")
+			}
+			for i, part := range batch {
+				if _, stored := counts[part]; stored && response.Entries[i] >= 0 {
+					counts[part] += response.Entries[i]
+				} else {
+					delete(counts, part)
+				}
+			}
+			request.Cursor = response.Next
+		}
+	}
+	return counts, nil
+}
