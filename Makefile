@@ -22,8 +22,9 @@ FLAGS   ?=
 # The systems that side-by-side measures. Without reference, it does not build storetheindex and indexstar.
 SYSTEMS ?= serve,serve3,reference,floor
 # The commit that rollback goes back to: a release with the previous store format.
-OLDER   ?= 50c7eec
+OLDER   ?= ccc7b2d7
 # The commit that upgrade starts from. The default does not repair replicas, so they still differ at the upgrade.
+# With ccc7b2d7, it also tests pools that have outgrown their machines.
 FROM    ?= b0803ca
 # The commit that operations upgrades from: the first release with signpost serve.
 FIRST_SERVE ?= 3c4fbf1b
@@ -271,6 +272,8 @@ rollback: ## test rolling a pool back to the commit OLDER, as doc/reference/vers
 upgrade: ## test upgrading pools of the commit FROM whose replicas differ, and their repair
 	$(call build-older,$(FROM))
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgradeRepairsReplicas$$'
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older SIGNPOST_OLDER_COMMIT=$$(git rev-parse '$(FROM)^{commit}') \
+	  $(GO) test -C e2e -count 1 -timeout 30m -parallel 5 -run '^TestUpgradeRecoversOutgrownPools$$'
 
 operations: ## test a year of operations on pools of signpost serve behind HAProxy; needs root and make tools
 	$(call build-older,$(FIRST_SERVE))
@@ -291,6 +294,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	@$(MAKE) histories
 	@$(MAKE) rollback
 	@$(MAKE) upgrade
+	@$(MAKE) upgrade FROM=ccc7b2d7
 	@$(MAKE) operations
 	@$(MAKE) debian
 	@$(MAKE) kubernetes

@@ -5,6 +5,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -149,14 +151,40 @@ func TestRollbackToAnOlderStoreFormat(t *testing.T) {
 	}
 }
 
+// olderCopies reports whether the older indexers can copy content from other indexers, which those with store format 8 cannot.
+func (r *rollback) olderCopies() bool {
+	format, err := os.ReadFile(filepath.Join(r.indexers[len(r.indexers)-1].dir, "store", "FORMAT"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return !slices.Contains(strings.Fields(string(format)), "8")
+}
+
+// TestRollbackKeepsTheContentOfADeadPublisher checks that the older indexers copy what they cannot fetch.
+func TestRollbackKeepsTheContentOfADeadPublisher(t *testing.T) {
+	t.Parallel()
+	r := startRollback(t, 1)
+	r.ledgers[0].leave()
+	for n := range 2 {
+		r.addOlder(fmt.Sprint("older-", n))
+		if !r.olderCopies() {
+			t.Skip("the older binary can get content only from publishers")
+		}
+		r.retireFirst()
+	}
+}
+
 // TestRollbackWaitsForAStalledPublisher checks that a newer indexer cannot be removed while one of its publishers is stalled,
-// because the older binary can get content only from publishers.
+// if the older binary can get content only from publishers.
 func TestRollbackWaitsForAStalledPublisher(t *testing.T) {
 	t.Parallel()
 	r := startRollback(t, 1)
 	stalled := r.ledgers[0]
 	reached := stalled.gate.close(stalled.ads[1].cid.String())
 	r.addOlder("older-0")
+	if r.olderCopies() {
+		t.Skip("the older binary copies the content from the newer indexers")
+	}
 	r.addOlder("older-1")
 	newer := r.indexers[:2]
 	for _, ix := range newer {

@@ -63,8 +63,12 @@ type auditedLoad struct {
 	wrong           map[string]int // the number of times that each wrong answer was given
 }
 
+func newAuditedLoad(t *testing.T, p *pool) *auditedLoad {
+	return &auditedLoad{t: t, pool: p, reported: make(map[cid.Cid]time.Time), began: time.Now(), wrong: make(map[string]int)}
+}
+
 func startAuditedLoad(t *testing.T, p *pool) *auditedLoad {
-	l := &auditedLoad{t: t, pool: p, reported: make(map[cid.Cid]time.Time), began: time.Now(), wrong: make(map[string]int)}
+	l := newAuditedLoad(t, p)
 	var publishers []*ledger
 	for n := range healthyPublishers {
 		publishers = append(publishers, newLedger(t, fmt.Sprint("healthy ", n)))

@@ -1,0 +1,255 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	// olderCommitEnv is the environment variable that holds the commit of the binary in olderEnv.
+	olderCommitEnv = "SIGNPOST_OLDER_COMMIT"
+	// lastWithoutRanges is the last release that hands off and copies only whole chains.
+	lastWithoutRanges = "ccc7b2d7"
+)
+
+// TestUpgradeRecoversOutgrownPools lets an older release fill a pool with duplicates.
+// After the upgrade, the operator does only what health and pool clean say. All content must then be findable and replicated, almost no
+// duplicates may remain, and the freed space must be usable. No lookup may get a wrong answer.
+func TestUpgradeRecoversOutgrownPools(t *testing.T) {
+	t.Parallel()
+	older := os.Getenv(olderEnv)
+	if older == "" || !strings.HasPrefix(os.Getenv(olderCommitEnv), lastWithoutRanges) {
+		t.Skip("it needs a particular older binary in " + olderEnv + "; run make upgrade FROM=" + lastWithoutRanges)
+	}
+	for _, state := range []struct {
+		name     string
+		replicas int
+		create   func(*outgrownPool)
+	}{
+		{"first-sync", 1, outgrowFirstSync},
+		{"gap", 2, outgrowChainWithGap},
+		{"lost-entries", 2, handOffLostEntries},
+		{"lost-machine", 2, loseFrozenMachine},
+		{"skip", 2, skipWithEqualReplicas},
+	} {
+		t.Run(state.name, func(t *testing.T) {
+			t.Parallel()
+			p := startOutgrownPool(t, older, state.replicas)
+			state.create(p)
+			load, stopLookups := p.startLookups()
+			endPhase := func(name string) {
+				load.lookUpDead()
+				load.endPhase(name)
+				p.reportFound(load)
+				t.Log(p.describe())
+			}
+			endPhase("before the upgrade")
+			p.upgradeAll(load)
+			endPhase("during the upgrade")
+			p.followHealth()
+			endPhase("during the recovery")
+			p.clean()
+			endPhase("during the cleanup")
+			p.checkReplicas()
+			load.endPhase("at the end")
+			stopLookups()
+			p.checkIngest()
+		})
+	}
+}
+
+// outgrowFirstSync fills two machines with the same newest advertisements of a chain that fits on neither.
+func outgrowFirstSync(p *outgrownPool) {
+	const ads = 100
+	p.delay.Store(int64(100 * time.Millisecond))
+	p.publishAds(ads, machineEntries*5/2/ads)
+	p.announce()
+	p.awaitFrozen(p.machines...)
+	p.awaitFrozen(p.add(1)...)
+	p.delay.Store(0)
+	if p.checkFound() == nil {
+		p.t.Fatal("the older release finds all content, so this test proves nothing")
+	}
+}
+
+// outgrowChainWithGap fills two pairs of machines with the same content, because the chain has no checkpoint.
+func outgrowChainWithGap(p *outgrownPool) {
+	p.publishAds(8, machineEntries/10)
+	p.lose(0, p.chain.ads[0].cid)
+	p.publishUntilFrozen(p.machines...)
+	p.publishUntilFrozen(p.add(2)...)
+}
+
+// publishUntilFrozen publishes a tenth of a machine's capacity every second, until the machines are frozen.
+func (p *outgrownPool) publishUntilFrozen(machines ...*smallMachine) {
+	p.awaitStored(machineEntries/2, machines...)
+	for tick := time.Tick(time.Second); slices.ContainsFunc(machines, func(m *smallMachine) bool { return !m.isFrozen() }); <-tick {
+		if len(p.chain.ads) > 100 {
+			p.t.Fatal("the machines do not freeze:", p.describe())
+		}
+		p.publishAds(1, machineEntries/10)
+		p.announce()
+	}
+}
+
+// handOffLostEntries makes three pairs of machines store what follows an advertisement whose entries are lost.
+func handOffLostEntries(p *outgrownPool) {
+	const entries = 100
+	p.publishAds(6, entries)
+	p.lose(2, p.chain.entries(p.chain.ads[2].mhs, 1000)[0])
+	p.awaitStored(5*entries, p.machines...)
+	for n := range 2 {
+		p.freeze(p.machines[2*n:]...)
+		p.publishAds(2, entries)
+		p.awaitStored((5+2*n)*entries, p.add(2)...)
+	}
+}
+
+// loseFrozenMachine spreads each replica over three machines, and destroys one. An owner then copies the whole chain until it freezes.
+func loseFrozenMachine(p *outgrownPool) {
+	const entries = machineEntries * 8 / 10
+	owners := p.machines
+	for range 2 {
+		p.publishAds(4, entries/4)
+		p.awaitStored(entries, owners...)
+		p.freeze(owners...)
+		owners = p.add(2)
+	}
+	p.publishAds(1, 100)
+	p.awaitStored(100, owners...)
+	eventually(p.t, "the pool is redundant", p.checkSurvival)
+	p.destroy(1)
+	p.awaitAnyFrozen(owners)
+}
+
+// skipWithEqualReplicas skips a gap at one replica. The other then copies the content that it already has, and freezes.
+func skipWithEqualReplicas(p *outgrownPool) {
+	const entries = machineEntries / 9
+	p.publishAds(8, entries)
+	p.lose(0, p.chain.ads[0].cid)
+	p.awaitStored(7*entries, p.machines...)
+	first := p.machines[0]
+	eventually(p.t, "one replica skips the gap", func() error {
+		r := first.run(p.t, "ad", "skip", "--publisher", p.chain.id.String(), p.chain.ads[0].cid.String(), "--admin", first.Pool)
+		if r.code != 0 {
+			return fmt.Errorf("exit code %d: %s", r.code, r.stderr)
+		}
+		return nil
+	})
+	p.awaitAnyFrozen(p.machines)
+}
+
+// upgradeAll restarts one machine after the other with the current binary.
+func (p *outgrownPool) upgradeAll(load *auditedLoad) {
+	p.older = ""
+	for _, m := range p.machines {
+		m.member.HTTP.CloseIdleConnections()
+		m.stop()
+		load.lookUpDead()
+		m.prepare = nil
+		m.launch()
+		m.ready()
+		p.await(m.name+" is healthy", func() error { return checkHealthy(m.HTTP) })
+	}
+}
+
+// followHealth adds the machines that health asks for, until all content is findable and replicated.
+func (p *outgrownPool) followHealth() {
+	// An operator does not react to a request that ends within seconds, for example while a new machine is still joining.
+	const reactionTime = 15 * time.Second
+	satisfied := time.Now()
+	p.await("the pool recovers", func() error {
+		report, err := p.health()
+		needed := report.Needed.Count()
+		if needed == 0 {
+			satisfied = time.Now()
+			return errors.Join(err, p.checkSurvival(), p.checkFound())
+		}
+		if time.Since(satisfied) > reactionTime && p.started+needed <= maxMachines {
+			p.add(needed)
+			satisfied = time.Now()
+		}
+		return fmt.Errorf("health asks for %d machines", needed)
+	})
+}
+
+// clean runs pool clean, and does what its output says.
+func (p *outgrownPool) clean() {
+	for range 3 {
+		output := p.runOK("pool", "clean")
+		p.t.Log(output)
+		p.await("the cleanup ends", func() error {
+			state := p.runOK("pool", "clean", "--dry-run")
+			if !strings.Contains(state, "release 0 surplus") || strings.Contains(state, "in progress") {
+				return errors.New(state)
+			}
+			return nil
+		})
+		unfreezes := strings.Contains(output, "pool unfreeze")
+		if unfreezes {
+			followAdvice(p.t, output, "store compact")
+			followAdvice(p.t, output, "pool unfreeze")
+		}
+		if !strings.Contains(output, "repeat the command") {
+			break
+		}
+		if !unfreezes {
+			p.add(1)
+		}
+		p.await("the pool has room for the cleanup", func() error {
+			if state := p.runOK("pool", "clean", "--dry-run"); !strings.Contains(state, "would free") {
+				return errors.New(state)
+			}
+			return nil
+		})
+	}
+	p.await("the duplicates are deleted", p.checkStored)
+	for _, m := range p.machines {
+		if live, all := m.entries(); m.isFrozen() && (live == 0 || all > 2*live) {
+			p.t.Errorf("%s is still frozen, with %d entries and %d deleted ones", m.name, live, all-live)
+		}
+	}
+}
+
+// checkStored compares the entries in all stores with those of all replicas.
+func (p *outgrownPool) checkStored() error {
+	stored, needed := 0, 0
+	for _, m := range p.machines {
+		live, _ := m.entries()
+		stored += live
+	}
+	for _, ad := range p.chain.ads {
+		if !ad.gone {
+			needed += len(ad.mhs) * p.replicas
+		}
+	}
+	if stored < needed || float64(stored) > maxStoredRatio*float64(needed) {
+		return fmt.Errorf("the stores have %d entries, want 1 to %g times %d", stored, maxStoredRatio, needed)
+	}
+	return nil
+}
+
+// checkReplicas looks up all entries in the pool, and counts the machines that have each advertisement's content.
+func (p *outgrownPool) checkReplicas() {
+	p.await("the pool is redundant", p.checkSurvival)
+	p.await("all entries are found", func() error { return p.chain.want.checkBatches(p.machines[0].HTTP) })
+	for _, ad := range p.chain.ads {
+		lacking := slices.DeleteFunc(slices.Clone(p.machines), func(m *smallMachine) bool { return m.stores(ad) })
+		if got := len(p.machines) - len(lacking); !ad.gone && got < p.replicas {
+			p.t.Errorf("%s has %d replicas, want %d", ad.name, got, p.replicas)
+		}
+	}
+}
+
+// checkIngest publishes an addition, and the removal of the oldest content.
+func (p *outgrownPool) checkIngest() {
+	p.publishAds(1, 100)
+	p.chain.withdrawOldest()
+	p.announce()
+	p.await("the pool applies new advertisements", p.checkFound)
+}

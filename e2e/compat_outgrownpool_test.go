@@ -1,0 +1,286 @@
+package e2e
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+)
+
+const (
+	// A machine of an outgrownPool freezes at about machineEntries entries.
+	machineQuota   = "2MiB"
+	machineEntries = 50_000
+	// maxMachines ends a test in which health keeps asking for machines.
+	maxMachines = 10
+	// maxStoredRatio limits the entries of all stores, relative to those of all replicas.
+	maxStoredRatio = 1.15
+)
+
+// outgrownPool is a pool of signpost serve with small machines and one publisher.
+type outgrownPool struct {
+	t        *testing.T
+	dir      string
+	replicas int
+	older    string // the binary of new machines; empty after the upgrade
+	machines []*smallMachine
+	started  int
+
+	chain  *ledger
+	source *withholder
+	delay  atomic.Int64 // of the publisher's responses, as a time.Duration
+}
+
+type smallMachine struct {
+	*served
+	member *membership.Client
+	api    *admin.Client
+}
+
+// startOutgrownPool starts one machine for each replica, with the older binary.
+func startOutgrownPool(t *testing.T, older string, replicas int) *outgrownPool {
+	p := &outgrownPool{t: t, dir: workDir(t), replicas: replicas, older: older, chain: newLedger(t, t.Name())}
+	p.source = &withholder{Source: p.chain.mem}
+	handler := ipnisync.NewHandler(p.source)
+	p.chain.addr = p.chain.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(time.Duration(p.delay.Load()))
+		handler.ServeHTTP(w, r)
+	}))
+	p.add(replicas)
+	p.machines[0].awaitActive(t, replicas)
+	return p
+}
+
+// add starts n empty machines, and returns them.
+func (p *outgrownPool) add(n int) (added []*smallMachine) {
+	for range n {
+		p.started++
+		name := fmt.Sprint("m", p.started)
+		m := &smallMachine{served: &served{dir: filepath.Join(p.dir, name)}}
+		args := serveArgs(p.t, m.dir, "--allow-private", "--cache-for", "0", "--away-for", "0", "--disk-quota", machineQuota,
+			"--store-memory", "64MiB", "--ingest-memory", "32MiB", "--freeze-at", "95", "--grace", "30s",
+			"--replication", fmt.Sprint(p.replicas))
+		if len(p.machines) > 0 {
+			args = append(args, p.machines[0].joinFlags()...)
+		}
+		m.process = &process{t: p.t, name: name, args: args, stderr: m.dir + ".log"}
+		if p.older != "" {
+			m.prepare = func(cmd *exec.Cmd) { cmd.Path = p.older }
+		}
+		m.readyLine = m.start().ready()
+		m.connect()
+		p.machines, added = append(p.machines, m), append(added, m)
+	}
+	return added
+}
+
+func (m *smallMachine) connect() {
+	var err error
+	if m.member, err = membership.NewClient(m.dir); err != nil {
+		m.t.Fatal(err)
+	}
+	if m.api, err = admin.NewClient(m.member.Local.URL(membership.Admin), m.member.HTTP, ""); err != nil {
+		m.t.Fatal(err)
+	}
+	m.t.Cleanup(func() {
+		m.member.HTTP.CloseIdleConnections()
+		if m.running() {
+			m.kill() // an orderly shutdown would wait for the other replicas
+		}
+	})
+}
+
+func (m *smallMachine) isFrozen() bool {
+	node, err := m.api.Node(m.t.Context())
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return node.Frozen
+}
+
+// entries returns the number of entries that use space in the machine's store, without and with the deleted ones.
+func (m *smallMachine) entries() (live, all int) {
+	store, err := m.api.Store(m.t.Context())
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	return int(store.Postings), int(store.Postings + store.Garbage)
+}
+
+// stores reports whether the machine's own indexer finds the first entries of an advertisement.
+func (m *smallMachine) stores(ad ledgerAd) bool {
+	c, err := find.NewClient(m.member.Local.URL(membership.Find), m.member.HTTP)
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	sample := ad.mhs[:min(len(ad.mhs), find.MaxBatch)]
+	batch, err := c.FindBatch(m.t.Context(), sample)
+	return err == nil && len(batch.Results) == len(sample)
+}
+
+// runOK runs a command that changes the pool, and returns its report.
+func (p *outgrownPool) runOK(args ...string) string {
+	p.t.Helper()
+	return commandOK(p.t, append(args, "--data", p.machines[0].dir)...).stderr
+}
+
+func (p *outgrownPool) publishAds(ads, entries int) {
+	for range ads {
+		p.chain.publish(entries)
+	}
+}
+
+func (p *outgrownPool) announce() { p.chain.announce(p.machines[0].HTTP) }
+
+// lose makes the publisher lose a block that the content of its n-th advertisement depends on.
+func (p *outgrownPool) lose(n int, block cid.Cid) {
+	p.source.withhold(block)
+	p.chain.ads[n].gone = true
+	p.chain.want.with("", p.chain.ads[n].mhs)
+}
+
+func (p *outgrownPool) freeze(machines ...*smallMachine) {
+	for _, m := range machines {
+		commandOK(p.t, "freeze", "--data", m.dir)
+	}
+}
+
+// destroy kills the n-th machine, and removes it from the pool.
+func (p *outgrownPool) destroy(n int) {
+	m := p.machines[n]
+	m.kill()
+	p.machines = slices.Concat(p.machines[:n], p.machines[n+1:])
+	p.machines[0].awaitOutput(p.t, "pool list", "lost")
+	p.runOK("pool", "remove", m.ID)
+}
+
+// await waits until a check passes. A failure describes the pool.
+func (p *outgrownPool) await(what string, check func() error) {
+	p.t.Helper()
+	passed := false
+	defer func() {
+		if !passed {
+			p.t.Log(p.describe(), p.machines[0].run(p.t, "health").stdout, p.machines[0].run(p.t, "pool", "plan").stdout)
+		}
+	}()
+	within(p.t, 2*patience, what, check)
+	passed = true
+}
+
+func (p *outgrownPool) awaitFrozen(machines ...*smallMachine) {
+	for _, m := range machines {
+		p.awaitAnyFrozen([]*smallMachine{m})
+	}
+}
+
+func (p *outgrownPool) awaitAnyFrozen(machines []*smallMachine) {
+	p.await("a machine freezes", func() error {
+		if !slices.ContainsFunc(machines, (*smallMachine).isFrozen) {
+			return fmt.Errorf("%s is active", machines[0].name)
+		}
+		return nil
+	})
+}
+
+// awaitStored announces the chain, and waits until each of the machines has at least the given number of entries.
+func (p *outgrownPool) awaitStored(want int, machines ...*smallMachine) {
+	p.announce()
+	for _, m := range machines {
+		p.await(m.name+" stores the content", func() error {
+			if got, _ := m.entries(); got < want {
+				return fmt.Errorf("got %d entries, want %d", got, want)
+			}
+			return nil
+		})
+	}
+}
+
+// startLookups starts checked lookups at the first machine.
+func (p *outgrownPool) startLookups() (l *auditedLoad, stop func()) {
+	l = newAuditedLoad(p.t, &pool{frontend: p.machines[0].HTTP})
+	for _, ad := range p.chain.ads {
+		l.dead = l.record(l.dead, p.chain, ad)
+	}
+	return l, callEvery(p.t, auditEvery, func(context.Context) { l.lookUp(l.pick()) })
+}
+
+// reportFound makes a 404 a wrong answer for each advertisement whose content is completely findable now.
+func (p *outgrownPool) reportFound(l *auditedLoad) {
+	for _, ad := range p.chain.ads {
+		if !ad.gone && p.checkAd(ad) == nil {
+			l.mu.Lock()
+			l.reported[ad.cid] = time.Now()
+			l.mu.Unlock()
+		}
+	}
+}
+
+// checkAd looks up a sample of an advertisement's entries.
+func (p *outgrownPool) checkAd(ad ledgerAd) error {
+	sample := make(index)
+	for mhs := range slices.Chunk(ad.mhs, 100) {
+		last := string(mhs[len(mhs)-1])
+		sample[last] = p.chain.want[last]
+	}
+	return sample.checkBatches(p.machines[0].HTTP)
+}
+
+func (p *outgrownPool) checkFound() error {
+	for _, ad := range p.chain.ads {
+		if err := p.checkAd(ad); err != nil {
+			return fmt.Errorf("%s: %w", ad.name, err)
+		}
+	}
+	return nil
+}
+
+func (p *outgrownPool) health() (health.Report, error) {
+	m := p.machines[0].member
+	return health.Ask(p.t.Context(), m.HTTP, m.Local.URL(membership.Operator), "")
+}
+
+func (p *outgrownPool) checkSurvival() error {
+	report, err := p.health()
+	if err == nil && p.replicas > 1 && !strings.HasPrefix(report.Survival, "the pool would survive") {
+		err = errors.New(report.Survival)
+	}
+	return err
+}
+
+// describe lists what each machine stores. It names advertisements by their heights.
+func (p *outgrownPool) describe() string {
+	var b strings.Builder
+	for _, m := range p.machines {
+		if !m.running() {
+			continue
+		}
+		live, all := m.entries()
+		node, _ := m.api.Node(p.t.Context())
+		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.name, live, all-live, node.Usage, node.Frozen)
+		roles, _ := m.api.Roles(p.t.Context(), "")
+		for _, r := range roles.Publishers {
+			fmt.Fprintf(&b, "; %s of %v, spans %v, borrowed %v, height %d, top %d, above %d, pending %d",
+				r.Role, r.Ranges, r.Spans, r.Borrowed, r.Height, r.Top, r.Above, r.Pending)
+		}
+	}
+	var heights []string
+	for n, ad := range p.chain.ads {
+		heights = append(heights, ad.cid.String(), fmt.Sprint(n+1))
+	}
+	return strings.NewReplacer(heights...).Replace(b.String()) + "\n"
+}
