@@ -1,0 +1,81 @@
+package admin
+
+import (
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// PoolMap records which indexers had which publishers when the assigner last polled them. The assigner stores it on the
+// indexers. After a restart, the assigner uses the map to distinguish a new publisher from a publisher whose indexer is
+// down.
+//
+// Deprecated: this is an implementation detail of Signpost.
+type PoolMap struct {
+	Version  uint64 // increases monotonically
+	Time     time.Time
+	Assigner peer.ID `json:",omitempty"`
+	Members  []MappedMember
+	// Added lists the members that operators have added outside the pool file, each in the syntax of a pool file line.
+	Added []string `json:",omitempty"`
+	// Replicas is the number of replicas that the pool keeps of each publisher by default.
+	Replicas int `json:",omitzero"`
+	// Summary replaces Members in the map of a large pool. It lists the members without their publishers.
+	Summary []MemberSummary `json:",omitempty"`
+	// Packed is the full PoolMap, including Members, as gzipped JSON. In a large pool, a few indexers store both Packed
+	// and Summary, and the others store only Summary.
+	Packed []byte `json:",omitempty"`
+}
+
+// MappedMember is one indexer of a PoolMap.
+//
+// Deprecated: this is an implementation detail of Signpost.
+type MappedMember struct {
+	ID         peer.ID
+	Admin      string // base URL of its admin API
+	Find       string `json:",omitempty"` // base URL of its find API
+	Plain      bool   `json:",omitzero"`  // the indexer has no roles API
+	Frozen     bool   `json:",omitzero"`
+	Draining   bool   `json:",omitzero"` // an operator has requested a drain
+	Publishers []MappedPublisher
+	// HeldUntil is the time, by the assigner's clock, until which the indexer is guaranteed to stay frozen. See
+	// Node.Hold.
+	HeldUntil time.Time `json:",omitzero"`
+	// AwayUntil is the time, by the assigner's clock, at which a restarting indexer expects to be back. See NodeStatus.AwaySeconds.
+	AwayUntil time.Time `json:",omitzero"`
+	// Replicas is the same as in Coverage. Older releases omit it.
+	Replicas int `json:",omitzero"`
+	// Zone is the same as in NodeStatus.
+	Zone string `json:",omitempty"`
+}
+
+// MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.
+//
+// Deprecated: this is an implementation detail of Signpost.
+type MemberSummary struct {
+	ID    peer.ID `json:",omitempty"`
+	Find  string  `json:",omitempty"`
+	Plain bool    `json:",omitzero"`
+}
+
+// MappedPublisher records an indexer's role and ranges for one publisher.
+//
+// Deprecated: this is an implementation detail of Signpost.
+type MappedPublisher struct {
+	Publisher peer.ID
+	Role      Role
+	Continued peer.ID `json:",omitempty"`
+	Ranges    []Range
+	Height    uint64    `json:",omitzero"` // as in PublisherRole, at the time the map was made
+	LeansOn   []peer.ID `json:",omitempty"`
+	// The remaining fields are the same as in PublisherRole.
+	Top           uint64   `json:",omitzero"`
+	Unsure        bool     `json:",omitzero"`
+	Mark          string   `json:",omitempty"`
+	Addr          string   `json:",omitempty"`
+	OffChain      bool     `json:",omitzero"`
+	OffChainParts []string `json:",omitempty"`
+	Spans         []Range  `json:",omitempty"`
+	Filled        bool     `json:",omitzero"`
+	Borrowed      []Range  `json:",omitempty"`
+}
