@@ -21,8 +21,8 @@ func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
 		room := int64(min(max(v.bytesUntilLimit(r.limit), 0), 1<<56))
 		if v.quota {
 			needed, reserved := quota.Usage()
-			room = quota.DataWithin(needed+room) - quota.DataWithin(needed)
-			s.Used = needed - reserved
+			s.Used = needed - reserved // it includes the log, which needs a reserve too once it has been flushed
+			room = max(quota.DataWithin(needed+room)-s.Used, 0)
 		}
 		if s.Room < 0 || room < s.Room {
 			s.Room = room
