@@ -37,6 +37,11 @@ type Spans interface {
 	SkipAhead(publisher peer.ID, to ReadPoint, at time.Time) error
 	// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
 	RequestFill(publisher peer.ID, request FillRequest) error
+	// Landmarks returns the advertisements whose order a request needs if the store has not read its range. The first is the checkpoint.
+	// Some may be undefined.
+	Landmarks(publisher peer.ID) ([]cid.Cid, error)
+	// OrderOf compares an advertisement with the landmarks of another store.
+	OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (Order, error)
 	// FillOf returns the publisher's unfinished request, without its Height.
 	FillOf(publisher peer.ID) (request FillRequest, ok bool)
 	// FillWalked records that the walk with the given Revisit.Number has queued all requested advertisements. The oldest one has the
@@ -44,7 +49,7 @@ type Spans interface {
 	FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error
 	// CancelFill ends the backfill or the fill that ends at lastAd, if it is still requested.
 	CancelFill(publisher peer.ID, lastAd cid.Cid) error
-	// DropUnfinished deletes what an abandoned copy has loaded. It scans all records.
+	// DropUnfinished deletes what an abandoned copy has loaded, and frees its space. It scans all records, and rewrites the index.
 	DropUnfinished(ctx context.Context, copies []UnfinishedCopy) error
 	// Borrows reports whether the store leaves the content of the advertisement at a position to a previous owner.
 	Borrows(publisher peer.ID, pos uint64) bool
@@ -83,7 +88,13 @@ type FillRequest struct {
 	Height uint64
 	// KeepsRoom is true if the copy must leave room for new advertisements.
 	KeepsRoom bool
+	// Order lets the store accept a range beyond its checkpoint that it has not read. It may be nil. If it is not, no walk of the chain
+	// may be running.
+	Order *Order
 }
+
+// Order lists the landmarks that are known to be older or newer than an advertisement; see [Spans.Landmarks].
+type Order struct{ Older, Newer []cid.Cid }
 
 // UnfinishedCopy identifies the content that a copy has loaded.
 type UnfinishedCopy struct {

@@ -12,7 +12,8 @@ import (
 // events separate them:
 //
 //   - A reset of the progress gives the ads new positions, and leaves their content at or below Progress.Epoch.
-//   - A merge loads content at the checkpoint to which it moves the mark. The heights of the positions in between are unknown.
+//   - A merge loads content at the checkpoint to which it moves the mark. Assignment.Merges records that. For the merges of older
+//     releases, the only sign is that the heights of the positions in between are unknown.
 //   - A backfill by copy loads content at the end of the range that it adds. Ads that the store had read keep their positions.
 
 // contentBounds selects generations by their positions.
@@ -31,7 +32,11 @@ func (b contentBounds) has(oldest, newest uint64) bool {
 // contentInRanges returns bounds that include the content of the ledger entries in the interval [first, last] of Assignment.Ranges.
 func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (contentBounds, error) {
 	known := t.Publisher(pub)
-	b := contentBounds{first: first, last: last, epoch: known.Progress.Epoch}
+	merged := known.Assignment.MergedUpTo(last)
+	b := contentBounds{first: first, last: max(last, merged), epoch: known.Progress.Epoch}
+	if isInPlace(known) {
+		return b, nil
+	}
 	for _, r := range known.Assignment.Ranges {
 		if !r.To.Defined() {
 			continue
@@ -57,5 +62,14 @@ func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (conte
 			break
 		}
 	}
+	b.last = max(b.last, merged)
 	return b, nil
+}
+
+// isInPlace reports whether only resets and the recorded merges have separated content from its ledger entries.
+func isInPlace(p *state.Publisher) bool { return p.Assignment.InPlace && p.Runs.LeftTo() == 0 }
+
+// mayShareInRanges reports whether the ledger entries at a position of Assignment.Ranges can come from a copy or a merge.
+func mayShareInRanges(p *state.Publisher, pos rows.Position) bool {
+	return p.Assignment.MergedUpTo(pos) != 0 || !isInPlace(p) && p.Runs.At(pos).Height == 0
 }

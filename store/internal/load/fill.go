@@ -78,6 +78,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 			return filledSpan(t, publisher, p, rows.AdRef{Ad: since, Pos: rows.Position(at)})
 		}
 		a = a.Filled(p.From)
+		a.InPlace = false
 		w.Fill, w.Top = false, rows.AdRef{}
 		w.Number++
 		if !a.Whole() {
@@ -123,7 +124,12 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 		}
 		if known && before.Pos < top.Pos {
 			span.First = max(span.First, before.Pos+1)
+		} else if span.First, err = firstAboveGaps(t, pub, span); err != nil {
+			return err
 		}
+	}
+	if err := borrowIfUnread(t, pub, span); err != nil {
+		return err
 	}
 	w.Fill, w.Top = false, rows.AdRef{}
 	w.Number++
@@ -136,6 +142,37 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 		return err
 	}
 	return chains.NoteRevisit(t, pub, rows.Revisit{Follow: true, Since: since, Until: rows.AdRef{Ad: p.Mark}})
+}
+
+// borrowIfUnread keeps an owner from storing a copied span again when it can finally read those ads. The owner borrows the range
+// from itself.
+func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
+	a := t.Publisher(pub).Assignment
+	_, hasRead, err := chains.LedgerEntry(t, pub, span.To)
+	if err != nil || hasRead || a.Role != rows.RoleOwner || span.Last <= t.Progress(pub).Mark.Pos {
+		return err
+	}
+	// A walk would not recognize the ad at which a source has shortened a range.
+	_, startsAtCut := storeapi.KeyOfAd(span.From)
+	_, endsAtCut := storeapi.KeyOfAd(span.To)
+	overlaps := slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.To == span.To || l.From == span.From })
+	if startsAtCut || endsAtCut || overlaps || len(a.Loans) >= storeapi.MaxBorrowed {
+		return nil
+	}
+	a.Loans = append(slices.Clip(a.Loans), rows.Loan{Range: span.Range})
+	return t.Assign(a)
+}
+
+// firstAboveGaps returns the value of Span.First for a span whose start the store has not read. The ads that precede an unread section
+// may be older than that start.
+func firstAboveGaps(t *state.Tx, pub peer.ID, span rows.Span) (rows.Position, error) {
+	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
+	for _, scan := range scans {
+		if scan.Pos <= span.Last {
+			return min(scan.Pos+1, span.Last), err
+		}
+	}
+	return span.First, err
 }
 
 // unplacedTail is the distance from Progress.Epoch at which a backfill continues if its newest ad has no known position.

@@ -183,7 +183,7 @@ func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedC
 			found[publisher] = append(found[publisher], record)
 		}
 	}
-	return c.scanGenerations(visit, func() error {
+	err := c.scanGenerations(visit, func() error {
 		for publisher, ids := range found {
 			for batch := range slices.Chunk(ids, addRecords) {
 				err := c.s.Change("delete an unfinished copy of", publisher, func(t *state.Tx) error {
@@ -197,6 +197,11 @@ func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedC
 		clear(found)
 		return ctx.Err()
 	})
+	if err != nil || len(copies) == 0 {
+		return err
+	}
+	// A full store needs the space, however small its share.
+	return c.s.UntilFailure(ctx, "free the space of a copy", func(ctx context.Context) error { return records.Reclaim(ctx, c.s) })
 }
 
 // dropLoaded deletes the content of an unfinished copy from some records. It deletes nothing if the store may have other content at the
@@ -211,7 +216,6 @@ func dropLoaded(t *state.Tx, u storeapi.UnfinishedCopy, ids []uint64, loaded fun
 	if err != nil || known && entry.Verdict == rows.Applied {
 		return err
 	}
-	t.After(t.State.Reclaims.Soon)
 	for _, id := range ids {
 		if err := records.DropLoaded(t, id, pub, loaded); err != nil {
 			return err

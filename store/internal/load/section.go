@@ -87,7 +87,7 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		return section{}, false, err
 	}
 	for _, s := range a.Spans {
-		if t.State.KeySecret.SameAd(s.To, ad) || known && s.Has(entry.Pos) {
+		if t.State.KeySecret.SameAd(s.To, ad) || known && s.Includes(entry) {
 			return section{Span: s}, true, nil
 		}
 	}
@@ -134,7 +134,7 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 	known := t.Publisher(pub)
 	// mayBeShared reports whether the ledger entries at a position can belong to a copy, whose ads are in an unknown order.
 	mayBeShared := func(pos rows.Position) bool {
-		return s.Copied && pos == s.Slot || s.inRanges && known.Runs.At(pos).Height == 0
+		return s.Copied && pos == s.Slot || s.inRanges && mayShareInRanges(known, pos)
 	}
 	first, last := s.First, s.Last // the selected ledger entries
 	end, placed, err := chains.LedgerEntry(t, pub, top)
@@ -153,7 +153,7 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		}
 		precedes := entry.Pos < last || entry.Pos == last && mayBeShared(last) && !t.State.KeySecret.SameAd(stop, top)
 		switch {
-		case isKnown && !s.unplaced && s.Has(entry.Pos) && precedes && (!stopped || entry.Pos >= first):
+		case isKnown && !s.unplaced && s.Includes(entry) && precedes && (!stopped || entry.Pos >= first):
 			p.From, first, stopped = stop, entry.Pos+1, true
 			if mayBeShared(entry.Pos) {
 				first = entry.Pos
@@ -236,7 +236,8 @@ func contentEnd(t *state.Tx, a rows.Assignment) (rows.Position, error) {
 func (c Store) Claims(publisher peer.ID, keys [][]byte) (claims bool, err error) {
 	a := c.s.Known(publisher).Assignment
 	wasFull := a.Role == rows.RoleHolder && c.s.Frozen.Load()
-	if len(a.Spans)+len(a.Loans) == 0 && len(a.Run()) == len(a.Ranges) && !wasFull {
+	tookOver := a.Role == rows.RoleOwner && !a.Whole()
+	if len(a.Spans)+len(a.Loans) == 0 && len(a.Run()) == len(a.Ranges) && !wasFull && !tookOver {
 		return false, nil
 	}
 	if err := c.s.Enter(); err != nil {

@@ -331,3 +331,15 @@ func checkIncludes(t *testing.T, found []int, want ...int) {
 		t.Errorf("got the content of ads %v, want at least %v", found, want)
 	}
 }
+
+// TestRangeWithoutHeightsIsCopiedExactly uses an owner that has taken over at an ad whose height is unknown, as after a skipped gap.
+func TestRangeWithoutHeightsIsCopiedExactly(t *testing.T) {
+	c, source := newTestChain(10), openMember(t, vfs.NewMem())
+	takeover := roles.Takeover{Publisher: "pub", From: "before", Time: storetest.Time, Mark: rows.AdRef{Ad: c[2].Ad, Pos: 1 << 32}}
+	storetest.Must(t, roles.On(source).TakeOver([]roles.Takeover{takeover})...)
+	c.walk(t, source, 2, 10)
+	c.apply(t, source, 3, 4, 5, 6, 7, 8, 9, 10)
+	holder := newHolder(t, source)
+	fill(t, source, holder, c[7].Ad, c[4].Ad)
+	checkList(t, "content", c.found(t, holder), 5, 6, 7)
+}

@@ -45,12 +45,7 @@ func (m *merge) commit(p *plan) error {
 	if len(p.moved) > 0 {
 		return m.makeRoom(p)
 	}
-	gaps := make(map[string]rows.Position) // the target's gaps, by ledger key
-	for _, row := range p.layout.tail {
-		if row.gap {
-			gaps[string(m.s.KeySecret.LedgerKey(row.Ad)[1:])] = row.Pos
-		}
-	}
+	gaps := m.gapsByKey(p)
 	if p.checkpoint != nil {
 		if err := m.update(p, func(t *state.Tx) error { return p.catchUp(t, gaps) }); err != nil {
 			return err
@@ -75,6 +70,11 @@ func (m *merge) commit(p *plan) error {
 // claim their content after a crash.
 func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	publisher, to := p.source.Publisher, p.checkpoint
+	if p.expected.Takes && !p.hasContent {
+		if err := t.Assign(t.Publisher(publisher).Assignment.WithMerge(rows.Merge{After: p.floor, Last: to.pos})); err != nil {
+			return err
+		}
+	}
 	for _, s := range append(slices.Clip(p.passed), *to) {
 		if err := closeGap(t, publisher, gaps, s); err != nil {
 			return err
@@ -165,7 +165,7 @@ func (m *merge) recordPassed(p *plan) error {
 func (p *plan) recordPassed(t *state.Tx, s step) error {
 	verdict := rows.Verdict(s.Verdict)
 	switch {
-	case s.known && s.pos <= p.floor:
+	case s.pos <= p.floor && (s.known || p.hasContent):
 		return nil
 	case p.finishes(s):
 	case tookEffect(s.own) && tookEffect(verdict) && p.expected.Takes && !p.hasContent: // only its position changes
@@ -179,8 +179,8 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 			t.ChangePublisher(p.source.Publisher).LeftOut++
 		}
 	}
-	// The ad's content is at the checkpoint, so its entry goes where that of a copied ad would.
-	if !s.Ad.Defined() {
+	// If the content is at the checkpoint, the ad's entry goes where that of a copied ad would.
+	if !s.Ad.Defined() && !p.hasContent {
 		s.pos = max(s.pos, p.checkpoint.pos-1)
 	}
 	return p.setOutcome(t, s, verdict)

@@ -247,6 +247,7 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 		return nil
 	})
 	slices.SortFunc(d.Tail, func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
+	d.Tail = withoutUnreadCopies(d.Tail, c.s.Known(d.Publisher))
 	for i := 0; i < len(d.Tail) && err == nil; i++ {
 		err = c.addOutcome(r, &d.Tail[i])
 	}
@@ -254,6 +255,17 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 		return err
 	}
 	return c.addOutcome(r, &d.Checkpoint.ChainAd)
+}
+
+// withoutUnreadCopies omits the gaps that only mark the end of a copied range. No ad follows them, so a target could not place them.
+func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []storeapi.ChainAd) {
+	for i, ad := range tail {
+		isFollowed := i+1 < len(tail) && !tail[i+1].Gap
+		if !ad.Gap || isFollowed || !p.CopyEndsAt(rows.Position(ad.Pos)) {
+			kept = append(kept, ad)
+		}
+	}
+	return kept
 }
 
 func (c Store) addOutcome(r engine.Reader, ad *storeapi.ChainAd) error {

@@ -125,6 +125,9 @@ func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.P
 	if !newer[0].gap {
 		return shared[newer[0].Pos]
 	}
+	if afterGap && newer[0].endsCopy && (len(newer) == 1 || newer[1].gap) {
+		return false // the piece can be on either side of the copied range
+	}
 	next := slices.IndexFunc(newer, func(row tailRow) bool { return !row.gap })
 	return !afterGap || next < 0 || shared[newer[next].Pos]
 }

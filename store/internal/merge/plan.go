@@ -2,8 +2,6 @@ package merge
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -24,21 +22,6 @@ const (
 	// that are queued for reprocessing in a target that accepts no content.
 	maxRejected = 1 << 16
 )
-
-var (
-	errChanged       = errors.New("the replica has changed during the merge")
-	errRemovedHere   = errors.New(removedHere)
-	errSourceChanged = errors.New("the other replica has lost content during the merge")
-)
-
-// merge implements storeapi.Merge.
-type merge struct {
-	Store
-	mayPublish func(publisher, provider peer.ID) bool
-	pause      func() error
-	plans      []*plan
-	active     map[peer.ID]*plan // those that have work to do, and have not been abandoned
-}
 
 // plan is the merge of one chain.
 type plan struct {
@@ -73,30 +56,6 @@ type plan struct {
 	// target has off-chain content.
 	continued []uint64
 	providers map[peer.ID]bool // those in the source's registry
-}
-
-// Begin implements storeapi.Merger.
-func (c Store) Begin(
-	ctx context.Context, described []storeapi.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
-) (storeapi.Merge, error) {
-	sharing, err := c.sharingAds()
-	if err != nil {
-		return nil, err
-	}
-	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
-	for _, chain := range described {
-		p := &plan{source: chain, result: storeapi.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
-		m.plans = append(m.plans, p)
-		if sharing[chain.Publisher] {
-			p.result.Obstacle = sharedAds
-			continue
-		}
-		p.result.Err = m.makePlan(p)
-		if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
-			m.active[chain.Publisher] = p
-		}
-	}
-	return m, m.findUnconfirmed(ctx)
 }
 
 func (m *merge) makePlan(p *plan) error {
@@ -173,6 +132,7 @@ func (m *merge) readOwnState(p *plan) error {
 		}
 		p.layout.mark = max(stored.Mark.Pos, stored.Epoch, 1)
 		err = scanTail(r, publisher, stored.Mark.Pos, func(row tailRow) error {
+			row.endsCopy = row.gap && before.CopyEndsAt(row.Pos)
 			p.layout.tail = append(p.layout.tail, row)
 			return nil
 		})
@@ -290,7 +250,10 @@ func (m *merge) planCatchUp(p *plan) error {
 		return nil
 	}
 	p.checkpoint, p.passed = &checkpoint[0], passed[:len(passed)-1]
-	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height)
+	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height) && m.placeAtGaps(p)
+	for i, s := range passed {
+		passed[i].borrowed = p.hasContent && p.hasBorrowed(s)
+	}
 	p.providers = make(map[peer.ID]bool)
 	epoch := p.before.Progress.Epoch
 	if slices.ContainsFunc(p.before.Runs.LeftNames(), func(name rows.ChainID) bool { return !p.sourceHas(name) }) {
@@ -315,7 +278,7 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	}
 	compared := make(map[string]bool)
 	for _, s := range passed {
-		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) {
+		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) && !p.hasBorrowed(s) {
 			return false
 		}
 		if s.Pos > p.source.Floor {
@@ -324,6 +287,32 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	}
 	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge.
 	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
+}
+
+// placeAtGaps gives the passed ads at which the target's walks are stuck the positions of those walks. It reports whether all passed ads
+// then have a position. Content can stay in place only if the ledger stays in the same order, because a copy may start at any ad.
+func (m *merge) placeAtGaps(p *plan) (complete bool) {
+	gaps := m.gapsByKey(p)
+	for i, s := range p.passed {
+		p.passed[i].pos = cmp.Or(s.pos, gaps[string(s.Key)])
+	}
+	return !slices.ContainsFunc(p.passed, func(s step) bool { return s.pos == 0 && s.Pos > p.source.Floor })
+}
+
+// gapsByKey returns the positions of the target's gaps, by the ledger key of the ad at which each walk resumes.
+func (m *merge) gapsByKey(p *plan) map[string]rows.Position {
+	gaps := make(map[string]rows.Position)
+	for _, row := range p.layout.tail {
+		if row.gap {
+			gaps[string(m.s.KeySecret.LedgerKey(row.Ad)[1:])] = row.Pos
+		}
+	}
+	return gaps
+}
+
+// hasBorrowed reports whether the target has processed an ad, and has left its content to a previous owner.
+func (p *plan) hasBorrowed(s step) bool {
+	return s.own == rows.MarkedDone && p.before.Assignment.Borrows(s.pos)
 }
 
 // offChainPosition returns the position at which storeapi.Bulk.FillOffChain loads off-chain content.
@@ -433,107 +422,4 @@ func (p *plan) finishes(s step) bool {
 func (p *plan) changes(s step) bool {
 	// A target that accepts no content still needs the removals and updates.
 	return !s.known || p.finishes(s) || s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
-}
-
-// findUnconfirmed sets plan.unconfirmed, with one scan of the ledger.
-func (m *merge) findUnconfirmed(ctx context.Context) error {
-	if len(m.catchingUp()) == 0 {
-		return nil
-	}
-	err := m.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
-		p := m.active[publisher]
-		if p == nil || p.checkpoint == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
-			return
-		}
-		if _, confirmed := slices.BinarySearch(p.source.Applied, keyPrefix(key)); confirmed {
-			return
-		}
-		p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos))
-		for _, span := range p.before.Assignment.Spans {
-			if span.Copied && span.Has(entry.Pos) {
-				p.unconfirmed = append(p.unconfirmed, uint64(span.Last))
-			}
-		}
-		if p.before.Runs.At(entry.Pos).Height == 0 {
-			// The ad may have been copied, and its content is then at the next position.
-			p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos)+1)
-		}
-	}, m.pause)
-	for _, p := range m.catchingUp() {
-		slices.Sort(p.unconfirmed)
-	}
-	return err
-}
-
-// catchingUp returns the active plans that have a checkpoint.
-func (m *merge) catchingUp() (plans []*plan) {
-	for _, p := range m.active {
-		if p.checkpoint != nil {
-			plans = append(plans, p)
-		}
-	}
-	return plans
-}
-
-// Selections implements storeapi.Merge.
-func (m *merge) Selections() (all []storeapi.Selection) {
-	for publisher, p := range m.active {
-		s := storeapi.Selection{Publisher: publisher, Ads: p.wanted}
-		switch {
-		case p.checkpoint != nil:
-			s.All, s.Since = true, p.source.Floor
-			if p.expected.Takes && !p.hasContent {
-				s.Until = p.checkpoint.Pos
-			}
-		case p.source.Mark.Defined():
-			s.Since = p.source.Tail[0].Pos
-		}
-		all = append(all, s)
-	}
-	return all
-}
-
-// Results implements storeapi.Merge.
-func (m *merge) Results() (all []storeapi.MergeResult) {
-	for _, p := range m.plans {
-		all = append(all, p.result)
-	}
-	return all
-}
-
-// update runs one transaction of an active plan. If the chain has changed since the previous one, it abandons the plan, and
-// returns nil.
-func (m *merge) update(p *plan, change func(*state.Tx) error) error {
-	publisher := p.source.Publisher
-	if m.active[publisher] == nil {
-		return nil
-	}
-	var after storeapi.ChainSummary
-	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
-		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
-		if err != nil || now != p.expected || now.Takes != t.Takes(publisher) {
-			return cmp.Or(err, errChanged)
-		}
-		if err := change(t); err != nil {
-			return err
-		}
-		after, _, err = m.summarize(t.Batch, publisher, t.Publisher(publisher))
-		return err
-	})
-	if errors.Is(err, errRemovedHere) {
-		m.abandon(p, nil)
-		p.result.Obstacle = removedHere
-		return nil
-	}
-	if errors.Is(err, errChanged) {
-		m.abandon(p, errChanged)
-		return nil
-	}
-	p.expected = after
-	return err
-}
-
-func (m *merge) abandon(p *plan, err error) {
-	p.result.Err = err
-	delete(m.active, p.source.Publisher)
 }

@@ -97,6 +97,7 @@ func (c Store) sharingAds() (map[peer.ID]bool, error) {
 type tailRow struct {
 	rows.AdRef
 	done, gap bool
+	endsCopy  bool // see state.Publisher.CopyEndsAt; set only in a plan
 }
 
 // scanTail calls visit for each row above a publisher's mark, in no order.

@@ -107,9 +107,10 @@ func (c *Change) countPostings(w Written) error {
 
 // dropAttempt removes the postings that an earlier, uncommitted attempt at this ad left behind. Postings can be removed
 // only as a whole generation (group with one record ID), so it does nothing if another ad is in the same generation.
+// Nor does it remove the content of a copied range that ends at this ad.
 func (c *Change) dropAttempt() error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, c.Ad.Pos)
-	if err != nil || !ok || gen.Last != c.Ad.Pos {
+	if err != nil || !ok || gen.Last != c.Ad.Pos || c.Publisher(c.Ad.Publisher).CopyEndsAt(c.Ad.Pos) {
 		return err
 	}
 	return endGeneration(c.Tx, c.ID, &c.Rec, gen)

@@ -321,6 +321,8 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	})
 	p.PublisherAddrs, p.LastError, p.LastErrorTime = known.Info.Addrs, known.Info.LastError, known.Info.LastErrorTime
 	switch {
+	case a.Role == rows.RoleHolder && a.Continued == "" && len(a.Ranges) == 0:
+		p.FrozenAtTime = a.Time // it has only spans, and the ads before Stop may be on no indexer
 	case a.Role == rows.RoleHolder: // FrozenAt is undefined if it was closed before its first checkpoint
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
 	case frozen:

@@ -34,7 +34,7 @@ const (
 	// 1/reclaimShare times for each complete turnover of its content.
 	reclaimShare = 0.2
 	// minReclaim is the minimum number of removed postings that justifies a reclaim pass. That many postings occupy
-	// about 2.5 MB.
+	// about 2.5 MB. Under a small quota, a twentieth of the quota is enough.
 	minReclaim = 1 << 18
 	// cleanupBatchRows is the maximum number of rows that one transaction cleans up.
 	cleanupBatchRows = 4096
@@ -47,14 +47,15 @@ func ReclaimRemoved(ctx context.Context, s *state.State) error {
 		return err
 	}
 	t := s.CurrentCounts()
-	if t.Garbage < cmp.Or(s.Config.MinReclaim, minReclaim) || float64(t.Garbage) < reclaimShare*float64(t.Garbage+t.Postings) {
+	least := min(cmp.Or(s.Config.MinReclaim, minReclaim), uint64(s.Quota.StepBytes()))
+	if t.Garbage < least || float64(t.Garbage) < reclaimShare*float64(t.Garbage+t.Postings) {
 		return nil
 	}
-	return reclaim(ctx, s)
+	return Reclaim(ctx, s)
 }
 
-// reclaim runs one pass, which drops the postings of all records removed before the call.
-func reclaim(ctx context.Context, s *state.State) error {
+// Reclaim runs one pass, which drops the postings of all records removed before the call.
+func Reclaim(ctx context.Context, s *state.State) error {
 	return s.SerializeReclaim(func() error { return reclaimPass(ctx, s) })
 }
 
@@ -196,7 +197,7 @@ func compact(ctx context.Context, s *state.State) error {
 	if err := sweepRemoved(ctx, s); err != nil {
 		return err
 	}
-	if err := reclaim(ctx, s); err != nil {
+	if err := Reclaim(ctx, s); err != nil {
 		return err
 	}
 	if err := s.TruncateLog(ctx, true); err != nil {

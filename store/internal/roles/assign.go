@@ -51,7 +51,7 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	a := t.Publisher(pub).Assignment
 	switch {
 	case a.Role == 0:
-		a = rows.Assignment{Publisher: pub}.WithRange(rows.Range{}, 0)
+		a = rows.Assignment{Publisher: pub, InPlace: isNew(t, pub)}.WithRange(rows.Range{}, 0)
 	case !a.Open():
 		a = a.WithRange(rows.Range{From: a.Stop.Ad}, a.Stop.Pos)
 		if err := revisitSkipped(t, pub, a.Stop); err != nil {
@@ -60,6 +60,11 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	}
 	a.Role, a.Time, a.Stop, a.Above = rows.RoleOwner, at, rows.Stand{}, nil
 	return t.Assign(a)
+}
+
+// isNew reports whether the store has neither ads nor content of a publisher.
+func isNew(t *state.Tx, pub peer.ID) bool {
+	return !t.Progress(pub).Chain() && t.Progress(pub).Multihashes == 0
 }
 
 // extendRanges makes the store accept more content of the given publishers, unless it is frozen.

@@ -26,6 +26,8 @@ type Run struct {
 }
 
 // EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop.
+// It gets the zero Run for an ad that follows a skipped gap, because no range can describe that ad.
+//
 // The cost is linear in the number of done ads beyond the mark, so r should be a snapshot.
 func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, fn func(Run) error) error {
 	frozen, err := engine.Has(r, []byte(rows.KeyFrozen))
@@ -60,9 +62,15 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 		if err != nil {
 			return err
 		}
-		// The content of a copy is not at the positions of its ads, and an ad after a skipped gap does not name its predecessor.
+		if ad.Prev == ad.Ad {
+			if err := flush(); err != nil {
+				return err
+			}
+			return fn(Run{})
+		}
+		// The content of a copy is not at the positions of its ads.
 		copied := slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Copied && s.Has(ad.Pos) })
-		stored := !a.Borrows(ad.Pos) && !copied && ad.Prev != ad.Ad
+		stored := !a.Borrows(ad.Pos) && !copied
 		if stored && mayHaveSkipped {
 			entry, _, err := engine.GetRow(r, s.KeySecret.LedgerKey(ad.Ad), rows.Decode[rows.Ledger])
 			if err != nil {
@@ -89,8 +97,21 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 	return nil
 }
 
-// claimSpans records the runs of all owned publishers as spans. The store must be frozen, and before must be a snapshot from just
-// before the freeze, because the marks then advance over the skipped ads.
+// updateWithSnapshot is like State.UpdateWithoutPuts, but also returns a snapshot of the rows at the start of the transaction.
+func updateWithSnapshot(s *state.State, changeFn func(*state.Tx) error) (before *engine.Snapshot, err error) {
+	err = s.UpdateWithoutPuts(func(t *state.Tx) error {
+		before = s.Rows.NewSnapshot()
+		return changeFn(t)
+	})
+	if err != nil && before != nil {
+		_ = before.Close() // it fails only if it is closed twice
+		return nil, err
+	}
+	return before, err
+}
+
+// claimSpans records the runs of all owned publishers as spans. The store must be frozen, and before must be a snapshot from the
+// transaction of the freeze, because the marks then advance over the skipped ads.
 func claimSpans(s *state.State, before engine.Reader) error {
 	var owned []peer.ID
 	s.View(func(v state.View) {
@@ -108,7 +129,7 @@ func claimSpans(s *state.State, before engine.Reader) error {
 func claimLate(s *state.State, publishers []peer.ID) error {
 	unclaimed := slices.DeleteFunc(slices.Clone(publishers), func(pub peer.ID) bool {
 		p := s.Known(pub)
-		return !hasTail(p) || len(p.Assignment.Spans) > 0 || !s.Frozen.Load()
+		return !hasTail(p) || len(p.Assignment.Spans) > 0 || p.Assignment.Claimed || !s.Frozen.Load()
 	})
 	snapshot := s.Rows.NewSnapshot()
 	defer snapshot.Close() // it fails only if it is closed twice
@@ -120,36 +141,68 @@ func hasTail(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner && len(p.Assignment.Above) > 0 && p.Progress.Multihashes > 0
 }
 
+// maxTailAtHandoff limits the tail that is scanned while the assigner waits for a handoff.
+const maxTailAtHandoff = 1 << 16
+
+// claimsAtHandoff reports whether an owner that is not frozen records its spans when it hands a publisher off. Its successor normally
+// fetches or merges the tail, but cannot merge it from a store that has only some ranges of the chain.
+func claimsAtHandoff(p *state.Publisher) bool {
+	a := p.Assignment
+	isDivided := len(a.Loans)+len(a.Spans) > 0 || !a.Whole() && p.Info.LastError != ""
+	return isDivided && p.Progress.Multihashes > 0 && 0 < p.Progress.Above && p.Progress.Above <= maxTailAtHandoff
+}
+
 func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
 	if len(publishers) == 0 {
 		return nil
 	}
 	for _, pub := range publishers {
-		runs, err := largestRuns(s, r, pub, rows.MaxPosition)
-		if err == nil && len(runs) > 0 {
-			_, err = s.Update(func(t *state.Tx) error {
-				p := t.Publisher(pub)
-				return t.Assign(withRuns(p, runs, p.Info.Frozen))
-			})
-		}
-		if err != nil {
+		if err := claimRuns(s, r, pub); err != nil {
 			return err
 		}
 	}
 	return s.Syncer.Sync()
 }
 
-// largestRuns returns the maxClaimed largest of the runs that EachRun finds.
-func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, err error) {
+// claimRuns records the runs that a snapshot shows as spans. The store must accept no more content of the publisher.
+func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
+	runs, complete, err := largestRuns(s, r, pub, rows.MaxPosition)
+	if err != nil {
+		return err
+	}
+	progress, _, err := engine.Get[rows.Progress](r, pub)
+	if err != nil {
+		return err
+	}
+	_, err = s.Update(func(t *state.Tx) error {
+		p := t.Publisher(pub)
+		stop := p.Info.Frozen
+		if p.Assignment.Role == rows.RoleHolder {
+			stop = p.Assignment.Stop
+		}
+		a := withRuns(p, runs, stop)
+		a.Claimed = complete && progress.Mark.Pos == stop.Pos // the runs start at the mark
+		return t.Assign(a)
+	})
+	return err
+}
+
+// largestRuns returns the maxClaimed largest of the runs that EachRun finds. complete is false if they omit some content.
+func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, complete bool, err error) {
+	complete = true
 	err = EachRun(s, r, pub, upTo, func(run Run) error {
+		if run.Ads == 0 {
+			complete = false
+			return nil
+		}
 		runs = append(runs, run)
 		if len(runs) > maxClaimed {
 			slices.SortStableFunc(runs, func(a, b Run) int { return cmp.Compare(b.Ads, a.Ads) })
-			runs = runs[:maxClaimed]
+			runs, complete = runs[:maxClaimed], false
 		}
 		return nil
 	})
-	return runs, err
+	return runs, complete, err
 }
 
 // withRuns returns the assignment of an owner with the runs beyond its checkpoint as spans. They replace the spans of an earlier freeze

@@ -2,6 +2,7 @@ package roles
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -32,11 +33,15 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 		}
 		// Wait for running Puts before changing the roles. Any ad that is skipped because of the handoff is then newer
 		// than the reported progress, and is logged after the role change.
-		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
+		var lenders []peer.ID
+		before, err := updateWithSnapshot(c.s, func(t *state.Tx) error {
 			result := engine.ErrStop
 			for n, pub := range publishers {
 				a := t.Publisher(pub).Assignment
 				if a.Role == rows.RoleOwner {
+					if t.Takes(pub) && claimsAtHandoff(t.Publisher(pub)) {
+						lenders = append(lenders, pub)
+					}
 					if a, result = closeRole(t, a, at); result != nil {
 						return result
 					}
@@ -48,6 +53,15 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 			}
 			return result
 		})
+		if err != nil {
+			return err
+		}
+		defer before.Close() // it fails only if it is closed twice
+		err = claim(c.s, before, lenders)
+		for _, pub := range lenders {
+			closed[slices.Index(publishers, pub)].Spans = lendable(c.s.Known(pub).Assignment)
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -64,8 +78,11 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	a.Role, a.Time, a.Stop = rows.RoleHolder, at, t.Stand(pub)
 	if t.State.Frozen.Load() { // the freeze has already set a.Above
 		a.Stop = t.Publisher(pub).Info.Frozen
-	} else if a.Above, err = doneAbove(t, pub); err != nil {
-		return a, err
+	} else {
+		a.Claimed = false
+		if a.Above, err = doneAbove(t, pub); err != nil {
+			return a, err
+		}
 	}
 	a = closedAt(a, a.Stop)
 	if err := t.Assign(a); err != nil {
@@ -95,7 +112,7 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if err != nil || len(a.Above)+len(above) == 0 {
 		return err
 	}
-	a.Above = above
+	a.Above, a.Claimed = above, false
 	return t.Assign(a)
 }
 

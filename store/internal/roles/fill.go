@@ -27,14 +27,10 @@ func FillsOn(s *state.State) Fills { return Fills{s} }
 func (c Fills) ReadPoint(publisher peer.ID) (point storeapi.ReadPoint, ok bool, err error) {
 	err = c.s.ReadSnapshot("find the newest ad of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
-		newest := w.Mark
-		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-			ad, adErr := chains.NewestAd(r, prefix, publisher, newest.Pos, rows.MaxPosition)
-			err = errors.Join(err, adErr)
-			if ad.Pos > newest.Pos {
-				newest = ad
-			}
+		if err != nil {
+			return err
 		}
+		newest, err := newestReadBelow(r, publisher, w, rows.MaxPosition)
 		point = storeapi.ReadPoint{Ad: newest.Ad, Height: w.Height + w.Above + w.Pending}
 		if newest == w.Mark {
 			place := c.s.Known(publisher).Runs.At(newest.Pos)
@@ -103,12 +99,21 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		return err
 	}
 	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
-	if !known {
-		// Only an ad that is older than the point where the store took the publisher over can be unknown below the mark.
-		if !progress.Mark.Ad.Defined() || progress.Height < request.Height || a.Whole() {
-			return storeapi.ErrUnplaced
-		}
+	// Only an ad that is older than the point where the store took the publisher over can be unknown below the mark.
+	isBelowMark := progress.Height >= request.Height || request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
+	switch {
+	case known:
+	case isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
 		top.Pos = slot + 1
+	case request.Order == nil:
+		return storeapi.ErrUnplaced
+	default:
+		if top.Pos, err = placeUnread(t, pub, request.Top, *request.Order); err != nil {
+			return err
+		}
+		if progress.Mark.Ad.Defined() { // the assigner may not know that the checkpoint is within the range
+			request.Stops = append([]cid.Cid{progress.Mark.Ad}, request.Stops[:min(len(request.Stops), rows.MaxStops-1)]...)
+		}
 	}
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, pub, rows.Revisit{Fill: true, Copied: true, Top: top}))

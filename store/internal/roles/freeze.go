@@ -79,12 +79,12 @@ func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx
 		if s.Frozen.Load() == frozen {
 			return engine.ErrStop
 		}
-		before := s.Rows.NewSnapshot()
-		defer before.Close() // it fails only if it is closed twice
-		err := s.UpdateWithoutPuts(changeFn)
-		if err == nil {
-			err = s.Syncer.Sync()
+		before, err := updateWithSnapshot(s, changeFn)
+		if err != nil {
+			return err
 		}
+		defer before.Close() // it fails only if it is closed twice
+		err = s.Syncer.Sync()
 		if err == nil {
 			s.Frozen.Store(frozen)
 			s.ChangeLog.NoteAll()

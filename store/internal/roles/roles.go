@@ -160,6 +160,8 @@ type RoleState struct {
 	Filled bool
 	// Borrowed lists the parts of an owner's open range whose content it leaves to other stores. The counts of advertisements include them.
 	Borrowed []rows.Range
+	// Layout supplements Ranges and Spans. It is normally nil for an owner that ingests without errors.
+	Layout *Layout
 }
 
 // maxCountedAds limits the ledger entries that are read for one RoleState.
@@ -284,11 +286,16 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	}
 	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending
 	scans, err := chains.ListScans(r, a.Publisher, w)
+	if err != nil {
+		return RoleState{}, err
+	}
 	for _, sc := range scans {
 		if sc.Trouble.Attempts > 0 {
 			st.Gaps++
 		}
 	}
+	chain := chainRows{r: r, assignment: a, progress: w, request: request, scans: scans}
+	st.Layout, err = chain.layout(known, st.Stand)
 	return st, err
 }
 

@@ -32,7 +32,7 @@ func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, at time.Time)
 			end.Pos = rows.MaxPosition
 		}
 		epoch = w.Epoch
-		runs, err = largestRuns(c.s, r, publisher, end.Pos)
+		runs, _, err = largestRuns(c.s, r, publisher, end.Pos)
 		return err
 	})
 	if err != nil {

@@ -54,6 +54,13 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
+// HasLeft reports whether the ad at pos has lost its height although the mark has one, as it does if the chain forks before that ad. It
+// reports false if the height may have been dropped for lack of room.
+func (rs Runs) HasLeft(pos, mark Position) bool {
+	mayBeDropped := len(rs) >= maxRuns && pos < rs[0].Pos
+	return !mayBeDropped && rs.At(pos).Height == 0 && rs.At(mark).Height > 0
+}
+
 // Ended returns rs with its last Run closed, so that this Run covers no position above mark. The caller passes the
 // position of the publisher's checkpoint (progress mark). If the last Run is already closed, rs is returned unchanged.
 func (rs Runs) Ended(mark Position) Runs {

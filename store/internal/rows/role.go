@@ -83,10 +83,17 @@ type Assignment struct {
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 
+	// Claimed is true if Spans includes all the content that Above stands for. It has no meaning if Above is empty.
+	Claimed bool
+	// InPlace is true if the content of each ad in Ranges is at the ad's position, except within Merges. If it is false, only the known
+	// heights show where that is the case.
+	InPlace bool
+
 	// These fields are immutable; see span.go.
-	Spans []Span
-	Loans []Loan
-	Fill  *Fill // nil unless Revisit.Fill is set and asks for one range
+	Merges []Merge
+	Spans  []Span
+	Loans  []Loan
+	Fill   *Fill // nil unless Revisit.Fill is set and asks for one range
 }
 
 func (*Assignment) prefix() byte { return PrefixAssignment }

@@ -26,6 +26,10 @@ func (s Span) Has(pos Position) bool {
 	return s.First <= pos && pos <= s.Last || s.Slot != 0 && pos == s.Slot
 }
 
+// Includes reports whether the span includes the ad of a ledger entry. The position alone does not show that, because a merge records the
+// ads that a store skips just below its new checkpoint.
+func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
+
 // Loan is a range beyond the checkpoint whose content the store leaves to a previous owner. The store still reads those ads, and
 // applies their removals and updates. Once the checkpoint has passed a loan, it is a gap between two of Assignment.Ranges.
 type Loan struct {
@@ -38,6 +42,34 @@ type Loan struct {
 
 // Has reports whether the ad at pos is known to belong to the loan.
 func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
+
+// Merge records that a merge has loaded the content of the ads in the interval (After, Last] at a higher position than theirs, which is
+// at most Last.
+type Merge struct{ After, Last Position }
+
+// maxMerges is the maximum length of Assignment.Merges.
+const maxMerges = 16
+
+// WithMerge returns a copy of the assignment with the merge appended. If there are too many, it combines the oldest two.
+func (a Assignment) WithMerge(m Merge) Assignment {
+	all := append(slices.Clone(a.Merges), m)
+	if len(all) > maxMerges {
+		all[1] = Merge{After: min(all[0].After, all[1].After), Last: max(all[0].Last, all[1].Last)}
+		all = all[1:]
+	}
+	a.Merges = all
+	return a
+}
+
+// MergedUpTo returns the highest position at which a recorded merge may have loaded the content of the ad at pos, or 0 if none has.
+func (a Assignment) MergedUpTo(pos Position) (last Position) {
+	for _, m := range a.Merges {
+		if m.After < pos && pos <= m.Last {
+			last = max(last, m.Last)
+		}
+	}
+	return last
+}
 
 // Fill restricts a backfill request (Revisit.Fill) to one range, which becomes a Span.
 type Fill struct {
@@ -54,8 +86,9 @@ const MaxStops = 1024
 
 // spanFields encodes or decodes the fields that format 10 has added to an assignment. They are omitted if they are all empty.
 func (w *Assignment) spanFields(c *codec) {
-	filling := w.Fill != nil
-	if !c.hasOptional(len(w.Spans)+len(w.Loans) > 0 || filling) {
+	filling, merged := w.Fill != nil, len(w.Merges) > 0
+	isUsed := func() bool { return len(w.Spans)+len(w.Loans) > 0 || filling || merged || w.Claimed || w.InPlace }
+	if !c.hasOptional(isUsed()) {
 		return
 	}
 	for i := range listItems(c, &w.Spans) {
@@ -73,8 +106,15 @@ func (w *Assignment) spanFields(c *codec) {
 		c.pos(&l.Last)
 		c.cid(&l.Next)
 	}
-	c.flags(&filling)
-	c.require(len(w.Spans)+len(w.Loans) > 0 || filling)
+	c.flags(&filling, &w.Claimed, &w.InPlace, &merged)
+	c.require(isUsed())
+	if merged {
+		for i := range listItems(c, &w.Merges) {
+			c.pos(&w.Merges[i].After)
+			c.pos(&w.Merges[i].Last)
+		}
+		c.require(len(w.Merges) > 0)
+	}
 	if !filling {
 		return
 	}

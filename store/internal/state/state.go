@@ -185,3 +185,13 @@ func (s *State) publisher(id peer.ID) *Publisher {
 	}
 	return &Publisher{}
 }
+
+// CopyEndsAt reports whether a range that the store has copied, or is copying, ends at a position. All of its content is there.
+func (p *Publisher) CopyEndsAt(pos rows.Position) bool {
+	for _, s := range p.Assignment.Spans {
+		if s.Copied && s.Last == pos {
+			return true
+		}
+	}
+	return p.Assignment.Fill != nil && p.Revisit.Copied && p.Revisit.Top.Pos == pos
+}

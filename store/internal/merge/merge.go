@@ -1,0 +1,158 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file tracks a running merge, which has one plan for each chain.
+
+var (
+	errChanged       = errors.New("the replica has changed during the merge")
+	errRemovedHere   = errors.New(removedHere)
+	errSourceChanged = errors.New("the other replica has lost content during the merge")
+)
+
+// merge implements storeapi.Merge.
+type merge struct {
+	Store
+	mayPublish func(publisher, provider peer.ID) bool
+	pause      func() error
+	plans      []*plan
+	active     map[peer.ID]*plan // those that have work to do, and have not been abandoned
+}
+
+// Begin implements storeapi.Merger.
+func (c Store) Begin(
+	ctx context.Context, described []storeapi.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
+) (storeapi.Merge, error) {
+	sharing, err := c.sharingAds()
+	if err != nil {
+		return nil, err
+	}
+	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
+	for _, chain := range described {
+		p := &plan{source: chain, result: storeapi.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
+		m.plans = append(m.plans, p)
+		if sharing[chain.Publisher] {
+			p.result.Obstacle = sharedAds
+			continue
+		}
+		p.result.Err = m.makePlan(p)
+		if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
+			m.active[chain.Publisher] = p
+		}
+	}
+	return m, m.findUnconfirmed(ctx)
+}
+
+// findUnconfirmed sets plan.unconfirmed, with one scan of the ledger.
+func (m *merge) findUnconfirmed(ctx context.Context) error {
+	if len(m.catchingUp()) == 0 {
+		return nil
+	}
+	err := m.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
+		p := m.active[publisher]
+		if p == nil || p.checkpoint == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
+			return
+		}
+		if _, confirmed := slices.BinarySearch(p.source.Applied, keyPrefix(key)); confirmed {
+			return
+		}
+		p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos))
+		for _, span := range p.before.Assignment.Spans {
+			if span.Copied && span.Has(entry.Pos) {
+				p.unconfirmed = append(p.unconfirmed, uint64(span.Last))
+			}
+		}
+		if p.before.Runs.At(entry.Pos).Height == 0 {
+			// The ad may have been copied, and its content is then at the next position.
+			p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos)+1)
+		}
+	}, m.pause)
+	for _, p := range m.catchingUp() {
+		slices.Sort(p.unconfirmed)
+	}
+	return err
+}
+
+// catchingUp returns the active plans that have a checkpoint.
+func (m *merge) catchingUp() (plans []*plan) {
+	for _, p := range m.active {
+		if p.checkpoint != nil {
+			plans = append(plans, p)
+		}
+	}
+	return plans
+}
+
+// Selections implements storeapi.Merge.
+func (m *merge) Selections() (all []storeapi.Selection) {
+	for publisher, p := range m.active {
+		s := storeapi.Selection{Publisher: publisher, Ads: p.wanted}
+		switch {
+		case p.checkpoint != nil:
+			s.All, s.Since = true, p.source.Floor
+			if p.expected.Takes && !p.hasContent {
+				s.Until = p.checkpoint.Pos
+			}
+		case p.source.Mark.Defined():
+			s.Since = p.source.Tail[0].Pos
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Results implements storeapi.Merge.
+func (m *merge) Results() (all []storeapi.MergeResult) {
+	for _, p := range m.plans {
+		all = append(all, p.result)
+	}
+	return all
+}
+
+// update runs one transaction of an active plan. If the chain has changed since the previous one, it abandons the plan, and
+// returns nil.
+func (m *merge) update(p *plan, change func(*state.Tx) error) error {
+	publisher := p.source.Publisher
+	if m.active[publisher] == nil {
+		return nil
+	}
+	var after storeapi.ChainSummary
+	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
+		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
+		if err != nil || now != p.expected || now.Takes != t.Takes(publisher) {
+			return cmp.Or(err, errChanged)
+		}
+		if err := change(t); err != nil {
+			return err
+		}
+		after, _, err = m.summarize(t.Batch, publisher, t.Publisher(publisher))
+		return err
+	})
+	if errors.Is(err, errRemovedHere) {
+		m.abandon(p, nil)
+		p.result.Obstacle = removedHere
+		return nil
+	}
+	if errors.Is(err, errChanged) {
+		m.abandon(p, errChanged)
+		return nil
+	}
+	p.expected = after
+	return err
+}
+
+func (m *merge) abandon(p *plan, err error) {
+	p.result.Err = err
+	delete(m.active, p.source.Publisher)
+}

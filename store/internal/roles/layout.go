@@ -1,0 +1,166 @@
+package roles
+
+import (
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file describes a store's content of a chain as closed ranges. The cost depends on the number of ranges, not on their length.
+
+// Layout has the same fields as admin.Layout.
+type Layout struct {
+	Runs      []rows.Range
+	Complete  bool
+	Uncounted []rows.Range
+	Heights   map[cid.Cid]uint64
+	Forked    bool
+}
+
+// chainRows holds a publisher's rows, as they are in the snapshot r.
+type chainRows struct {
+	r          engine.Reader
+	assignment rows.Assignment
+	progress   rows.Progress
+	request    rows.Revisit
+	scans      []rows.Scan
+}
+
+// layout returns the value of RoleState.Layout. stand is the checkpoint that the store reports.
+func (c chainRows) layout(known *state.Publisher, stand rows.Stand) (*Layout, error) {
+	a := c.assignment
+	frozen, err := engine.Has(c.r, []byte(rows.KeyFrozen))
+	if err != nil {
+		return nil, err
+	}
+	ingests := a.Role == rows.RoleOwner && !frozen
+	forked := a.Tail > 0 && known.Runs.HasLeft(a.Tail, c.progress.Mark.Pos)
+	uncounted, err := c.uncountedSpans()
+	if err != nil || ingests && known.Info.LastError == "" && len(uncounted) == 0 && !forked {
+		return nil, err
+	}
+	l := &Layout{Uncounted: uncounted, Heights: c.heights(known.Runs), Forked: forked}
+	if a.Role == rows.RoleOwner {
+		for _, r := range closedAt(a, stand).Ranges {
+			if !slices.Contains(a.Ranges, r) {
+				l.Runs = append(l.Runs, r)
+			}
+		}
+	}
+	switch {
+	case !ingests:
+		l.Complete = len(a.Above) == 0 || a.Claimed || c.progress.Multihashes == 0
+	case c.request.Skipped: // only the ledger shows which of the done ads have content
+		l.Complete = c.progress.Multihashes == 0
+	default:
+		l.Runs, l.Complete, err = c.appendTailRuns(l.Runs)
+	}
+	isFetchingOlderAds := c.request.Fill && c.progress.Again > 0
+	l.Complete = l.Complete && !isFetchingOlderAds
+	return l, err
+}
+
+// appendTailRuns appends the ranges of done ads between the missing and the borrowed ones. complete is false if they omit some content.
+func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete bool, err error) {
+	a := c.assignment
+	complete = true
+	for after := c.progress.Mark.Pos; c.progress.Above > 0; {
+		done, err := chains.ListRefs(c.r, rows.PrefixAbove, a.Publisher, after, 1)
+		if err != nil || len(done) == 0 {
+			return runs, complete, err
+		}
+		first := done[0]
+		if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(first.Pos) }); i >= 0 {
+			after = a.Loans[i].Last
+			continue
+		}
+		if len(runs) >= maxClaimed {
+			return runs, false, nil
+		}
+		end, err := c.nextMissing(first.Pos)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, l := range a.Loans {
+			if l.First > first.Pos {
+				end = min(end, l.First)
+			}
+		}
+		last, err := chains.NewestAd(c.r, rows.PrefixAbove, a.Publisher, first.Pos-1, end)
+		if err != nil {
+			return nil, false, err
+		}
+		runs = append(runs, rows.Range{From: first.Prev, To: last.Ad})
+		complete = complete && first.Prev != first.Ad // an ad after a skipped gap does not name its predecessor
+		after = last.Pos
+	}
+	return runs, complete, nil
+}
+
+// nextMissing returns the position of the first pending ad or unread section above a position. Without one, the result exceeds
+// rows.MaxPosition.
+func (c chainRows) nextMissing(after rows.Position) (rows.Position, error) {
+	next := rows.MaxPosition + 1
+	for _, scan := range c.scans {
+		if scan.Pos > after {
+			next = min(next, scan.Pos)
+		}
+	}
+	if c.progress.Pending == 0 {
+		return next, nil
+	}
+	pending, err := chains.ListRefs(c.r, rows.PrefixPending, c.assignment.Publisher, after, 1)
+	if len(pending) > 0 {
+		next = min(next, pending[0].Pos)
+	}
+	return next, err
+}
+
+// uncountedSpans returns the copied spans that include pending or unread ads.
+func (c chainRows) uncountedSpans() (uncounted []rows.Range, err error) {
+	for _, s := range c.assignment.Spans {
+		if !s.Copied || s.Last <= c.progress.Mark.Pos {
+			continue
+		}
+		missing, err := c.nextMissing(max(s.First-1, c.progress.Mark.Pos))
+		if err != nil {
+			return nil, err
+		}
+		hidesStart := func(scan rows.Scan) bool { return scan.Pos == s.First-1 && scan.Next != s.From }
+		if missing <= s.Last || slices.ContainsFunc(c.scans, hidesStart) {
+			uncounted = append(uncounted, s.Range)
+		}
+	}
+	return uncounted, nil
+}
+
+// heights returns the value of Layout.Heights. It has the ads whose positions the assignment records.
+func (c chainRows) heights(places rows.Runs) map[cid.Cid]uint64 {
+	heights := make(map[cid.Cid]uint64)
+	heightAt := func(pos rows.Position) uint64 {
+		if pos <= c.progress.Epoch || pos > c.progress.Mark.Pos {
+			return 0
+		}
+		return places.At(pos).Height
+	}
+	if stop := c.assignment.Stop; len(c.assignment.Ranges) > 0 && heightAt(stop.Pos) > 0 {
+		heights[stop.Ad] = heightAt(stop.Pos)
+	}
+	for _, s := range c.assignment.Spans {
+		if s.Filled {
+			continue
+		}
+		if first := heightAt(s.First); first > 1 {
+			heights[s.From] = first - 1
+		}
+		if last := heightAt(s.Last); last > 0 {
+			heights[s.To] = last
+		}
+	}
+	return heights
+}

@@ -1,0 +1,176 @@
+package roles
+
+import (
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file finds a position for a range that the store cannot read, because the publisher has failed since another store applied it.
+// The position decides which removals affect the content, so it must be in the order of the chain. Other stores tell this one which of
+// its landmarks precede the end of the range. The store then records an unfinished walk at that end, where any later walk stops:
+//
+//	before   ✓ ✓ ? ? ? ? ? ? ? ✓ ✓        The landmarks are the checkpoint, the end of each unread section, and the newest ad.
+//	           ▲             ▲   ▲
+//	after    ✓ ✓ ? ? ?|? ? ? ? ✓ ✓        The unread section is divided at the end of the range.
+
+// minUnreadPositions is the least number of positions that each part of a divided section keeps for its ads.
+const minUnreadPositions = 1 << 23
+
+// Landmarks implements storeapi.Spans.
+func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
+	err = c.s.ReadSnapshot("list the landmarks of", publisher, func(r engine.Reader) error {
+		w, _, err := engine.Get[rows.Progress](r, publisher)
+		if err != nil {
+			return err
+		}
+		scans, err := chains.ListScans(r, publisher, w)
+		if err != nil {
+			return err
+		}
+		newest, err := newestReadBelow(r, publisher, w, rows.MaxPosition)
+		ads = []cid.Cid{w.Mark.Ad, newest.Ad}
+		for _, scan := range scans[:min(len(scans), rows.MaxStops-len(ads))] {
+			ads = append(ads, scan.Next)
+		}
+		return err
+	})
+	return ads, err
+}
+
+// newestReadBelow returns the newest ad below a position that the store has read. That is the mark if there is no other.
+func newestReadBelow(r engine.Reader, pub peer.ID, w rows.Progress, below rows.Position) (rows.AdRef, error) {
+	newest := w.Mark
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+		ad, err := chains.NewestAd(r, prefix, pub, newest.Pos, below)
+		if err != nil {
+			return newest, err
+		}
+		if ad.Pos > newest.Pos {
+			newest = ad
+		}
+	}
+	return newest, nil
+}
+
+// OrderOf implements storeapi.Spans.
+func (c Fills) OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (order storeapi.Order, err error) {
+	if err := c.s.Enter(); err != nil {
+		return order, err
+	}
+	defer c.s.Exit()
+	err = c.s.Read(func(t *state.Tx) (err error) {
+		order, err = orderOf(t, publisher, ad, landmarks[:min(len(landmarks), rows.MaxStops)])
+		return err
+	})
+	return order, engine.Named("compare ads of", publisher, err)
+}
+
+func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order storeapi.Order, err error) {
+	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
+	if err != nil {
+		return order, err
+	}
+	at, _, err := orderedPosition(t, pub, ad, scans)
+	if err != nil || at == 0 {
+		return order, err
+	}
+	// If the store has read everything between the other store's checkpoint and the ad, the landmarks that it has not seen are newer.
+	places, hasReadCheckpoint := t.Publisher(pub).Runs, false
+	for i, landmark := range landmarks {
+		if !landmark.Defined() {
+			hasReadCheckpoint = len(places) > 0 && places[0].Height == 1
+			continue
+		}
+		pos, seen, err := orderedPosition(t, pub, landmark, scans)
+		switch {
+		case err != nil:
+			return order, err
+		case pos > at, !seen && hasReadCheckpoint && at <= t.Progress(pub).Mark.Pos:
+			order.Newer = append(order.Newer, landmark)
+		case pos != 0 && pos < at:
+			order.Older = append(order.Older, landmark)
+			hasReadCheckpoint = hasReadCheckpoint || i == 0
+		}
+	}
+	return order, nil
+}
+
+// orderedPosition returns the position of an ad, or 0 if the store has not seen the ad, or may have got its ledger entry from a copy or a
+// merge. Such entries are not in the order of the chain.
+func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (pos rows.Position, seen bool, err error) {
+	if i := slices.IndexFunc(scans, func(scan rows.Scan) bool { return scan.Next == ad }); i >= 0 {
+		return scans[i].Pos, true, nil
+	}
+	entry, seen, err := chains.LedgerEntry(t, pub, ad)
+	if err != nil || !seen {
+		return 0, false, err
+	}
+	p := t.Publisher(pub)
+	inSlot := slices.ContainsFunc(p.Assignment.Spans, func(s rows.Span) bool { return s.Slot == entry.Pos })
+	isIngested := p.Assignment.InPlace && entry.Verdict == rows.Applied || p.Runs.At(entry.Pos).Height > 0
+	if inSlot || entry.Pos < p.Progress.Mark.Pos && (!isIngested || p.Assignment.MergedUpTo(entry.Pos+1) != 0) {
+		return 0, true, nil
+	}
+	return entry.Pos, true, nil
+}
+
+// placeUnread returns the position of an ad beyond the checkpoint that the store has not read, and makes a walk resume there. It returns
+// storeapi.ErrUnplaced unless the order shows to which unread section the ad belongs.
+func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
+	w := t.Progress(pub)
+	scans, err := chains.ListScans(t.Batch, pub, w)
+	if err != nil {
+		return 0, err
+	}
+	// The ad is above the landmark low, and in the section that ends at high.
+	low, high := w.Mark, rows.MaxPosition
+	for _, scan := range slices.Backward(scans) {
+		if t.State.KeySecret.SameAd(scan.Next, ad) {
+			return scan.Pos, nil
+		}
+		if slices.Contains(order.Newer, scan.Next) {
+			high = scan.Pos
+			break
+		}
+		low = rows.AdRef{Ad: scan.Next, Pos: scan.Pos}
+	}
+	read, err := newestReadBelow(t.Batch, pub, w, high)
+	if err != nil {
+		return 0, err
+	}
+	floor := max(read.Pos, low.Pos, w.Epoch)
+	pos := floor + (high-floor)/2
+	if high == rows.MaxPosition {
+		// The fills of the older ranges will divide this section again.
+		pos = floor + resetStride<<16
+		if read.Pos > low.Pos {
+			low = read
+		}
+	}
+	if _, isCut := storeapi.KeyOfAd(ad); isCut {
+		return placeCut(t, pub, ad)
+	}
+	if low.Ad.Defined() && !slices.Contains(order.Older, low.Ad) || pos-floor < minUnreadPositions {
+		return 0, storeapi.ErrUnplaced
+	}
+	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
+}
+
+// placeCut is like placeUnread for an ad at which a source has shortened a range. No walk can resume there, so the rest of the range gets
+// the position of the part that the store has copied. Its source has applied the removals in between.
+func placeCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
+	for _, s := range t.Publisher(pub).Assignment.Spans {
+		if s.Copied && s.From == ad && s.Last > t.Progress(pub).Mark.Pos {
+			return s.Last, nil
+		}
+	}
+	return 0, storeapi.ErrUnplaced
+}
