@@ -60,9 +60,10 @@ type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
 	Ranges    []Range
-	// Spans and Borrowed are the same as in PublisherRole.
+	// Spans, Borrowed and Layout are the same as in PublisherRole.
 	Spans    []Range `json:",omitempty"`
 	Borrowed []Range `json:",omitempty"`
+	Layout   *Layout `json:",omitempty"`
 	// Mark is the checkpoint: the newest ad in Ranges such that it and all older ads are processed. Height is the
 	// number of ads from the start of the chain up to Mark.
 	Mark   string `json:",omitempty"`

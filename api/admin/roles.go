@@ -43,6 +43,24 @@ type Range struct {
 	To   string `json:",omitempty"`
 }
 
+// Layout supplements the ranges and spans of a role, so that replicas can be compared even if they are divided at different ads.
+//
+// Deprecated: this is an implementation detail of Signpost.
+type Layout struct {
+	// Runs lists the closed ranges that an owner has stored so far within its open range.
+	Runs []Range `json:",omitempty"`
+	// Complete is true if the closed ranges, the spans and Runs include all of the indexer's content, except off-chain parts.
+	Complete bool `json:",omitzero"`
+	// Uncounted lists the spans that the indexer has copied without being able to process their ads. Height and Above omit them.
+	Uncounted []Range `json:",omitempty"`
+	// Heights has the exact heights of some ads at which ranges and spans start or end. None is newer than the newest processed ad.
+	Heights map[string]uint64 `json:",omitempty"`
+	// Forked is true if the chain has forked before the start of the last range, which is therefore not an ancestor of its end.
+	Forked bool `json:",omitzero"`
+	// Merged is true if the publisher is unavailable, and merges with the other members add nothing more. Coverage omits it.
+	Merged bool `json:",omitzero"`
+}
+
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
 // stores.
 //
@@ -66,6 +84,8 @@ type PublisherRole struct {
 	// Borrowed lists the parts of an owner's open range whose content it leaves to other indexers. Above includes their ads. The open
 	// range counts toward a replica only if other indexers have all of them.
 	Borrowed []Range `json:",omitempty"`
+	// Layout is normally nil for an owner that ingests without errors. Older releases omit it.
+	Layout *Layout `json:",omitempty"`
 	// UnfilledTo is the end of a range for which the indexer has recently had no room, and UnfilledBytes is its estimated size.
 	UnfilledTo    string `json:",omitempty"`
 	UnfilledBytes int64  `json:",omitzero"`

@@ -43,6 +43,23 @@ func Spans(ranges []store.Range) []admin.Range {
 	return Ranges(ranges)
 }
 
+// Layout converts the layout of a stored role.
+func Layout(st store.RoleState) *admin.Layout {
+	if st.Layout == nil {
+		return nil
+	}
+	layout := &admin.Layout{
+		Runs: Spans(st.Layout.Runs), Complete: st.Layout.Complete, Uncounted: Spans(st.Layout.Uncounted), Forked: st.Layout.Forked,
+	}
+	if len(st.Layout.Heights) > 0 {
+		layout.Heights = make(map[string]uint64, len(st.Layout.Heights))
+	}
+	for ad, height := range st.Layout.Heights {
+		layout.Heights[CID(ad)] = height
+	}
+	return layout
+}
+
 // PublisherRole converts a stored role to its API representation. awaited is the result of Ingester.Awaited.
 func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 	role := admin.PublisherRole{
@@ -52,7 +69,7 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
 		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
 		Awaited: awaited, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, BeyondGap: CID(st.BeyondGap),
-		Spans: Spans(st.Spans), Filled: st.Filled, Borrowed: Spans(st.Borrowed),
+		Spans: Spans(st.Spans), Filled: st.Filled, Borrowed: Spans(st.Borrowed), Layout: Layout(st),
 	}
 	if len(st.Also()) > 0 {
 		role.Top = cmp.Or(st.AlsoHeight, st.Height)

@@ -3,6 +3,7 @@ package backfill
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -34,6 +35,8 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 			stranded = append(stranded, r.Publisher)
 		} else if _, keeps := c.cfg.Store.Assignment(r.Publisher); !keeps {
 			unknown = append(unknown, copies.Part{Publisher: r.Publisher, WantsReadPoint: true})
+		} else if question, ok := c.orderQuestion(r); ok {
+			unknown = append(unknown, question)
 		}
 	}
 	points := c.furthestReadPoints(ctx, unknown)
@@ -49,7 +52,25 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 	return errs
 }
 
-// furthestReadPoints returns, for each publisher, the answer of the member that has read the most of its chain.
+// orderQuestion returns the question with which other members tell this indexer where a requested range belongs. ok is false if the
+// publisher is available, so that the indexer can read the range itself.
+func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
+	request, err := parseFill(r)
+	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports the error
+		return question, false
+	}
+	landmarks, err := storeapi.Of(c.cfg.Store).Bulk.Landmarks(r.Publisher)
+	if err != nil {
+		return question, false
+	}
+	question = copies.Part{Publisher: r.Publisher, WantsReadPoint: true, Top: request.Top}
+	question.Since.Ad = landmarks[0]
+	question.Landmarks = slices.DeleteFunc(landmarks[1:], func(ad cid.Cid) bool { return !ad.Defined() })
+	return question, true
+}
+
+// furthestReadPoints returns, for each publisher, the answer of the member that has read the most of its chain. Its Order combines those
+// of all members.
 func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) map[peer.ID]copies.ReadPoint {
 	if len(wanted) == 0 {
 		return nil
@@ -60,8 +81,11 @@ func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) m
 		for _, p := range source.ReadPoints {
 			best := furthest[p.Publisher]
 			if cmp.Or(cmp.Compare(p.Height, best.Height), cmp.Compare(p.ChainHeight, best.ChainHeight)) > 0 {
-				furthest[p.Publisher] = p
+				best.ReadPoint, best.Addrs = p.ReadPoint, p.Addrs
 			}
+			best.Order.Older = append(best.Order.Older, p.Order.Older...)
+			best.Order.Newer = append(best.Order.Newer, p.Order.Newer...)
+			furthest[p.Publisher] = best
 		}
 	}
 	return furthest
@@ -88,6 +112,13 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		}
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
+	err = bulk.RequestFill(r.Publisher, request)
+	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
+		return err
+	}
+	c.cfg.Liveness.Forget(r.Publisher) // a running walk has chosen positions that the store does not know yet
+	defer c.cfg.Liveness.Sync(peer.AddrInfo{ID: r.Publisher})
+	request.Order = &from.Order
 	return bulk.RequestFill(r.Publisher, request)
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
@@ -44,22 +45,31 @@ type stall struct {
 	stuck   stuckCheckpoint
 	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
 	merged map[peer.ID]storeapi.ChainSummary
-	// stranded is true if a merge has failed because of storeapi.OtherRange.
-	stranded bool
+	status MergeStatus
 	// obstacle is why the last merge has left a difference, or "".
 	obstacle string
 }
 
-// merger holds the state of the merges. Only Copier.Run uses it, apart from the field stranded.
+// MergeStatus tells the assigner what merges cannot do for a publisher.
+type MergeStatus struct {
+	Stranded  bool // a merge has failed because of storeapi.OtherRange; see admin.PublisherRole.Stranded
+	Exhausted bool // the last merges have changed nothing; see admin.Layout.Merged
+
+	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
+	mark  cid.Cid
+	above uint64
+}
+
+// merger holds the state of the merges. Only Copier.Run uses it, apart from the field statuses.
 type merger struct {
-	stranded atomic.Pointer[map[peer.ID]bool] // the publishers whose stall is stranded
+	statuses atomic.Pointer[map[peer.ID]MergeStatus] // those of the stalls that are not zero
 	stalls   map[peer.ID]*stall
 	failures wait.Streak
 }
 
 // mergeStalled merges what other members have of the stalled chains, and returns when it should be called again.
 func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
-	defer c.publishStranded()
+	defer c.publishStatuses()
 	stalled, next := c.findStalled()
 	if len(stalled) == 0 || len(c.cfg.IndexSecret) == 0 {
 		return next
@@ -74,6 +84,12 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		if changed {
 			c.merger.failures.End()
 			return 0 // the other answers are outdated
+		}
+	}
+	for _, publisher := range stalled {
+		s := c.merger.stalls[publisher]
+		if !s.growing {
+			s.status.Exhausted, s.status.mark, s.status.above = true, s.summary.Mark, s.summary.Above
 		}
 	}
 	return next
@@ -93,23 +109,35 @@ func (c *Copier) askSummaries(
 	return members, answers, errs
 }
 
-// Stranded returns the value of admin.PublisherRole.Stranded.
-func (c *Copier) Stranded(publisher peer.ID) bool {
-	stranded := c.merger.stranded.Load()
-	return stranded != nil && (*stranded)[publisher]
+// MergeStatus returns the status of a publisher's merges.
+func (c *Copier) MergeStatus(publisher peer.ID) MergeStatus {
+	statuses := c.merger.statuses.Load()
+	if statuses == nil {
+		return MergeStatus{}
+	}
+	status := (*statuses)[publisher]
+	if status.Exhausted {
+		now := c.cfg.Store.ProgressSummary(publisher)
+		status.Exhausted = now.Mark.Ad == status.mark && uint64(now.AppliedCount) == status.above
+	}
+	return status
 }
 
-// publishStranded updates the results of Stranded, and notes the differences in the change log.
-func (c *Copier) publishStranded() {
-	current := make(map[peer.ID]bool)
+// publishStatuses updates the results of MergeStatus, and notes the differences in the change log.
+func (c *Copier) publishStatuses() {
+	current := make(map[peer.ID]MergeStatus)
 	for publisher, s := range c.merger.stalls {
-		if s.stranded {
-			current[publisher] = true
+		if s.status != (MergeStatus{}) {
+			current[publisher] = s.status
 		}
 	}
-	before := cmp.Or(c.merger.stranded.Swap(&current), new(map[peer.ID]bool))
-	if !maps.Equal(*before, current) {
-		storeapi.Of(c.cfg.Store).Changes.Note(slices.AppendSeq(slices.Collect(maps.Keys(*before)), maps.Keys(current))...)
+	before := *cmp.Or(c.merger.statuses.Swap(&current), new(map[peer.ID]MergeStatus))
+	for _, statuses := range []map[peer.ID]MergeStatus{before, current} {
+		for publisher := range statuses {
+			if before[publisher] != current[publisher] {
+				storeapi.Of(c.cfg.Store).Changes.Note(publisher)
+			}
+		}
 	}
 }
 
@@ -210,7 +238,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		s.stranded = s.stranded || r.Obstacle == storeapi.OtherRange
+		s.status.Stranded = s.status.Stranded || r.Obstacle == storeapi.OtherRange
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
 		}

@@ -69,8 +69,10 @@ type Part struct {
 	OneRange  bool
 	Stops     []cid.Cid
 	KeepsRoom bool
-	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content.
+	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content. If Top is defined, the entry compares it with Since and
+	// with the Landmarks. Those must be defined, because an undefined CID in a list cannot be decoded.
 	WantsReadPoint bool
+	Landmarks      []cid.Cid
 
 	Offer *admin.Offer // how to resume the chain; set only if Top was undefined in the request
 	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
@@ -132,6 +134,7 @@ type ReadPoint struct {
 	Publisher peer.ID
 	Addrs     []string
 	storeapi.ReadPoint
+	Order storeapi.Order // of Part.Landmarks
 }
 
 // frame is one message in the response stream.

@@ -237,7 +237,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	offers := sync.OnceValue(h.Offers)
 	for _, p := range wanted {
 		if p.WantsReadPoint {
-			if err := h.addReadPoint(&a, p.Publisher); err != nil {
+			if err := h.addReadPoint(&a, p); err != nil {
 				return a, err
 			}
 			continue
@@ -300,14 +300,20 @@ func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) 
 }
 
 // addReadPoint adds the newest advertisement that this indexer has read to the answer, if it keeps the publisher.
-func (h *Handler) addReadPoint(a *Answer, publisher peer.ID) error {
-	if _, keeps := h.Store.Assignment(publisher); !keeps {
+func (h *Handler) addReadPoint(a *Answer, p Part) error {
+	if _, keeps := h.Store.Assignment(p.Publisher); !keeps {
 		return nil
 	}
-	point, ok, err := storeapi.Of(h.Store).Bulk.ReadPoint(publisher)
-	if ok {
-		a.ReadPoints = append(a.ReadPoints, ReadPoint{publisher, h.Store.PublisherAddrs(publisher), point})
+	bulk := storeapi.Of(h.Store).Bulk
+	point, ok, err := bulk.ReadPoint(p.Publisher)
+	if !ok {
+		return err
 	}
+	answer := ReadPoint{Publisher: p.Publisher, Addrs: h.Store.PublisherAddrs(p.Publisher), ReadPoint: point}
+	if p.Top.Defined() {
+		answer.Order, err = bulk.OrderOf(p.Publisher, p.Top, slices.Insert(p.Landmarks, 0, p.Since.Ad))
+	}
+	a.ReadPoints = append(a.ReadPoints, answer)
 	return err
 }
 

@@ -128,7 +128,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, Unsure: st.Uncounted(),
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
-		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed),
+		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed), Layout: apiform.Layout(st),
 	}
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following

@@ -84,7 +84,11 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
 	}
-	role.Stranded = k.cfg.Copier.Stranded(st.Publisher)
+	merges := k.cfg.Copier.MergeStatus(st.Publisher)
+	role.Stranded = merges.Stranded
+	if role.Layout != nil {
+		role.Layout.Merged = merges.Exhausted
+	}
 	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 	if k.cfg.Repairer != nil {
