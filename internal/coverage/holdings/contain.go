@@ -28,20 +28,28 @@ const (
 //	off-chain   some other indexer reports the same name
 //	body        ranges of the others form the chain, and the last one has reached needed's end on the same branch
 //	tail        a growing replica has it; see tail.go
+//
+// If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	const usualReplicas = 3
-	extents := make([]extent, 0, usualReplicas)
-	for i := range others {
-		if !others[i].Leaving {
-			extents = append(extents, extentOf(&others[i]))
-		}
-	}
-	c := comparison{others: extents, needed: extentOf(&needed), scope: scope}
-	if c.isUnmeasured() {
-		return Result{Cause: Unknown}
-	}
+	c := newComparison(others, needed, scope, make([]extent, 0, usualReplicas))
 	if needed.OffChain && !c.hasOffChain() {
 		return c.explainOffChain()
+	}
+	result := c.compareProgress(wanted)
+	switch {
+	case !result.Enough() && c.hasAllPieces(wanted):
+		return Result{Replicas: wanted}
+	case result.Enough() && !c.hasRanges(c.needed.layout.Uncounted, wanted):
+		return Result{Cause: Unknown}
+	}
+	return result
+}
+
+// compareProgress compares the bodies and the tails.
+func (c *comparison) compareProgress(wanted int) Result {
+	if c.isUnmeasured() {
+		return Result{Cause: Unknown}
 	}
 	replicas := c.countBodies(wanted)
 	if c.needsSuccessor() {
@@ -57,9 +65,23 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 
 // comparison holds the arguments of Compare.
 type comparison struct {
-	others []extent
-	needed extent
-	scope  Scope
+	others  []extent
+	leaving []extent // they only show the order of advertisements
+	needed  extent
+	scope   Scope
+}
+
+// newComparison converts the arguments of Compare. It appends the extents of the others to buf.
+func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) comparison {
+	c := comparison{others: buf, needed: extentOf(&needed), scope: scope}
+	for i := range others {
+		if others[i].Leaving {
+			c.leaving = append(c.leaving, extentOf(&others[i]))
+		} else {
+			c.others = append(c.others, extentOf(&others[i]))
+		}
+	}
+	return c
 }
 
 // isUnmeasured reports whether needed has frozen during ingest, and its report does not say where its content ends.

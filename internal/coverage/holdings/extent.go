@@ -28,6 +28,10 @@ type extent struct {
 	tail     tail
 	offChain []string // the names of the off-chain parts; a part without a name is ""
 	lists    lists
+	layout   admin.Layout // zero if the indexer has reported none
+
+	hasOffChain bool
+	filled      bool // see Replica.Filled
 
 	end     branch.End
 	answers branch.Known // what the indexer has said about the advertisements of others
@@ -98,6 +102,10 @@ func extentOf(r *Replica) extent {
 			examined: r.Compared, canExamine: r.Compares, matched: r.HasExtraAds,
 		},
 		end: r.End, answers: r.Known, foreign: r.Plain, current: r.Current, tolerance: r.Tolerance,
+		hasOffChain: r.OffChain || len(r.OffChainParts) > 0, filled: r.Filled,
+	}
+	if r.Layout != nil {
+		e.layout = *r.Layout
 	}
 	switch {
 	case r.Unavailable:

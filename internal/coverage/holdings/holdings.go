@@ -33,7 +33,7 @@ type Part struct {
 //	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
 //	genesis ──────────B────► growing        Without A, only B is a complete replica.
 func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
-	return countPaths(edgesOf(parts, height, wanted.To == ""), wanted, limit)
+	return countReplicas(parts, nil, wanted, height, limit)
 }
 
 // OverlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
@@ -43,7 +43,7 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 //	genesis ─────A─────► M2                 A and B form a replica,
 //	              M1 ───────B───► growing   if any range leads from M1 to M2.
 func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
-	edges := edgesOf(parts, height, true)
+	var back []edge
 	ranges := slices.Clone(extra)
 	for _, p := range parts {
 		ranges = append(ranges, p.all()...)
@@ -51,10 +51,23 @@ func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit i
 	for _, r := range ranges {
 		if r.From != "" && r.To != "" {
 			// Going back needs no content, so every replica may do it.
-			edges = append(edges, slices.Repeat([]edge{{point{ad: r.To}, point{ad: r.From}}}, limit)...)
+			back = append(back, slices.Repeat([]edge{{point{ad: r.To}, point{ad: r.From}}}, limit)...)
 		}
 	}
-	return countPaths(edges, admin.Range{}, limit)
+	return countReplicas(parts, back, admin.Range{}, height, limit)
+}
+
+// countReplicas implements Copies with some additional edges. If several owners have borrowed the same range, it may suffice for only one
+// of them, and not all may have the rest of the chain. Each borrower therefore gets the first choice in turn.
+func countReplicas(parts []Part, additional []edge, wanted admin.Range, height uint64, limit int) (most int) {
+	for first, p := range parts {
+		if first > 0 && (most == limit || len(p.Borrowed) == 0) {
+			continue
+		}
+		rotated := append(slices.Clip(parts[first:]), parts[:first]...)
+		most = max(most, countPaths(append(edgesOf(rotated, height, wanted.To == ""), additional...), wanted, limit))
+	}
+	return most
 }
 
 // IndependentCopies is like Copies for the whole chain, but counts only replicas of which the loss of one indexer destroys at most one.

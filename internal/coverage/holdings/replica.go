@@ -1,6 +1,8 @@
 package holdings
 
 import (
+	"slices"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
@@ -17,10 +19,10 @@ type Replica struct {
 	// PendingAds is the number of advertisements that the indexer has read, but has yet to apply.
 	PendingAds uint64
 
-	// The remaining fields are not part of a coverage report. Only the assigner sets them.
+	// The remaining fields are not part of a coverage report. Frontends set only Leaving.
 
 	// The content of an indexer does not count if it is Unavailable, Damaged or Leaving. Leaving means that the pool does not
-	// expect the indexer to get the content either.
+	// expect the indexer to get the content either. Its ranges still show the order of advertisements.
 	Unavailable, Damaged, Leaving bool
 	// Tolerance is the number of advertisements by which the indexer may lag, because it is expected to catch up.
 	Tolerance uint64
@@ -31,7 +33,8 @@ type Replica struct {
 	Current, Stalled bool
 	// HasOnlyTail is true if the indexer has content but no checkpoint, and has fetched all that it can.
 	HasOnlyTail bool
-	// GivenUp is the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
+	// Filled and GivenUp are the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
+	Filled   bool
 	GivenUp  string
 	Compares bool
 }
@@ -46,6 +49,15 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 			End:        branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap),
 			PendingAds: p.Ahead - min(p.Above, p.Ahead),
 		}
+	}
+	return replicas
+}
+
+// Without returns a copy of the replicas in which the content of the omitted ones does not count.
+func Without(replicas []Replica, omit func(Replica) bool) []Replica {
+	replicas = slices.Clone(replicas)
+	for i, r := range replicas {
+		replicas[i].Leaving = r.Leaving || omit(r)
 	}
 	return replicas
 }

@@ -49,3 +49,13 @@ func TestHolderThatHasStoppedReading(t *testing.T) {
 		}
 	}
 }
+
+func TestLenderCompletesTheBorrowerThatHasTheRest(t *testing.T) {
+	lent := []admin.Range{{From: "gap", To: "x"}}
+	broken, whole := Part{Ranges: []admin.Range{{From: "a"}}, Borrowed: lent}, Part{Ranges: []admin.Range{{}}, Borrowed: lent}
+	for _, parts := range [][]Part{{broken, whole, {Spans: lent}}, {whole, broken, {Spans: lent}}} {
+		if got := Copies(parts, admin.Range{}, 0, 2); got != 1 {
+			t.Errorf("got %d replicas of %+v, want 1", got, parts)
+		}
+	}
+}

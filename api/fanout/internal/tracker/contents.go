@@ -16,6 +16,9 @@ type contents struct {
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
 	supply map[peer.ID][]holding
+	// divided lists the replicas that may have only a part of their chain, including those of old reports. They are marked as leaving,
+	// so they only show the order of advertisements.
+	divided map[peer.ID][]holding
 	// frozen and replicated list, by backend name, the content that other backends must have for the corresponding
 	// requirement in Coverage.
 	frozen, replicated map[string][]holdings.Replica
@@ -51,6 +54,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	}
 	c := &contents{
 		supply:     make(map[peer.ID][]holding),
+		divided:    make(map[peer.ID][]holding),
 		frozen:     make(map[string][]holdings.Replica),
 		replicated: make(map[string][]holdings.Replica),
 		verdicts:   make(map[string]verdict),
@@ -59,10 +63,16 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		if h.Coverage.Replicas > 1 {
 			c.replicated[h.Backend] = h.baselineContent()
 		}
+		content := h.content()
+		for _, p := range content {
+			if p.Layout != nil || len(p.Ranges) > 0 && p.Ranges[len(p.Ranges)-1].From != "" {
+				p.Leaving = true
+				c.divided[p.Publisher] = append(c.divided[p.Publisher], holding{backend: h.Backend, Replica: p})
+			}
+		}
 		if h.expired {
 			continue
 		}
-		content := h.content()
 		if h.Coverage.Frozen {
 			c.frozen[h.Backend] = content
 		}
@@ -111,6 +121,11 @@ func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, 
 		responding = responding[:0]
 		for _, h := range c.supply[needed.Publisher] {
 			if !h.incomplete && !slices.Contains(unresponsive, h.backend) {
+				responding = append(responding, h.Replica)
+			}
+		}
+		for _, h := range c.divided[needed.Publisher] {
+			if slices.Contains(unresponsive, h.backend) {
 				responding = append(responding, h.Replica)
 			}
 		}
