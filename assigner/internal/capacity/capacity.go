@@ -40,6 +40,8 @@ type Pool struct {
 	WantedReplicas int
 	// Unplaced lists the stored content that lacks a replica, and fits on no member.
 	Unplaced []Range
+	// TakenZones lists sets of zones. For each set, some replica needs room for new content outside those zones.
+	TakenZones [][]string
 }
 
 // Indexer is a member of the pool.
@@ -98,6 +100,10 @@ func expand(p Pool) *health.Machines {
 	}
 	for _, r := range slices.SortedFunc(slices.Values(p.Unplaced), largestFirst) {
 		e.place(r)
+	}
+	mostZonesFirst := func(a, b []string) int { return cmp.Or(cmp.Compare(len(b), len(a)), slices.Compare(a, b)) }
+	for _, taken := range slices.SortedFunc(slices.Values(p.TakenZones), mostZonesFirst) {
+		e.makeRoomOutside(taken)
 	}
 	for {
 		zones := e.zonesOfNewContent()
@@ -181,13 +187,27 @@ func (e *expansion) place(r Range) {
 	}
 }
 
-// zonesOfNewContent returns the zone of each replica that new content could get.
-func (e *expansion) zonesOfNewContent() (zones []string) {
+// all returns the members and the added machines.
+func (e *expansion) all() []Indexer {
 	all := slices.Clone(e.Indexers)
 	for _, ix := range e.added {
 		all = append(all, *ix)
 	}
-	for _, ix := range all {
+	return all
+}
+
+// makeRoomOutside adds a machine if the pool has other zones than the given ones, and none of them has room.
+func (e *expansion) makeRoomOutside(taken []string) {
+	isFree := func(zone string) bool { return !slices.Contains(taken, zone) }
+	hasRoom := slices.ContainsFunc(e.all(), func(ix Indexer) bool { return ix.hasRoom() && isFree(ix.Zone) })
+	if !hasRoom && slices.ContainsFunc(e.zones, isFree) {
+		e.addMachine(taken)
+	}
+}
+
+// zonesOfNewContent returns the zone of each replica that new content could get.
+func (e *expansion) zonesOfNewContent() (zones []string) {
+	for _, ix := range e.all() {
 		if ix.hasRoom() && e.accepts(ix.Zone, zones) {
 			zones = append(zones, ix.Zone)
 		}

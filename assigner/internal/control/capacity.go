@@ -49,7 +49,9 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 		}
 		p.Indexers = append(p.Indexers, ix)
 	}
-	unfilled := ctl.Pool.Planner.Outcome().Unfilled
+	outcome := ctl.Pool.Planner.Outcome()
+	p.TakenZones = outcome.TakenZones
+	unfilled := outcome.Unfilled
 	unfilled.Bytes = int64(float64(unfilled.Bytes) * usagePerByte(members))
 	p.Unplaced = unplacedRanges(unfilled, p.Indexers)
 	return p

@@ -80,7 +80,7 @@ func indispensableZone(all []holdings.Replica) string {
 			continue
 		}
 		fails := func(r holdings.Replica) bool { return r.Zone == zone || r.Unavailable || r.Damaged }
-		remaining := slices.DeleteFunc(slices.Clone(all), fails)
+		remaining := holdings.Without(all, fails)
 		for _, needed := range all {
 			if fails(needed) && !holdings.Compare(remaining, needed, holdings.ConfirmedContent, 1).Enough() {
 				return zone

@@ -27,7 +27,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Stalled: r.Obstacles.Unreachable || r.Obstacles.Denied,
 		blocked: r.Obstacles.Blocked, denied: r.Obstacles.Denied, deleted: r.Obstacles.Deleted,
 		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,
-		spans: r.Spans, borrowed: r.Borrowed, filled: r.Filled, multihashes: r.Multihashes,
+		spans: r.Spans, borrowed: r.Borrowed, filled: r.Filled, multihashes: r.Multihashes, layout: r.Layout,
 		unfilledTo: r.UnfilledTo, unfilledBytes: r.UnfilledBytes,
 		reading: r.Obstacles.Walking && r.Gaps == 0,
 	}
@@ -44,13 +44,13 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
 			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared, ExtraAds: h.extraAds, HasExtraAds: h.hasExtraAds,
-			Spans: h.spans, Borrowed: h.borrowed, Reading: h.reading,
+			Spans: h.spans, Borrowed: h.borrowed, Reading: h.reading, Layout: h.layout,
 		},
 		Frozen: ix.Frozen, FromAssigner: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
 		Plain: ix.Plain, TookOver: h.Continued != "",
 		Current: h.Current, Stalled: h.Stalled, HasOnlyTail: h.Loose && (h.Pending <= 0 || h.Stalled),
-		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)),
+		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)), Filled: h.filled,
 	}
 	if !ix.Plain {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height).WithBeyond(h.beyondGap)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // This file chooses where the holes of a replica (holes.go) are filled. The planner has only a rough idea of their size. The target
@@ -74,27 +75,33 @@ func (t *tally) fillHoles(s *shortage, steps []Step) []Step {
 	}
 	if !slices.ContainsFunc(broken, func(l *lineage) bool { return t.mayFillSoon(l) }) {
 		s.waiting = WaitsRoom
-		t.noteUnfilled(broken[0].owner, min(missing, len(broken)))
+		t.noteUnfilled(s.publisher, min(missing, len(broken)), t.domainsOfOthers(broken[0].owner))
 	}
 	return steps
 }
 
-// noteUnfilled records that some replicas of a publisher have holes that fit nowhere. owner heads one of them.
-func (t *tally) noteUnfilled(owner *placement, replicas int) {
+// noteUnfilled records that some replicas of publisher p have holes that fit nowhere. Its other replicas are in the given domains.
+func (t *tally) noteUnfilled(p peer.ID, replicas int, others []holdings.Domain) {
 	t.unfilled.Publishers++
-	t.unfilled.Bytes += t.holeBytes(owner.Publisher) * int64(replicas)
-	t.unfilled.OtherZones = nil
+	t.unfilled.Bytes += t.holeBytes(p) * int64(replicas)
+	t.unfilled.OtherZones = t.zonesOf(others)
+}
+
+// domainsOfOthers returns the domains of the replicas that an owner does not head.
+func (t *tally) domainsOfOthers(owner *placement) []holdings.Domain {
+	domains := t.takenDomains(owner.Publisher, owner.on)
 	for _, c := range t.placements[owner.Publisher] {
-		if c.on != owner.on && t.owns(c) && c.on.Zone != "" {
-			t.unfilled.OtherZones = append(t.unfilled.OtherZones, c.on.Zone)
+		if c.on != owner.on && t.owns(c) {
+			domains = append(domains, c.on.domain)
 		}
 	}
+	return domains
 }
 
 // mayFillSoon reports whether the owner of a replica has room for its hole, but cannot be given a range at the moment.
 func (t *tally) mayFillSoon(l *lineage) bool {
 	e, p := l.owner.on, l.owner.Publisher
-	return t.hasRoomFor(e, l) && (!e.Reachable || e.refused[p] || slices.Contains(e.refusedFills, p))
+	return t.hasRoomFor(e, p, l.hole.top) && (!e.Reachable || e.refusesFill(p))
 }
 
 // fillStep returns a step that fills the hole of a replica on one of the eligible indexers. others are the publisher's other replicas.
@@ -111,7 +118,7 @@ func (t *tally) fillStep(l *lineage, others []*lineage, why Reason, eligible fun
 	if target != owner.on || !lacksAll || !target.isRoomyFor(bytes) {
 		step.fill = &fill.Request{
 			Publisher: p, Top: l.hole.top, Stops: l.hole.stops, Height: owner.Height,
-			KeepsRoom: t.isOnDrainingIndexer(p) && t.isNeededForIngest(target),
+			KeepsRoom: t.mustKeepRoom(target, p),
 		}
 		if l.hole.borrowed {
 			step.fill.Height += owner.Above + uint64(max(owner.Pending, 0))
@@ -129,12 +136,12 @@ func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible 
 	inOthers := func(matches func(*entry) bool) bool {
 		return slices.ContainsFunc(others, func(other *lineage) bool { return slices.ContainsFunc(other.members, matches) })
 	}
+	taken := slices.DeleteFunc(t.takenDomains(p, l.owner.on), func(d holdings.Domain) bool { return d == l.owner.on.domain })
 	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
-		available := e.fills && e.Reachable && !e.Frozen && !e.Lost && !e.Draining && (!e.NoNew || e == l.owner.on)
-		willing := t.allowed(e, p) && !e.refused[p] && !slices.Contains(e.refusedFills, p)
-		return !available || !willing || !eligible(e) || !t.hasRoomFor(e, l) || inOthers(func(other *entry) bool { return other == e })
+		isApart := !slices.Contains(taken, e.domain) && !inOthers(func(other *entry) bool { return other == e })
+		return !t.canFill(e, p) || e.refusesFill(p) || !eligible(e) || !t.hasRoomFor(e, p, l.hole.top) || !isApart
 	})
-	if l.owner.on.isRoomyFor(bytes) && t.hasRoomFor(l.owner.on, l) && !slices.Contains(candidates, l.owner.on) {
+	if l.owner.on.isRoomyFor(bytes) && t.hasRoomFor(l.owner.on, p, l.hole.top) && !slices.Contains(candidates, l.owner.on) {
 		return nil // a short absence or a rejection is no reason to divide the replica
 	}
 	if len(candidates) == 0 {
@@ -149,11 +156,29 @@ func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible 
 			falseFirst(isRoomyOwner(b), isRoomyOwner(a)),
 			falseFirst(a.Standby, b.Standby),
 			falseFirst(sharesZone(a), sharesZone(b)),
-			falseFirst(a.Room >= 0, b.Room >= 0),
-			cmp.Compare(b.Room-b.promised, a.Room-a.promised),
-			cmp.Compare(a.ID, b.ID),
+			mostRoomFirst(a, b),
 		)
 	})
+}
+
+// mostRoomFirst orders the possible targets of a fill.
+func mostRoomFirst(a, b *entry) int {
+	return cmp.Or(
+		falseFirst(a.Standby, b.Standby),
+		falseFirst(a.Room >= 0, b.Room >= 0),
+		cmp.Compare(b.Room-b.promised, a.Room-a.promised),
+		cmp.Compare(a.ID, b.ID),
+	)
+}
+
+// canFill reports whether an indexer's state allows it to store another range of publisher p.
+func (t *tally) canFill(e *entry, p peer.ID) bool {
+	return e.fills && e.Reachable && !e.Frozen && !e.Lost && !e.Draining && (!e.NoNew || t.ownsNow(e, p)) && t.allowed(e, p)
+}
+
+// refusesFill reports whether the indexer has recently rejected a step for publisher p.
+func (e *entry) refusesFill(p peer.ID) bool {
+	return e.refused[p] || slices.Contains(e.refusedFills, p)
 }
 
 // isRoomyFor reports whether the indexer has ample room for some bytes, besides the ranges that this plan gives it.
@@ -161,12 +186,15 @@ func (e *entry) isRoomyFor(bytes int64) bool {
 	return e.Room < 0 || e.Room >= roomyFactor*(e.promised+bytes)
 }
 
-// hasRoomFor reports whether the hole of a replica is worth an attempt at an indexer.
-func (t *tally) hasRoomFor(e *entry, l *lineage) bool {
-	hasFailed := slices.ContainsFunc(t.placements[l.owner.Publisher], func(c placement) bool {
-		return c.on == e && c.unfilledTo == l.hole.top
-	})
+// hasRoomFor reports whether the range of publisher p that ends at top is worth an attempt at an indexer.
+func (t *tally) hasRoomFor(e *entry, p peer.ID, top string) bool {
+	hasFailed := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == e && c.unfilledTo == top })
 	return !hasFailed && (e.Room < 0 || e.Room > (e.Room+e.Stored)/minRoomDivisor)
+}
+
+// mustKeepRoom returns the value of fill.Request.KeepsRoom. A drain must not stop ingest, whereas a lost replica takes precedence.
+func (t *tally) mustKeepRoom(e *entry, p peer.ID) bool {
+	return t.isOnDrainingIndexer(p) && t.isNeededForIngest(e)
 }
 
 // isNeededForIngest reports whether the publishers of an indexer would have too few owners if it froze.
@@ -241,12 +269,13 @@ func (t *tally) fillWithinZone(owner *placement) (Step, bool) {
 	others := slices.DeleteFunc(t.lineages(cs), func(l *lineage) bool { return l.owner.on.domain != owner.on.domain || l.owner == owner })
 	inZone := func(e *entry) bool { return e.domain == owner.on.domain }
 	l := trace(owner, cs, inZone)
-	if l.hole == nil || owner.reported == nil {
+	awaitsRepair := t.keepsZonesApart(owner.Publisher) && t.lacksReplicas(owner.Publisher, t.ownerDomains(owner.Publisher))
+	if l.hole == nil || owner.reported == nil || awaitsRepair {
 		return Step{}, false
 	}
 	step, ok := t.fillStep(l, others, ReasonZone, inZone)
 	if !ok && !t.mayFillSoon(l) && !t.lacksReplicas(owner.Publisher, t.ownerDomains(owner.Publisher)) {
-		t.noteUnfilled(owner, 1)
+		t.noteUnfilled(owner.Publisher, 1, t.domainsOfOthers(owner))
 	}
 	return step, ok
 }

@@ -206,6 +206,7 @@ type Held struct {
 	stranded    bool
 
 	spans, borrowed []admin.Range
+	layout          *admin.Layout
 	filled          bool
 	unfilledTo      string
 	unfilledBytes   int64
@@ -333,6 +334,8 @@ type Decision struct {
 	Waits map[peer.ID]Wait
 	// Unfilled describes the content that lacks a replica because no indexer has room for it.
 	Unfilled Unfilled
+	// TakenZones lists sets of zones. For each set, some replica can continue only on an indexer outside those zones.
+	TakenZones [][]string
 }
 
 // maxHomeless is the maximum length of Decision.Homeless.
@@ -362,6 +365,7 @@ func Decide(v View) Decision {
 	for i := range short {
 		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
 		fills = t.backfillForMerge(&short[i], fills)
+		fills = t.fillUnreached(&short[i], fills)
 		spreading = t.spreadForDrain(&short[i], spreading)
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
@@ -369,5 +373,6 @@ func Decide(v View) Decision {
 	d.Steps = slices.Concat(d.Steps, closes, fills, releases, spreading)
 	d.Steps = t.balance(t.spreadMoves(d.Steps))
 	d.Unfilled = t.unfilled
+	d.TakenZones = t.allTakenZones()
 	return d
 }

@@ -50,7 +50,7 @@ func (t *tally) shortages() []shortage {
 		s := t.shortageOf(p)
 		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0 || t.replacedOwner(&s) != nil
 		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil || t.strandedOwner(p) != nil
-		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) {
+		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) || t.findUnreached(p) != nil {
 			short = append(short, s)
 		}
 	}
@@ -260,9 +260,10 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		if len(sources) == 0 {
 			break
 		}
-		n, e := t.matchSource(s.publisher, sources)
+		n, e := t.matchSource(s, sources)
 		if e == nil {
 			s.waiting = WaitsTarget
+			s.missing = 0 // a new replica must not take the place of one that waits for its zone
 			break
 		}
 		from := sources[n]
@@ -284,8 +285,11 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 
 // matchSource returns the index of the next source of a handoff, and its successor, which is nil if no indexer can accept the publisher.
 // That is the first source, unless its successor belongs to the zone or the replica of another stopped owner.
-func (t *tally) matchSource(p peer.ID, sources []placement) (int, *entry) {
-	first := sources[0].on
+func (t *tally) matchSource(s *shortage, sources []placement) (int, *entry) {
+	p, first := s.publisher, sources[0].on
+	if t.keepsZonesApart(p) {
+		return t.matchSourceApart(s, sources)
+	}
 	e := t.choose(p, first)
 	if e == nil || !t.fillsRanges(p) {
 		return 0, e
@@ -315,7 +319,10 @@ func (t *tally) assign(s *shortage, steps []Step) []Step {
 		return steps
 	}
 	for s.missing > 0 {
-		e := t.choose(s.publisher, nil)
+		e := t.chooseApart(s.publisher, nil)
+		if e == nil && s.owned == 0 {
+			e = t.choose(s.publisher, nil)
+		}
 		if e == nil {
 			s.waiting = WaitsTarget
 			break

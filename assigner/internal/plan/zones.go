@@ -167,7 +167,7 @@ func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wante
 	needed := c.replica()
 	needed.OffChain = needed.OffChain && !isHidden(cs) // hidden content is not replicated
 	compareWithout := func(failed []holdings.Domain, wanted int) holdings.Result {
-		remaining := slices.DeleteFunc(slices.Clone(others), func(r holdings.Replica) bool {
+		remaining := holdings.Without(others, func(r holdings.Replica) bool {
 			return slices.Contains(failed, holdings.DomainOf(r.End.Indexer, r.Zone))
 		})
 		return holdings.Compare(remaining, needed, holdings.AllContent, wanted)

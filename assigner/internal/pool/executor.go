@@ -115,6 +115,9 @@ func (ex *Executor) executeCalls(ctx context.Context, n *Member) {
 			if t.Kind == plan.Assign && ex.mapWriter.hasUnmappedOffChain() {
 				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedOffChain)
 			}
+			if plan.FillOf(steps[0]) != nil { // a new member must know whom to ask for the range
+				ex.mapWriter.distributeMap(ctx, ex.mapWriter.hasUnmappedMember)
+			}
 			outcomes, err := ex.execute(ctx, t, ix)
 			err = WithCause(err)
 			if ctx.Err() != nil {

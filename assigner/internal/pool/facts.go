@@ -201,6 +201,7 @@ func FactsOf(m admin.MappedMember) *Facts {
 			Spans:         p.Spans,
 			Filled:        p.Filled,
 			Borrowed:      p.Borrowed,
+			Layout:        p.Layout,
 			Mark:          p.Mark,
 			Height:        p.Height,
 			LeansOn:       p.LeansOn,
@@ -254,6 +255,9 @@ func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
 		Addr:          r.Addr,
 		OffChain:      r.OffChain,
 		OffChainParts: r.OffChainParts,
+	}
+	if r.Role == admin.RoleHolder && len(r.Spans) > 0 {
+		p.Layout = r.Layout
 	}
 	if f.Plain {
 		p.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress

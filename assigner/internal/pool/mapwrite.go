@@ -211,6 +211,12 @@ func (mw *MapWriter) mapState() (outdated, failed bool) {
 	return outdated, failed
 }
 
+// hasUnmappedMember reports whether a responding member has not been sent the current member list.
+func (mw *MapWriter) hasUnmappedMember() bool {
+	outdated, _ := mw.mapState()
+	return outdated
+}
+
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
 func (mw *MapWriter) DistributeMap(ctx context.Context) { mw.distributeMap(ctx, nil) }
 

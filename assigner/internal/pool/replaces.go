@@ -50,7 +50,7 @@ func onlyRangesOfHolder(role *admin.PublisherRole) *admin.PublisherRole {
 	}
 	return &admin.PublisherRole{
 		Publisher: role.Publisher, Role: role.Role, Ranges: role.Ranges, OffChain: role.OffChain, OffChainParts: role.OffChainParts,
-		Spans: role.Spans,
+		Spans: role.Spans, Layout: role.Layout,
 	}
 }
 

@@ -67,6 +67,9 @@ func (s *roleSet) count(r *admin.PublisherRole, delta int) {
 func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
+		if l := r.Layout; l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights)) > maxRanges {
+			r.Layout = &admin.Layout{Uncounted: l.Uncounted[:min(len(l.Uncounted), maxRanges)], Forked: l.Forked}
+		}
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
 		if len(r.Spans) > maxRanges {
 			r.Spans = r.Spans[:maxRanges]

@@ -1,0 +1,123 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file replicates the ranges that owners cannot reach. If a publisher fails after a freeze, the next owner never reads the spans of
+// its predecessor. They are then no hole of any replica (holes.go), although clients find their content:
+//
+//	A, frozen    ✓ ✓ · · · ✓ ✓ ✓ ✓
+//	B, frozen    ✓ ✓ · · · · · ✓ ✓        Two advertisements are only on A.
+//	owners           ? ? ? ? ? ? ?
+
+// unreached is a range that has too few replicas, and that no owner will get by itself.
+type unreached struct {
+	holdings.Shortage
+	source *placement
+}
+
+// findUnreached returns such a range of publisher p, or nil.
+func (t *tally) findUnreached(p peer.ID) *unreached {
+	if !t.hasStuckOwners(p) {
+		return nil
+	}
+	// A replica that stays determines the zone of the next one. A partial copy can be compared only once the rest has been copied.
+	cs := slices.SortedStableFunc(slices.Values(t.placements[p]), func(a, b placement) int {
+		return cmp.Or(falseFirst(a.filled, b.filled), falseFirst(a.on.Draining, b.on.Draining))
+	})
+	for i, c := range cs {
+		if c.on.Lost || c.layout == nil {
+			continue
+		}
+		if shortage, found := t.shortageOn(c); found {
+			return &unreached{shortage, &cs[i]}
+		}
+	}
+	return nil
+}
+
+// hasStuckOwners reports whether publisher p has spans, and neither ingest, merges nor other steps will change its replicas.
+func (t *tally) hasStuckOwners(p peer.ID) bool {
+	cs := t.placements[p]
+	if !hasSpans(cs) || !t.fillsRanges(p) || t.v.Unread > 0 || isFilling(cs) || isHidden(cs) || !slices.ContainsFunc(cs, t.owns) {
+		return false
+	}
+	return !slices.ContainsFunc(cs, func(c placement) bool {
+		isStuck := c.layout != nil && c.layout.Merged && c.layout.Complete
+		return !c.on.Lost && (c.reported == nil || !c.on.Reachable || c.on.Damaged || t.owns(c) && !isStuck)
+	})
+}
+
+// shortageOn returns a part of c's content that too few other indexers have.
+func (t *tally) shortageOn(c placement) (_ holdings.Shortage, found bool) {
+	p, needed := c.Publisher, c.replica()
+	needed.OffChain = false // see offchain.go
+	find := func(others []holdings.Replica, scope holdings.Scope, wanted int) (holdings.Shortage, bool) {
+		if wanted < 1 || holdings.Compare(others, needed, scope, wanted).Enough() {
+			return holdings.Shortage{}, false
+		}
+		return holdings.FindShortage(others, needed, wanted)
+	}
+	others := t.replicas(p, c.on)
+	if c.on.Draining {
+		return find(others, holdings.AllContent, t.desiredReplicas(p))
+	}
+	if shortage, found := find(others, holdings.ConfirmedContent, t.desiredReplicas(p)-1); found || !t.usesZones(p) {
+		return shortage, found
+	}
+	inSameZone := func(r holdings.Replica) bool { return holdings.DomainOf(r.End.Indexer, r.Zone) == c.on.domain }
+	return find(holdings.Without(others, inSameZone), holdings.ConfirmedContent, t.ownerDomains(p)-1)
+}
+
+// fillUnreached appends a step that copies an unreached range of s's publisher, unless owners are missing or its replicas have holes.
+func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
+	p := s.publisher
+	if s.stale || s.stepped || s.owned < s.desired || t.lacksReplicas(p, s.desired) {
+		return steps
+	}
+	u := t.findUnreached(p)
+	if u == nil {
+		return steps
+	}
+	var keepers []*entry
+	var taken []holdings.Domain
+	var height uint64
+	for _, c := range t.placements[p] {
+		if c.countsAsReplica() && (c.on == u.source.on || slices.Contains(u.Keepers, c.on.ID)) {
+			keepers = append(keepers, c.on)
+			taken = append(taken, c.on.domain)
+		}
+		if !c.on.Lost {
+			height = max(height, c.Height+c.Above+uint64(max(c.Pending, 0)))
+		}
+	}
+	if !t.usesZones(p) || t.ownerDomains(p) <= len(taken) {
+		taken = nil
+	}
+	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
+		return !t.canFill(e, p) || !t.hasRoomFor(e, p, u.Top) || slices.Contains(keepers, e) || slices.Contains(taken, e.domain)
+	})
+	if len(candidates) == 0 {
+		s.waiting = WaitsRoom
+		t.noteUnfilled(p, 1, taken)
+		return steps
+	}
+	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })
+	if len(candidates) == 0 {
+		return steps
+	}
+	target := slices.MinFunc(candidates, mostRoomFirst)
+	target.promised += u.source.bytes()
+	s.stepped = true
+	request := &fill.Request{
+		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), fill.MaxStops)], Height: height, KeepsRoom: t.mustKeepRoom(target, p),
+	}
+	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: ReasonHole, fill: request})
+}
