@@ -188,7 +188,7 @@ overlapping-histories: ## test HISTORIES histories with overlapping faults, star
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 growth-histories: ## test HISTORIES histories in which a pool outgrows its machines and replaces one, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestGrowthHistories ./sim -growth -seed $(SEED) -histories $(HISTORIES)
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestGrowthHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

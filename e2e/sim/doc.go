@@ -30,7 +30,7 @@
 //
 //	go test -C e2e ./sim -v -run TestSingleFaultHistories -seed 1000 -histories 500 -timeout 0
 //	go test -C e2e ./sim -v -run TestOverlappingHistories -seed 1000 -histories 500 -timeout 0
-//	go test -C e2e ./sim -v -run TestGrowthHistories -growth -seed 1000 -histories 200 -timeout 0
+//	go test -C e2e ./sim -v -run TestGrowthHistories -seed 1000 -histories 200 -timeout 0
 //	go test -C e2e ./sim -run Histories -serve -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -10,8 +9,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 )
-
-var runGrowth = flag.Bool("growth", false, "run TestGrowthHistories")
 
 // With one replica, the loss of a machine can destroy content, and no probe runs.
 var growthBounds = bounds{
@@ -22,11 +19,10 @@ var growthBounds = bounds{
 
 // TestGrowthHistories checks that a pool can outgrow its machines, and can then replace any of them.
 func TestGrowthHistories(t *testing.T) {
-	if !*runGrowth {
-		t.Skip("needs -growth")
-	}
 	// Few histories run signpost serve, whose cost grows with the square of the number of machines.
-	playSeeds(t, growthBounds, func(seed uint64, _ *regexp.Regexp) script { return generateGrowth(seed, *onlyServe || seed%8 == 0) })
+	playSeeds(t, defaultGrowthHistories, growthBounds, func(seed uint64, _ *regexp.Regexp) script {
+		return generateGrowth(seed, *onlyServe || seed%8 == 0)
+	})
 }
 
 // entriesThatFit returns about the number of entries with which a machine freezes. The step "usage" shows the figures.

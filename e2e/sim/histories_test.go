@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -16,7 +17,7 @@ import (
 
 var (
 	firstSeed     = flag.Uint64("seed", 1, "the first seed of the histories")
-	seedCount     = flag.Uint64("histories", 10, "the number of histories of each kind")
+	seedCount     = flag.Uint64("histories", 0, "the number of histories of each kind, or 0 for the default of that kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
@@ -27,6 +28,12 @@ var (
 	saveTo        = flag.String("save", "", "a directory for the logs of failed histories")
 	recoverWithin = flag.Duration("recover", 75*time.Minute, "the virtual time that a pool has to recover; the longest backoff is an hour")
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
+)
+
+// These are the numbers of histories in make test. A growth history is several times as expensive as the others.
+const (
+	defaultHistories       = 10
+	defaultGrowthHistories = 3
 )
 
 // These bounds are slightly above the shares in the summary of make histories.
@@ -50,7 +57,7 @@ var (
 
 // TestSingleFaultHistories checks that all properties hold without an operator, if there is one fault or planned operation at a time.
 func TestSingleFaultHistories(t *testing.T) {
-	playSeeds(t, singleFaultBounds, func(seed uint64, focus *regexp.Regexp) script {
+	playSeeds(t, defaultHistories, singleFaultBounds, func(seed uint64, focus *regexp.Regexp) script {
 		return generateSingleFaults(seed, *onlyServe || seed%4 != 0, focus)
 	})
 }
@@ -58,7 +65,7 @@ func TestSingleFaultHistories(t *testing.T) {
 // TestOverlappingHistories checks that overlapping faults cause no loss, no wrong answer outside the five situations, and no outage that
 // health's command does not end.
 func TestOverlappingHistories(t *testing.T) {
-	playSeeds(t, overlappingBounds, func(seed uint64, focus *regexp.Regexp) script {
+	playSeeds(t, defaultHistories, overlappingBounds, func(seed uint64, focus *regexp.Regexp) script {
 		serve := *onlyServe || slices.Contains([]uint64{2, 3, 6}, seed%8)
 		if seed%2 == 1 {
 			return generateCombined(seed, serve)
@@ -69,7 +76,7 @@ func TestOverlappingHistories(t *testing.T) {
 
 // playSeeds plays the history of each seed that the flags select, and minimizes those that fail. It then logs a summary, and checks it
 // against the bounds.
-func playSeeds(t *testing.T, b bounds, historyOf func(seed uint64, focus *regexp.Regexp) script) {
+func playSeeds(t *testing.T, defaultCount uint64, b bounds, historyOf func(seed uint64, focus *regexp.Regexp) script) {
 	var focus *regexp.Regexp
 	if *focusOn != "" {
 		focus = regexp.MustCompile(*focusOn)
@@ -83,7 +90,7 @@ func playSeeds(t *testing.T, b bounds, historyOf func(seed uint64, focus *regexp
 			}
 		}
 	})
-	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+	for seed := *firstSeed; seed < *firstSeed+cmp.Or(*seedCount, defaultCount); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := historyOf(seed, focus)

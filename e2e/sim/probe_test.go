@@ -93,6 +93,9 @@ func (w *world) probe(machines ...*machine) {
 			limits[f] = w.explainOptimism(f, machines)
 		}
 	})
+	if w.shape.hasCapacity() {
+		w.locked(func() { w.log.printf("", "before the probe:\n%s", w.describeIndexers()) })
+	}
 	for _, m := range machines {
 		m.crash()
 	}
