@@ -97,6 +97,7 @@ type Chain struct {
 	Passed     []ChainAd // the advertisements from Floor to Checkpoint, in no order and without CIDs
 	Applied    []uint64  // the first bytes of the keys of all advertisements that the source has applied, sorted
 	Lossless   bool      // it has applied every advertisement up to Checkpoint
+	InPlace    bool      // the content of each advertisement after Floor is at its own position
 	From       cid.Cid   // the advertisement before its content; undefined if it has the start of the chain
 	OffChain   [][16]byte
 }

@@ -205,6 +205,8 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	}
 	d.From = p.Assignment.Run()[0].From
 	d.Lossless = true
+	isMerged := slices.ContainsFunc(p.Assignment.Merges, func(m rows.Merge) bool { return uint64(m.Last) > d.Floor })
+	d.InPlace = p.Assignment.InPlace && !isMerged && !p.Assignment.HasFilledSpans() && p.Progress.Epoch == 0 && p.Runs.LeftTo() == 0
 	for _, name := range p.Runs.LeftNames() {
 		d.OffChain = append(d.OffChain, name)
 	}

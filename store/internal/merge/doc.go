@@ -14,7 +14,8 @@
 //
 // Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It
 // loads the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark.
-// It loads no postings if it has already applied the same ads, as it has if the source has only skipped a gap.
+// It loads no postings if it has already applied the same ads, as it has if the source has only skipped a gap. A target that has
+// borrowed content, and lacks only the entries of some ads, loads just those.
 //
 // A merge has these steps:
 //

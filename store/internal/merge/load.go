@@ -43,7 +43,7 @@ func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 	}
 	// A generation of the tail has one ad, unless the source has made progress since it described the chain.
 	if i, _ := slices.BinarySearch(p.wanted, gen.First); i < len(p.wanted) && p.wanted[i] <= gen.Last {
-		return p.inTail(p.wanted[i])
+		return cmp.Or(p.unfetched[p.wanted[i]], p.inTail(p.wanted[i]))
 	}
 	return 0
 }
@@ -136,7 +136,8 @@ func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map
 		ids[gen.ID] = id
 	}
 	if ad.Pos = p.valuePosition(r.Updated); ad.Pos != 0 && m.mayPublish(r.Publisher, r.Provider) {
-		withoutContent := !p.expected.Takes || r.Updated <= p.source.Floor || p.hasContent && r.Updated <= p.checkpoint.Pos
+		isUnchanged := p.hasContent && r.Updated <= p.checkpoint.Pos && len(r.Generations) == 0
+		withoutContent := !p.expected.Takes || r.Updated <= p.source.Floor || isUnchanged
 		if err := records.MergeMetadata(t, ad, withoutContent); err != nil {
 			return 0, err
 		}

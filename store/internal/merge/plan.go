@@ -3,6 +3,7 @@ package merge
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -36,16 +37,18 @@ type plan struct {
 	incarnation uint64
 
 	tail   []step      // the source's ads above checkpoint, or else above its mark
-	wanted []uint64    // the source's positions of those whose content the target needs
+	wanted []uint64    // the source's positions of the single ads whose content the target needs, sorted
 	moved  []step      // the target's ads that must first make room, newest first; see room.go
 	loans  []rows.Loan // the ranges that the target starts to borrow
 
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
 	passed     []step
-	// hasContent is true if the target has already applied everything that the source has up to the checkpoint. It then loads no
-	// postings for that part, and its content keeps its positions.
+	// hasContent is true if the target has already applied or borrowed everything that the source has up to the checkpoint, except for the
+	// ads in unfetched. It then loads no other postings for that part, and its content keeps its positions.
 	hasContent bool
+	// unfetched maps the source's positions of the ads whose entries the target could not fetch to its own.
+	unfetched map[uint64]rows.Position
 	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. The content at or
 	// below keepBelow has no ledger entries, so it cannot be compared.
 	unconfirmed []uint64
@@ -250,7 +253,13 @@ func (m *merge) planCatchUp(p *plan) error {
 		return nil
 	}
 	p.checkpoint, p.passed = &checkpoint[0], passed[:len(passed)-1]
+	if err := m.findUnfetched(p, passed); err != nil {
+		return err
+	}
 	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height) && m.placeAtGaps(p)
+	if p.hasContent {
+		p.wanted = slices.Sorted(maps.Keys(p.unfetched))
+	}
 	for i, s := range passed {
 		passed[i].borrowed = p.hasContent && p.hasBorrowed(s)
 	}
@@ -262,6 +271,28 @@ func (m *merge) planCatchUp(p *plan) error {
 		p.keepBelow = epoch
 	}
 	return nil
+}
+
+// findUnfetched sets p.unfetched if the target has borrowed content, and thus may have no room for all that the source has after the floor.
+// It leaves it empty if the source cannot select single ads, or if the target may have missed a removal.
+func (m *merge) findUnfetched(p *plan, passed []step) error {
+	if !p.source.InPlace || len(p.before.Assignment.Loans) == 0 {
+		return nil
+	}
+	publisher := p.source.Publisher
+	return m.s.ReadSnapshot("examine the pending ads of", publisher, func(r engine.Reader) error {
+		hasRemovals, err := chains.HasReadRemovals(r, publisher, p.before.Progress, p.floor, p.checkpoint.pos)
+		if err != nil || !hasRemovals {
+			return err
+		}
+		p.unfetched = make(map[uint64]rows.Position)
+		for _, s := range passed {
+			if s.own == rows.Pending && s.pos > p.floor && tookEffect(rows.Verdict(s.Verdict)) {
+				p.unfetched[s.Pos] = s.pos
+			}
+		}
+		return nil
+	})
 }
 
 // hasAppliedAll reports whether the target has all that the source has between the floor and its checkpoint. That is the case if only a
@@ -278,7 +309,7 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	}
 	compared := make(map[string]bool)
 	for _, s := range passed {
-		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) && !p.hasBorrowed(s) {
+		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) && !p.hasBorrowed(s) && p.unfetched[s.Pos] == 0 {
 			return false
 		}
 		if s.Pos > p.source.Floor {
