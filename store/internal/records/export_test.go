@@ -25,5 +25,4 @@ func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err err
 var (
 	ReadConsistently = readConsistently
 	SweepRemoved     = sweepRemoved
-	Reclaim          = reclaim
 )
