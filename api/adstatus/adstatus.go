@@ -77,7 +77,7 @@ type Ad struct {
 type Recent struct {
 	Indexer    peer.ID
 	Zone       string  `json:",omitempty"` // the indexer's zone
-	Replicas   int     // the pool's number of replicas
+	Replicas   int     // the pool's number of replicas, plus one if this indexer has just returned and does not count yet
 	AgeSeconds float64 // time since the indexer processed the advertisement
 	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.
 	Publisher peer.ID `json:",omitempty"`

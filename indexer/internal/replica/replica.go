@@ -116,11 +116,21 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	recent := &adstatus.Recent{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(), Publisher: ad.Publisher,
 	}
+	if r.mayBeWrittenOff() {
+		recent.Replicas++ // the pool then needs its usual number besides this one
+	}
 	// After a fork, an indexer with a greater height may still be on the abandoned branch.
 	if st, _, err := r.cfg.Store.RoleState(ad.Publisher); err == nil && !st.OffChain {
 		recent.Height = r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height
 	}
 	return recent
+}
+
+// mayBeWrittenOff reports whether the indexer has just returned from an outage that frontends may no longer count as a failure. Until they
+// have polled it, they would answer without it and another replica, so it must not count toward a confirmation.
+func (r *Reporter) mayBeWrittenOff() bool {
+	mayHaveBeenAway := !r.lastProgress.IsZero() && time.Since(r.lastProgress) > holdings.RelayedAfter-holdings.ReliedOn
+	return r.cfg.Replicas() > 1 && mayHaveBeenAway && time.Since(r.started) < holdings.ReturnedFor
 }
 
 // visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is
@@ -170,7 +180,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	}
 	info.Replica = &find.ReplicaProgress{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
-		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment), OffChain: st.OffChain,
+		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff(), OffChain: st.OffChain,
 	}
 	if !st.Ad.Defined() || storeapi.IsPlaceholder(st.Ad) {
 		return info
