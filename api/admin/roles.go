@@ -137,7 +137,7 @@ type PublisherRole struct {
 	ExtraAds    string   `json:",omitempty"`
 	HasExtraAds []string `json:",omitempty"`
 	// Stranded is true if the publisher is unavailable, and the indexer cannot merge the newer content of another member because
-	// that member stores only a newer part of the chain.
+	// that member stores only a newer part of the chain, or because the content does not fit.
 	Stranded bool `json:",omitzero"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.

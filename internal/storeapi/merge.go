@@ -46,6 +46,9 @@ type ExtraAds struct {
 type Merge interface {
 	// Selections returns what the source must export. It is empty if the source has nothing that can be merged.
 	Selections() []Selection
+	// OmitContent plans the merge of a chain again, so that it selects no postings. The store borrows the content of the source's tail
+	// instead. If it needs older content, the obstacle is NoRoom. OmitContent must precede AddRecords.
+	OmitContent(publisher peer.ID)
 	// AddRecords applies records, and adds the local ID of each of their generations to ids, by its ID at the source.
 	AddRecords(records []MergedRecord, ids map[uint64]uint64) error
 	// AddProviders applies providers.
@@ -156,3 +159,6 @@ type MergedProvider struct {
 
 // OtherRange is the obstacle to a merge whose source does not store the start of the target's part of the chain.
 const OtherRange = "the other replica has only the newer part of the chain"
+
+// NoRoom is the obstacle to a merge whose content does not fit into the target.
+const NoRoom = "this indexer has no room for the content of the other replica"

@@ -52,7 +52,7 @@ type stall struct {
 
 // MergeStatus tells the assigner what merges cannot do for a publisher.
 type MergeStatus struct {
-	Stranded  bool // a merge has failed because of storeapi.OtherRange; see admin.PublisherRole.Stranded
+	Stranded  bool // a merge has failed because of storeapi.OtherRange or NoRoom; see admin.PublisherRole.Stranded
 	Exhausted bool // the last merges have changed nothing; see admin.Layout.Merged
 
 	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
@@ -211,7 +211,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 	c.progress.Store(progress)
 	defer c.progress.Store(nil)
 	var stopped []peer.ID
-	results, err := c.client.Merge(ctx, url, own, progress, func(publisher peer.ID) {
+	results, err := c.client.Merge(ctx, url, own, mergeBudget(c.cfg.Space()), progress, func(publisher peer.ID) {
 		c.cfg.Liveness.Forget(publisher)
 		stopped = append(stopped, publisher)
 	})
@@ -238,7 +238,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		s.status.Stranded = s.status.Stranded || r.Obstacle == storeapi.OtherRange
+		s.status.Stranded = s.status.Stranded || r.Obstacle == storeapi.OtherRange || r.Obstacle == storeapi.NoRoom
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
 		}

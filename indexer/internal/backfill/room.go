@@ -26,6 +26,8 @@ const (
 	slackDivisor = 32
 	// ingestDivisor gives the share of the capacity that a copy leaves for new advertisements, if the request says so.
 	ingestDivisor = 8
+	// A merge may always use 1/smallMergeDivisor of the room, so that a few missed advertisements do not divide a replica.
+	smallMergeDivisor = 4
 	// minRoomDivisor gives the smallest share of the capacity that is worth another attempt.
 	minRoomDivisor = 64
 	// retryUnfilledAfter is how long the indexer reports that a range does not fit, unless it gains room. The range may have shrunk since.
@@ -83,16 +85,29 @@ func (c *Copier) expireUnfilled() {
 	}
 }
 
+// copyBudget returns the number of bytes that a copy may load, which can be negative. The room must be known.
+func copyBudget(space diskwatch.Space, keepsRoom bool) int64 {
+	budget := space.Room - space.Capacity()/slackDivisor
+	if keepsRoom {
+		budget -= space.Capacity() / ingestDivisor
+	}
+	return budget - budget/marginDivisor
+}
+
+// mergeBudget returns the number of bytes that a merge may load, or -1 if the room is unknown.
+func mergeBudget(space diskwatch.Space) int64 {
+	if space.Room < 0 {
+		return -1
+	}
+	return max(copyBudget(space, false), space.Room/smallMergeDivisor)
+}
+
 // limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If nothing fits, it ends the
 // requests.
 func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64) error {
 	space := c.cfg.Space()
 	cp.Room = space.Room
-	budget := space.Room - space.Capacity()/slackDivisor
-	if slices.ContainsFunc(cp.Parts, func(p copies.Part) bool { return p.KeepsRoom }) {
-		budget -= space.Capacity() / ingestDivisor
-	}
-	budget -= budget / marginDivisor
+	budget := copyBudget(space, slices.ContainsFunc(cp.Parts, func(p copies.Part) bool { return p.KeepsRoom }))
 	if space.Room < 0 || len(cp.Parts) == 0 || sourceBytes <= max(budget, 0) {
 		return nil
 	}

@@ -1,7 +1,9 @@
 package copies
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -9,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file selects the parts that fit into the target. The source assumes that a posting needs as much space in the target as the
+// This file selects the content that fits into the target. The source assumes that a posting needs as much space in the target as the
 // average posting does in its own store. That errs on the large side, because the average includes the ledger of the whole chain.
 
 // Fit asks the source how much of the parts fits into some bytes, in the given order. In the result, Answer.Parts may end with a shortened
@@ -27,7 +29,7 @@ func (c *Client) Fit(ctx context.Context, base string, parts []Part, bytes int64
 // fit moves the parts that exceed the target's room from has.Parts to has.TooLarge. It calls keepAlive regularly.
 func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 	bulk := storeapi.Of(h.Store).Bulk
-	stored, err := h.Store.Counts()
+	bytesPerPosting, err := h.bytesPerPosting()
 	if err != nil || has.Bytes <= room {
 		return err
 	}
@@ -39,8 +41,7 @@ func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 	if err != nil {
 		return err
 	}
-	postingBytes := float64(has.Bytes) / float64(max(stored.Postings+stored.Garbage, 1))
-	left := uint64(float64(room) / postingBytes)
+	left := uint64(float64(room) / bytesPerPosting)
 	has.TooLarge = make(map[peer.ID]int64)
 	var fitting, others []Part
 	for _, p := range has.Parts {
@@ -49,7 +50,7 @@ func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 			left -= p.Multihashes
 			fitting = append(fitting, p)
 		} else {
-			has.TooLarge[p.Publisher] = int64(float64(p.Multihashes)*postingBytes) + 1
+			has.TooLarge[p.Publisher] = int64(float64(p.Multihashes)*bytesPerPosting) + 1
 			others = append(others, p)
 		}
 	}
@@ -67,4 +68,59 @@ func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 	has.Parts = append(has.Parts, p)
 	delete(has.TooLarge, p.Publisher)
 	return nil
+}
+
+// bytesPerPosting returns the average size of a posting in the store.
+func (h *Handler) bytesPerPosting() (float64, error) {
+	stored, err := h.Store.Counts()
+	return float64(h.storeBytes()) / float64(max(stored.Postings+stored.Garbage, 1)), err
+}
+
+// storeBytes returns the size of the store, or 0 if it is unknown.
+func (h *Handler) storeBytes() int64 {
+	if h.Bytes == nil {
+		return 0
+	}
+	return h.Bytes()
+}
+
+// limitMerge omits the content of the largest chains from a merge, until the rest fits into maxBytes.
+func (c *Client) limitMerge(ctx context.Context, base string, merge storeapi.Merge, maxBytes int64) error {
+	selections := slices.DeleteFunc(merge.Selections(), func(s storeapi.Selection) bool { return s.Until == 0 && len(s.Ads) == 0 })
+	if len(selections) == 0 {
+		return nil
+	}
+	answer, err := c.request(ctx, base, MergeRequest{Measure: selections}, func(frame) error { return nil })
+	if err != nil {
+		return err
+	}
+	sizes := answer.SelectedBytes
+	smallestFirst := func(a, b peer.ID) int { return cmp.Compare(sizes[a], sizes[b]) }
+	for _, publisher := range slices.SortedFunc(maps.Keys(sizes), smallestFirst) {
+		maxBytes -= sizes[publisher]
+		if maxBytes < 0 {
+			merge.OmitContent(publisher)
+		}
+	}
+	return nil
+}
+
+// measureSelected returns the value of mergeFrame.SelectedBytes. It scans the records, and calls keepAlive regularly.
+func (h *Handler) measureSelected(
+	ctx context.Context, selections []storeapi.Selection, keepAlive func() error,
+) (map[peer.ID]int64, error) {
+	bytesPerPosting, err := h.bytesPerPosting()
+	if err != nil {
+		return nil, err
+	}
+	sizes := make(map[peer.ID]int64)
+	err = storeapi.Of(h.Store).Merger.Export(ctx, selections, func(records []storeapi.MergedRecord, _ []storeapi.MergedProvider) error {
+		for _, r := range records {
+			for _, gen := range r.Generations {
+				sizes[r.Publisher] += int64(float64(gen.Postings) * bytesPerPosting)
+			}
+		}
+		return keepAlive()
+	})
+	return sizes, err
 }

@@ -16,16 +16,18 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// This file transfers the data of a merge (storeapi.Merger). A merge takes three requests, and each response ends with an End frame:
+// This file transfers the data of a merge (storeapi.Merger). A merge takes up to four requests, and each response ends with an End frame:
 //
 //  1. Summarize: the source's summaries of some chains.
 //  2. Describe: what the source has beyond the target's summaries.
-//  3. Selections: the records, their providers and their postings, and then the summaries again.
+//  3. Measure: the size of the selected content, unless the target has room for the source's whole store (measure.go).
+//  4. Selections: the records, their providers and their postings, and then the summaries again.
 
 // MergeRequest is one of these requests.
 type MergeRequest struct {
 	Summarize  []peer.ID
 	Describe   []storeapi.ChainSummary
+	Measure    []storeapi.Selection
 	Selections []storeapi.Selection
 }
 
@@ -34,6 +36,10 @@ type mergeFrame struct {
 	// Process identifies the source's process. A restart can lose content without changing the summaries.
 	Process   string
 	Summaries []storeapi.ChainSummary
+	// StoreBytes is the size of the source's store. It is 0 if the source runs a release that cannot measure selections.
+	StoreBytes int64
+	// SelectedBytes answers MergeRequest.Measure. It omits the publishers without selected postings.
+	SelectedBytes map[peer.ID]int64
 	// Withheld lists the selected chains that have no summary because the source is damaged, and the target needs their postings.
 	Withheld []peer.ID
 	// Chain starts the description of a chain, whose lists follow in the fields below.
@@ -84,9 +90,10 @@ func (h *Handler) processID() string {
 // applied them. It cannot supply content, so it withholds the final summary of a chain with new content, which abandons that merge.
 func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
 	publishers, damaged := q.Merge.Summarize, h.isDamaged()
+	last := &mergeFrame{Process: h.processID(), StoreBytes: h.storeBytes()}
 	var withContent map[peer.ID]bool
 	if publishers == nil {
-		progress := NewProgress(h.Self, q.From, len(q.Merge.Describe)+len(q.Merge.Selections))
+		progress := NewProgress(h.Self, q.From, len(q.Merge.Describe)+len(q.Merge.Measure)+len(q.Merge.Selections))
 		release, err := h.admit(q.From, &servedCopy{progress, abort})
 		if err != nil {
 			return err
@@ -94,9 +101,12 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 		defer release()
 		pause := pacer(ctx)
 		paced := func(f frame) error { return errors.Join(send(f), pause()) }
-		if len(q.Merge.Describe) > 0 {
+		switch {
+		case len(q.Merge.Describe) > 0:
 			err = h.sendChains(ctx, q.Merge.Describe, paced)
-		} else {
+		case len(q.Merge.Measure) > 0:
+			last.SelectedBytes, err = h.measureSelected(ctx, q.Merge.Measure, func() error { return paced(frame{}) })
+		default:
 			withContent, err = h.sendSelected(ctx, q.Merge.Selections, damaged, progress, paced)
 		}
 		if err != nil {
@@ -106,7 +116,6 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 	for _, s := range q.Merge.Selections {
 		publishers = append(publishers, s.Publisher)
 	}
-	last := &mergeFrame{Process: h.processID()}
 	damaged = damaged || h.isDamaged()
 	for _, publisher := range publishers {
 		if damaged && withContent[publisher] {
@@ -213,9 +222,10 @@ func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.I
 }
 
 // Merge adds what another indexer has of the chains that own summarizes, and returns the results of those that it got to. It calls
-// stopSync for each publisher before it records the progress. Merge must not run concurrently with Run.
+// stopSync for each publisher before it records the progress. It loads at most about maxBytes, unless that is negative.
+// Merge must not run concurrently with Run.
 func (c *Client) Merge(
-	ctx context.Context, base string, own []storeapi.ChainSummary, p *Progress, stopSync func(peer.ID),
+	ctx context.Context, base string, own []storeapi.ChainSummary, maxBytes int64, p *Progress, stopSync func(peer.ID),
 ) ([]storeapi.MergeResult, error) {
 	described := describedChains{asked: make(map[peer.ID]bool)}
 	for _, summary := range own {
@@ -228,6 +238,11 @@ func (c *Client) Merge(
 	merge, err := storeapi.Of(c.Store).Merger.Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
 	if err != nil {
 		return nil, err
+	}
+	if maxBytes >= 0 && before.StoreBytes > maxBytes {
+		if err := c.limitMerge(ctx, base, merge, maxBytes); err != nil {
+			return nil, err
+		}
 	}
 	selections := merge.Selections()
 	if len(selections) == 0 {

@@ -231,9 +231,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		return a, err
 	}
 	a.Postings = counts.Postings
-	if h.Bytes != nil {
-		a.Bytes = h.Bytes()
-	}
+	a.Bytes = h.storeBytes()
 	offers := sync.OnceValue(h.Offers)
 	for _, p := range wanted {
 		if p.WantsReadPoint {

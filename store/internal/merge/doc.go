@@ -17,6 +17,9 @@
 // It loads no postings if it has already applied the same ads, as it has if the source has only skipped a gap. A target that has
 // borrowed content, and lacks only the entries of some ads, loads just those.
 //
+// A target that has no room for the content borrows the source's tail instead, and does not catch up. The pool then copies the missing
+// ranges to other indexers.
+//
 // A merge has these steps:
 //
 //  1. The source describes its chain (describe.go), and the target plans the merge (plan.go).

@@ -40,18 +40,36 @@ func (c Store) Begin(
 	}
 	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
 	for _, chain := range described {
-		p := &plan{source: chain, result: storeapi.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
+		p := newPlan(chain)
 		m.plans = append(m.plans, p)
 		if sharing[chain.Publisher] {
 			p.result.Obstacle = sharedAds
 			continue
 		}
-		p.result.Err = m.makePlan(p)
-		if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
-			m.active[chain.Publisher] = p
-		}
+		m.activate(p)
 	}
 	return m, m.findUnconfirmed(ctx)
+}
+
+// activate completes a new plan, and adds it to the active ones if it has work to do.
+func (m *merge) activate(p *plan) {
+	p.result.Err = m.makePlan(p)
+	if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
+		m.active[p.source.Publisher] = p
+	}
+}
+
+// OmitContent implements storeapi.Merge.
+func (m *merge) OmitContent(publisher peer.ID) {
+	old := m.active[publisher]
+	if old == nil {
+		return
+	}
+	delete(m.active, publisher)
+	p := newPlan(old.source)
+	p.omitsContent = true
+	m.plans[slices.Index(m.plans, old)] = p
+	m.activate(p)
 }
 
 // findUnconfirmed sets plan.unconfirmed, with one scan of the ledger.

@@ -28,6 +28,8 @@ const (
 type plan struct {
 	source storeapi.Chain
 	result storeapi.MergeResult
+	// omitsContent is true if the target has no room for the source's content; see storeapi.Merge.OmitContent.
+	omitsContent bool
 
 	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
 	before      *state.Publisher
@@ -61,6 +63,10 @@ type plan struct {
 	providers map[peer.ID]bool // those in the source's registry
 }
 
+func newPlan(source storeapi.Chain) *plan {
+	return &plan{source: source, result: storeapi.MergeResult{Publisher: source.Publisher, Obstacle: source.Obstacle}}
+}
+
 func (m *merge) makePlan(p *plan) error {
 	if err := checkChain(p.source); err != nil {
 		return err
@@ -84,6 +90,9 @@ func (m *merge) makePlan(p *plan) error {
 	for _, s := range p.tail {
 		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) && !s.borrowed {
 			p.wanted = append(p.wanted, s.Pos)
+		}
+		if p.omits(s) {
+			p.result.Obstacle = cmp.Or(p.result.Obstacle, storeapi.NoRoom)
 		}
 	}
 	return nil
@@ -210,6 +219,9 @@ func (p *plan) catchUpObstacle() string {
 		if !p.sourceHas(name) && !name.IsUnserved() {
 			return otherOffChain
 		}
+	}
+	if p.omitsContent {
+		return storeapi.NoRoom
 	}
 	return ""
 }
@@ -392,11 +404,13 @@ func (p *plan) markBorrowed() {
 }
 
 // planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content, but
-// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them.
+// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them. A target without room
+// also borrows what the source has stored.
 func (p *plan) planLoans() {
 	for i, s := range slices.Backward(p.tail) {
 		lacks := s.own == 0 || s.own == rows.Pending || s.own == givenUp
-		if !p.expected.Takes || s.borrowed || s.Gap || !lacks || s.Reason != storeapi.BorrowedReason {
+		isElsewhere := s.Reason == storeapi.BorrowedReason || p.omits(s)
+		if !p.expected.Takes || s.borrowed || s.Gap || !lacks || !isElsewhere {
 			continue
 		}
 		n := len(p.loans)
@@ -434,7 +448,15 @@ func (p *plan) isAtOrBeyond(pos rows.Position) bool {
 }
 
 // finishes reports whether an ad gets the outcome that it has at the source.
-func (p *plan) finishes(s step) bool {
+func (p *plan) finishes(s step) bool { return p.needsOutcome(s) && !p.omits(s) }
+
+// omits reports whether the target needs the content of an ad, but has no room for it.
+func (p *plan) omits(s step) bool {
+	return p.omitsContent && !s.borrowed && tookEffect(rows.Verdict(s.Verdict)) && p.needsOutcome(s)
+}
+
+// needsOutcome reports whether the source has processed an ad, and the target has yet to.
+func (p *plan) needsOutcome(s step) bool {
 	theirs := rows.Verdict(s.Verdict)
 	switch {
 	case s.Gap || !p.expected.Takes:
