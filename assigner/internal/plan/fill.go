@@ -15,7 +15,7 @@ import (
 // measures it, stores what fits, and reports if nothing does. Later plans then find the rest of the hole, and choose again.
 
 const (
-	// roomyFactor is how many times its estimated size a range must fit into an owner that is preferred to an indexer with more room.
+	// roomyFactor is how many times its estimated size a range must fit into an owner before a repair relies on that owner alone.
 	// The estimate omits the reserve for compactions, and the owner needs room for new advertisements.
 	roomyFactor = 4
 	// An indexer gets no range unless 1/minRoomDivisor of its capacity is free.
@@ -129,7 +129,7 @@ func (t *tally) fillStep(l *lineage, others []*lineage, why Reason, eligible fun
 	return step, true
 }
 
-// fillTarget returns the indexer that should fill the hole of a replica, or nil. That is its owner if the owner has ample room. Otherwise
+// fillTarget returns the indexer that should fill the hole of a replica, or nil. That is its owner if the hole seems to fit. Otherwise
 // it is the indexer with the most room that belongs to no other replica, if possible in a zone that no other replica uses.
 func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible func(*entry) bool) *entry {
 	p := l.owner.Publisher
@@ -150,10 +150,11 @@ func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible 
 	sharesZone := func(e *entry) bool {
 		return e.domain != l.owner.on.domain && inOthers(func(other *entry) bool { return other.domain == e.domain })
 	}
-	isRoomyOwner := func(e *entry) bool { return e == l.owner.on && e.isRoomyFor(bytes) }
+	// Any other indexer could no longer continue another replica, unless the range were copied again.
+	isOwnerWithRoom := func(e *entry) bool { return e == l.owner.on && (e.Room < 0 || e.Room >= e.promised+bytes) }
 	return slices.MinFunc(candidates, func(a, b *entry) int {
 		return cmp.Or(
-			falseFirst(isRoomyOwner(b), isRoomyOwner(a)),
+			falseFirst(isOwnerWithRoom(b), isOwnerWithRoom(a)),
 			falseFirst(a.Standby, b.Standby),
 			falseFirst(sharesZone(a), sharesZone(b)),
 			mostRoomFirst(a, b),
