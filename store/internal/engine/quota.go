@@ -16,7 +16,8 @@ import (
 //  1. The usage is the size of the tables, plus a reserve in which compactions can rewrite them.
 //  2. Each measurement grants writers a budget that fits even after it has been flushed and compacted. The writer that finds the budget
 //     exhausted measures again, and the others wait. Far from the limits, the background task always renews the budget first.
-//  3. Near a limit, a measurement empties the log. It also compacts a small store before it concludes that the limit is reached.
+//  3. Near a limit, a measurement empties the log. A small store is also compacted before it concludes that the limit is reached.
+//     That can take a minute, so only content waits for it. Removals and handoffs get one more budget in the meantime.
 //  4. At the limits, the store rejects content, and then newly found advertisements. Other writes, such as removals, are never rejected.
 
 const (
@@ -72,10 +73,15 @@ type quota struct {
 	loaded     atomic.Int64 // bytes that have bypassed the log since it was last emptied
 	noContent  atomic.Bool
 	full       atomic.Bool
+	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. There are no other
+	// measurements in between. It changes only while measuring is held.
+	compactionDue atomic.Bool
 
-	putting   wait.Mutex // serializes writers of postings, so that only one can overdraw the budget
-	measuring wait.Mutex
-	compacted int64 // the smallest size of the tables since the last compaction; guarded by measuring
+	// The locks are acquired in this order.
+	putting    wait.Mutex // serializes writers of postings, so that only one can overdraw the budget
+	compacting wait.Mutex
+	measuring  wait.Mutex
+	compacted  int64 // the smallest size of the tables since the last compaction; guarded by measuring
 }
 
 // SetLimits implements storeapi.Quota.
@@ -131,16 +137,23 @@ func (q *quota) AwaitBudget() {
 	if !q.Exhausted() {
 		return
 	}
+	// Errors are ignored, because the write reports a failed disk, and the databases report damage.
 	q.measuring.Lock()
-	defer q.measuring.Unlock()
-	if q.Exhausted() {
-		_ = q.renew(context.Background()) // the write reports a failed disk, and the databases report damage
+	exhausted := q.Exhausted()
+	awaitsCompaction := exhausted && q.compactionDue.Load()
+	if exhausted && !awaitsCompaction {
+		_ = q.renew(context.Background())
+	}
+	q.measuring.Unlock()
+	if awaitsCompaction {
+		_ = q.compactIfDue(context.Background())
 	}
 }
 
 // AdmitContent is like AwaitBudget, and returns ErrFrozen if there is no room for content.
 func (q *quota) AdmitContent() error {
 	q.AwaitBudget()
+	_ = q.compactIfDue(context.Background()) // see AwaitBudget
 	if q.noContent.Load() {
 		return ErrFrozen
 	}
@@ -160,17 +173,20 @@ func (q *quota) PutContent(put func() error) error {
 	return put()
 }
 
-// Refresh measures the store now, if it has a quota.
-func (q *quota) Refresh(ctx context.Context) error {
+// Refresh measures the store now, if it has a quota, and shrinks it if necessary.
+func (q *quota) Refresh(ctx context.Context) (err error) {
 	if q.limits.Load() == nil {
 		return nil
 	}
 	q.measuring.Lock()
-	defer q.measuring.Unlock()
-	return q.renew(ctx)
+	if !q.compactionDue.Load() {
+		err = q.renew(ctx)
+	}
+	q.measuring.Unlock()
+	return errors.Join(err, q.compactIfDue(ctx))
 }
 
-// renew measures the store, shrinks it if necessary, and grants a new budget, even after an error. The caller holds q.measuring.
+// renew measures the store, and grants a new budget, even after an error. The caller holds q.measuring.
 func (q *quota) renew(ctx context.Context) (err error) {
 	s, limits, step := q.s, q.limits.Load(), int64(q.StepBytes())
 	f, written := q.measure()
@@ -183,15 +199,41 @@ func (q *quota) renew(ctx context.Context) (err error) {
 	}
 	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
 	if grown && f.usage()+f.unflushed >= limits.Content && f.tables <= smallStoreBytes && s.Disk.Err() == nil {
-		err = errors.Join(err, s.Index.Compact(ctx), s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false))
-		f, written = q.measure()
-		q.compacted = f.tables
+		q.compactionDue.Store(true)
+		q.writeUntil.Store(written + step)
+		return err
 	}
+	q.publish(f, written)
+	return err
+}
+
+// compactIfDue runs the compaction that a measurement has required, or waits for it. It grants a new budget, even after an error.
+func (q *quota) compactIfDue(ctx context.Context) error {
+	if !q.compactionDue.Load() {
+		return nil
+	}
+	q.compacting.Lock()
+	defer q.compacting.Unlock()
+	if !q.compactionDue.Load() {
+		return nil
+	}
+	err := errors.Join(q.s.Index.Compact(ctx), q.s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false))
+	q.measuring.Lock()
+	defer q.measuring.Unlock()
+	f, written := q.measure()
+	q.compacted = f.tables
+	q.publish(f, written)
+	q.compactionDue.Store(false)
+	return err
+}
+
+// publish applies the limits to the results of measure, and grants a new budget. The caller holds q.measuring.
+func (q *quota) publish(f footprint, written int64) {
+	limits := q.limits.Load()
 	q.last.Store(&f)
 	q.noContent.Store(f.usage() >= limits.Content)
 	q.full.Store(f.usage() >= limits.Chains || q.full.Load() && q.noContent.Load())
-	q.writeUntil.Store(written + max(f.budget(limits), step))
-	return err
+	q.writeUntil.Store(written + max(f.budget(limits), int64(q.StepBytes())))
 }
 
 // measure returns the store's footprint, and a value of q.written that the footprint includes.
