@@ -18,6 +18,7 @@ package branch
 import (
 	"cmp"
 	"context"
+	"iter"
 	"math"
 	"math/rand/v2"
 	"net/http"
@@ -140,16 +141,18 @@ func (q Question) mayBeShortened() bool {
 }
 
 // expand returns the questions, with a separate one for each ad in End.Beyond.
-func expand(questions []Question) []Question {
-	all := make([]Question, 0, len(questions))
-	for _, q := range questions {
-		if q.Other.Beyond != "" {
-			all = append(all, Question{Own: q.Own, Other: q.Other.beyond(), Unasked: q.Unasked, Holder: q.Holder})
+func expand(questions []Question) iter.Seq[Question] {
+	return func(yield func(Question) bool) {
+		for _, q := range questions {
+			if q.Other.Beyond != "" && !yield(Question{Own: q.Own, Other: q.Other.beyond(), Unasked: q.Unasked, Holder: q.Holder}) {
+				return
+			}
 			q.Other.Beyond = ""
+			if !yield(q) {
+				return
+			}
 		}
-		all = append(all, q)
 	}
-	return all
 }
 
 // Witness is an indexer that can be queried about ads.
@@ -185,7 +188,7 @@ const (
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
 	var open, optional []Question
-	for _, q := range expand(questions) {
+	for q := range expand(questions) {
 		if q.Other.Ad == "" {
 			continue
 		}
@@ -239,7 +242,7 @@ func shuffled(questions []Question) []Question {
 // Select returns the entries of k that the questions mention. It also reports whether a later call of Ask may learn more.
 func (k Known) Select(questions []Question) (selected Known, open bool) {
 	selected = make(Known)
-	for _, q := range expand(questions) {
+	for q := range expand(questions) {
 		if k[q.Other.key()] {
 			selected[q.Other.key()] = true
 		} else if q.Other.Ad != "" && q.asksForContent() {

@@ -31,6 +31,9 @@ const (
 //
 // If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
+	if scope != AllContent && needed.isEmptyHolder() {
+		return Result{Replicas: wanted} // a shortcut, because most publishers add nothing between two handoffs
+	}
 	const usualReplicas = 3
 	c := newComparison(others, needed, scope, make([]extent, 0, usualReplicas))
 	if needed.OffChain && !c.hasOffChain() {
@@ -44,6 +47,14 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 		return Result{Cause: Unknown}
 	}
 	return result
+}
+
+// isEmptyHolder reports whether r only follows its chain, and has no content.
+func (r *Replica) isEmptyHolder() bool {
+	if r.Role != admin.RoleHolder || r.Plain || r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0 {
+		return false
+	}
+	return r.Above == 0 && r.Top == 0 && r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
 }
 
 // compareProgress compares the bodies and the tails.
@@ -73,7 +84,7 @@ type comparison struct {
 
 // newComparison converts the arguments of Compare. It appends the extents of the others to buf.
 func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) comparison {
-	c := comparison{others: buf, needed: extentOf(&needed), scope: scope}
+	c := comparison{others: slices.Grow(buf, len(others)), needed: extentOf(&needed), scope: scope}
 	for i := range others {
 		if others[i].Leaving {
 			c.leaving = append(c.leaving, extentOf(&others[i]))
@@ -130,7 +141,7 @@ func (c *comparison) countBodies(limit int) int {
 	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
 	}
-	var parts []Part
+	parts := make([]Part, 0, len(c.others))
 	for i := range c.others {
 		if r := &c.others[i]; c.objection(r) == None {
 			parts = append(parts, c.part(r))
@@ -175,7 +186,8 @@ func (c *comparison) endsWithRanges() bool {
 // part returns the ranges that r contributes. An open range counts only if r has caught up with needed.
 func (c *comparison) part(r *extent) Part {
 	b := &r.body
-	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, LacksContent: b.hasHoles, Empty: c.shortfall(r) != None}
+	isOpen := slices.ContainsFunc(b.ranges, func(r admin.Range) bool { return r.To == "" })
+	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, LacksContent: b.hasHoles, Empty: isOpen && c.shortfall(r) != None}
 }
 
 // shortfall returns why r has not caught up with needed, or None.
@@ -261,7 +273,7 @@ func (c *comparison) precedesTakeover(ad string, r *extent) bool {
 	older := []string{r.body.ranges[len(r.body.ranges)-1].From}
 	for next := 0; next < len(older) && older[next] != ad; next++ {
 		for i := range c.others {
-			for _, piece := range slices.Concat(c.others[i].body.ranges, c.others[i].body.spans) {
+			for _, piece := range (Part{Ranges: c.others[i].body.ranges, Spans: c.others[i].body.spans}).all() {
 				if piece.To != "" && piece.To == older[next] && !slices.Contains(older, piece.From) {
 					older = append(older, piece.From)
 				}

@@ -73,7 +73,11 @@ func neededEnds(reports []Holdings, n int, stale []string) map[peer.ID][]branch.
 		publishers := h.shards[n].list()
 		for i := range publishers {
 			p := &publishers[i]
-			needed[p.Publisher] = append(needed[p.Publisher], h.end(p))
+			// Each backend gets a question about each end. In a pool with many holders, most ends are empty or unchanged.
+			end := h.end(p)
+			if (end.Ad != "" || end.Beyond != "") && !slices.Contains(needed[p.Publisher], end) {
+				needed[p.Publisher] = append(needed[p.Publisher], end)
+			}
 		}
 	}
 	for _, h := range reports {
@@ -171,6 +175,9 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 	previous := sync.OnceValue(lastRound.byPublisher)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
+		if p.Role == admin.RoleHolder && len(p.OffChainParts) == 0 {
+			continue // its ranges are closed, so their ends show what it has
+		}
 		own := h.end(p)
 		for _, other := range ends[p.Publisher] {
 			hasLeftBranch := len(p.OffChainParts) > 0 && other.Passed != own.Passed
@@ -179,7 +186,7 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 			}
 			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the
 			// other indexer's newest advertisement, which proves without a request that both are on the same branch.
-			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
+			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer && lastRound.end(q) != own {
 				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
 			}
 			questions = append(questions, branch.Question{

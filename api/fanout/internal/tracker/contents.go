@@ -30,15 +30,19 @@ type contents struct {
 	hidesLive bool
 
 	mu       sync.Mutex
-	verdicts map[string]verdict // caches the result of verdictOn
+	verdicts map[question]bool // caches the results of covers
 }
 
-// verdict is the result of verdictOn, with one element for each unresponsive backend. The two fields report whether the
-// responding backends meet that backend's requirement in Coverage.frozen and in Coverage.replicated.
-type verdict []struct{ frozen, replicated bool }
+// question asks whether the responding backends have the content of an unresponsive one.
+type question struct {
+	unresponsive string // identifies the list of all unresponsive backends
+	backend      string
+	// scope is ReportedContent for the backend's requirement in Coverage.frozen, and ConfirmedContent for that in Coverage.replicated.
+	scope holdings.Scope
+}
 
 // maxVerdicts limits the size of contents.verdicts.
-const maxVerdicts = 256
+const maxVerdicts = 1024
 
 // newContents evaluates shard n of the reports. before is the previous result for that shard, or nil. The result is nil if the
 // shard has no publishers.
@@ -57,7 +61,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		divided:    make(map[peer.ID][]holding),
 		frozen:     make(map[string][]holdings.Replica),
 		replicated: make(map[string][]holdings.Replica),
-		verdicts:   make(map[string]verdict),
+		verdicts:   make(map[question]bool),
 	}
 	for _, h := range all {
 		if h.Coverage.Replicas > 1 {
@@ -94,31 +98,29 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	return c
 }
 
-// verdictOn checks, for each unresponsive backend, whether the responding backends have its content in this shard. The key
-// identifies the list of backends. The caller must not modify the result.
-func (c *contents) verdictOn(key string, unresponsive []string) verdict {
+// covers answers a question for the publishers of this shard.
+func (c *contents) covers(q question, unresponsive []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if v, known := c.verdicts[key]; known {
-		return v
+	if covered, known := c.verdicts[q]; known {
+		return covered
 	}
-	v := make(verdict, len(unresponsive))
-	for i, name := range unresponsive {
-		v[i].frozen = c.isCovered(c.frozen[name], unresponsive, holdings.ReportedContent)
-		v[i].replicated = c.isCovered(c.replicated[name], unresponsive, holdings.ConfirmedContent)
+	content := c.replicated[q.backend]
+	if q.scope == holdings.ReportedContent {
+		content = c.frozen[q.backend]
 	}
 	if len(c.verdicts) == maxVerdicts {
 		clear(c.verdicts)
 	}
-	c.verdicts[key] = v
-	return v
+	c.verdicts[q] = c.isCovered(content, unresponsive, q.scope)
+	return c.verdicts[q]
 }
 
 // isCovered reports whether the responding backends have all of the given content.
 func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, scope holdings.Scope) bool {
 	var responding []holdings.Replica
 	for _, needed := range content {
-		responding = responding[:0]
+		responding = slices.Grow(responding[:0], len(c.supply[needed.Publisher]))
 		for _, h := range c.supply[needed.Publisher] {
 			if !h.incomplete && !slices.Contains(unresponsive, h.backend) {
 				responding = append(responding, h.Replica)

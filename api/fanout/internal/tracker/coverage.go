@@ -64,7 +64,7 @@ type Coverage struct {
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
 	// backend that is both frozen and replicated is in both maps, and meeting either requirement is enough.
 	frozen, replicated map[string]requirement
-	// verdicts caches the result of verdictOn for each set of unresponsive backends.
+	// verdicts caches the result of covers for each question.
 	verdicts sync.Map
 }
 
@@ -121,23 +121,32 @@ func (c *Coverage) CompleteWithout(unresponsive []string, now time.Time) bool {
 			return false
 		}
 	}
+	return c.meetsRequirements(unresponsive, now)
+}
+
+// meetsRequirements reports whether a requirement is met for each unresponsive backend. Lookups can wait for it, so it compares only as
+// much content as the answer depends on.
+func (c *Coverage) meetsRequirements(unresponsive []string, now time.Time) bool {
+	key := strings.Join(unresponsive, "\n")
 	var failed []holdings.Domain // the domains in which a backend has failed recently
 	replicas := math.MaxInt
-	for i, met := range c.verdictOn(unresponsive) {
-		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
-		staysFrozen := met.frozen && !now.After(frozen.until)
-		if !staysFrozen && (!met.replicated || now.After(replicated.until)) {
+	for _, name := range unresponsive {
+		replicated := c.replicated[name]
+		staysFrozen := !now.After(c.frozen[name].until) && c.covers(question{key, name, holdings.ReportedContent}, unresponsive)
+		if replicated.replicas > 0 && (!staysFrozen || c.isReleasing()) {
+			replicas = min(replicas, replicated.replicas)
+			if !slices.Contains(failed, replicated.domain) {
+				failed = append(failed, replicated.domain)
+			}
+		}
+		if len(failed) >= replicas {
 			return false
 		}
-		if replicated.replicas == 0 || staysFrozen && !c.isReleasing() {
-			continue
-		}
-		replicas = min(replicas, replicated.replicas)
-		if !slices.Contains(failed, replicated.domain) {
-			failed = append(failed, replicated.domain)
+		if !staysFrozen && (now.After(replicated.until) || !c.covers(question{key, name, holdings.ConfirmedContent}, unresponsive)) {
+			return false
 		}
 	}
-	return len(failed) < replicas
+	return true
 }
 
 // isReleasing reports whether a backend may have deleted a replica that its report still lists. The pool then has only the wanted number
@@ -146,32 +155,29 @@ func (c *Coverage) isReleasing() bool {
 	return slices.ContainsFunc(c.reports, func(h Holdings) bool { return h.Coverage.Releasing && !h.silent })
 }
 
-// verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check
-// visits every shard, so it runs once for each set of backends, and lookups share the result.
-func (c *Coverage) verdictOn(unresponsive []string) verdict {
-	key := strings.Join(unresponsive, "\n")
-	compute, known := c.verdicts.Load(key)
+// covers answers a question. That can visit every shard, so it happens only once, and lookups share the result.
+func (c *Coverage) covers(q question, unresponsive []string) bool {
+	compute, known := c.verdicts.Load(q)
 	if !known {
-		names := slices.Clone(unresponsive)
-		compute, _ = c.verdicts.LoadOrStore(key, sync.OnceValue(func() verdict {
-			v := make(verdict, len(names))
-			for i, name := range names {
-				_, v[i].frozen = c.frozen[name]
-				_, v[i].replicated = c.replicated[name]
-			}
-			for _, shard := range c.shards {
-				if shard == nil {
-					continue
-				}
-				for i, met := range shard.verdictOn(key, names) {
-					v[i].frozen = v[i].frozen && met.frozen
-					v[i].replicated = v[i].replicated && met.replicated
-				}
-			}
-			return v
-		}))
+		compute = c.addVerdict(q, slices.Clone(unresponsive))
 	}
-	return compute.(func() verdict)()
+	return compute.(func() bool)()
+}
+
+// addVerdict returns the entry of c.verdicts for a question, and creates it if necessary.
+func (c *Coverage) addVerdict(q question, unresponsive []string) any {
+	compute, _ := c.verdicts.LoadOrStore(q, sync.OnceValue(func() bool {
+		// Content is most likely to be missing where a replica lags.
+		for _, lagging := range []bool{true, false} {
+			for _, shard := range c.shards {
+				if shard != nil && (len(shard.lags) > 0) == lagging && !shard.covers(q, unresponsive) {
+					return false
+				}
+			}
+		}
+		return true
+	}))
+	return compute
 }
 
 // HasMoved reports whether a backend's address is obsolete, because the same indexer has since responded at another.
