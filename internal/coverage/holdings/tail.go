@@ -61,7 +61,9 @@ func (c *comparison) mayDifferInOrder(r *extent) bool {
 	if n.state == growing {
 		return r.tail.reading || r.tail.truncated // otherwise the lists of pending advertisements decide
 	}
-	return r.tail.reading || r.tail.waiting > 0
+	// A gap of r can be within a span, and newer advertisements can make up for those behind it. Nobody asks a holder about gaps.
+	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && (len(r.tail.missing) > 0 || r.end.Beyond != "")
+	return r.tail.reading || r.tail.waiting > 0 || mayStopInSpan
 }
 
 // hasListedTail reports whether r has applied every advertisement that needed has listed as its tail.
