@@ -151,7 +151,9 @@ func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible 
 		return e.domain != l.owner.on.domain && inOthers(func(other *entry) bool { return other.domain == e.domain })
 	}
 	// Any other indexer could no longer continue another replica, unless the range were copied again.
-	isOwnerWithRoom := func(e *entry) bool { return e == l.owner.on && (e.Room < 0 || e.Room >= e.promised+bytes) }
+	isOwnerWithRoom := func(e *entry) bool {
+		return e == l.owner.on && (e.isRoomyFor(bytes) || len(others) > 0 && e.Room >= e.promised+bytes)
+	}
 	return slices.MinFunc(candidates, func(a, b *entry) int {
 		return cmp.Or(
 			falseFirst(isOwnerWithRoom(b), isOwnerWithRoom(a)),

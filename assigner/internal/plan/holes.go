@@ -30,7 +30,7 @@ type piece struct {
 type lineage struct {
 	owner   *placement
 	members []*entry // the owner's indexer, and those whose ranges the replica uses
-	hole    *hole    // the first one that was found; nil if the replica is complete
+	hole    *hole    // the one to fill next; nil if the replica is complete
 }
 
 // hole is a range that a replica lacks; see fill.Request.
@@ -115,7 +115,7 @@ type tracer struct {
 	predecessors map[*entry]bool
 }
 
-// follow adds the indexers that store a range to the replica, and notes the first hole.
+// follow adds the indexers that store a range to the replica, and notes its hole.
 func (tr *tracer) follow(r admin.Range, borrowed bool) {
 	if path, complete := tr.pathBack(r.To, r.From, make(map[string]bool)); complete {
 		tr.join(path)
@@ -140,11 +140,16 @@ func (tr *tracer) follow(r admin.Range, borrowed bool) {
 		h.stops = []string{r.From}
 	}
 	for _, p := range tr.pieces {
-		if !borrowed && !passed[p.To] && !slices.Contains(h.stops, p.To) && len(h.stops) < fill.MaxStops {
+		// A fetch that a freeze has interrupted can leave the start of a borrowed range.
+		isStop := !borrowed || p.of.filled && p.From == r.From
+		if isStop && !passed[p.To] && !slices.Contains(h.stops, p.To) && len(h.stops) < fill.MaxStops {
 			h.stops = append(h.stops, p.To)
 		}
 	}
-	tr.hole = cmp.Or(tr.hole, h)
+	// Newer holes come first. Publishers mostly lose their oldest advertisements, and a fetch that is stuck there delays all other holes.
+	if tr.hole == nil || borrowed && !tr.hole.borrowed {
+		tr.hole = h
+	}
 }
 
 // isBoundary reports whether an advertisement is known not to be in the middle of a borrowed range.
