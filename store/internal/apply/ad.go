@@ -228,7 +228,11 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		// as missing and can be retried.
 		return chains.DropAgainAt(t, ad.Publisher, ad.Pos)
 	}
-	known, err := chains.Done(t, ad.Publisher, ad.AdRef, now)
+	recordDone := chains.Done
+	if e.Kind == records.EffectRemove {
+		recordDone = chains.RemovalDone
+	}
+	known, err := recordDone(t, ad.Publisher, ad.AdRef, now)
 	if err != nil {
 		return err
 	}

@@ -57,6 +57,17 @@ func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 // Done records that an ad of pub is done, and advances the progress mark as far as possible. It reports whether
 // the ad was already done.
 func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, err error) {
+	return recordDone(t, pub, rows.PendingAd{AdRef: ad}, now)
+}
+
+// RemovalDone is like Done for an ad that removes a context.
+func RemovalDone(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, err error) {
+	return recordDone(t, pub, rows.DoneRemoval(ad), now)
+}
+
+// recordDone implements Done. It stores the row unless the mark passes the ad.
+func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (before bool, err error) {
+	ad := row.AdRef
 	if ad.Pos <= t.Progress(pub).Mark.Pos {
 		return true, nil
 	}
@@ -78,7 +89,7 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	if before, err = hasRow(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
 		return false, err
 	}
-	return before, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad})
+	return before, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, new(row))
 }
 
 // moveMark sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then

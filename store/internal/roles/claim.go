@@ -22,7 +22,8 @@ const maxClaimed = 64
 // A Run is a sequence of consecutive ads beyond the mark whose content the store has.
 type Run struct {
 	rows.Span
-	Ads int
+	Ads      int
+	Removals int // the number of those ads that are known to be removals
 }
 
 // EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop.
@@ -86,6 +87,9 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 		}
 		run.From, run.First = ad.Prev, ad.Pos
 		run.Ads++
+		if ad.IsDoneRemoval() {
+			run.Removals++
+		}
 		return nil
 	})
 	if err != nil || stopped {
@@ -188,11 +192,18 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 }
 
 // largestRuns returns the maxClaimed largest of the runs that EachRun finds. complete is false if they omit some content.
+//
+// A walk applies removals before the content around them, so each is a run of its own in a backlog. As spans, they would cut the next
+// owner's content into as many ranges, and a repair would copy those one by one. The result therefore omits them, except for the newest
+// run, at which the next owner may be stuck if the publisher fails.
 func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, complete bool, err error) {
 	complete = true
 	err = EachRun(s, r, pub, upTo, func(run Run) error {
 		if run.Ads == 0 {
 			complete = false
+			return nil
+		}
+		if run.Removals == run.Ads && len(runs) > 0 {
 			return nil
 		}
 		runs = append(runs, run)

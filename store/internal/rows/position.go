@@ -62,6 +62,18 @@ func (w *PendingAd) fields(c *codec) {
 	w.Trouble.fields(c)
 }
 
+// removalTag marks a removal under PrefixAbove. It takes the place of the reason for a failure, which a done ad does not have, so that all
+// formats can decode the row.
+const removalTag = "r"
+
+// DoneRemoval returns the row under PrefixAbove of an ad that removes a context.
+func DoneRemoval(ad AdRef) PendingAd {
+	return PendingAd{AdRef: ad, Trouble: Trouble{Reason: removalTag}}
+}
+
+// IsDoneRemoval reports whether a row under PrefixAbove is known to be that of a removal. Merges and older releases do not record that.
+func (w *PendingAd) IsDoneRemoval() bool { return w.Trouble.Reason == removalTag }
+
 // DecodeAd decodes a row under PrefixAbove, PrefixPending or PrefixAgain.
 func DecodeAd(k, v []byte) (w PendingAd, err error) {
 	w.Again = k[0] == PrefixAgain
