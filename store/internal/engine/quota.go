@@ -17,7 +17,7 @@ import (
 //  2. Each measurement grants writers a budget that fits even after it has been flushed and compacted. The writer that finds the budget
 //     exhausted measures again, and the others wait. Far from the limits, the background task always renews the budget first.
 //  3. Near a limit, a measurement empties the log. A small store is also compacted before it concludes that the limit is reached.
-//     That can take a minute, so only content waits for it. Removals and handoffs get one more budget in the meantime.
+//     That can take a minute, so only content waits for it. Other writes continue while the usage is within the quota.
 //  4. At the limits, the store rejects content, and then newly found advertisements. Other writes, such as removals, are never rejected.
 
 const (
@@ -73,8 +73,8 @@ type quota struct {
 	loaded     atomic.Int64 // bytes that have bypassed the log since it was last emptied
 	noContent  atomic.Bool
 	full       atomic.Bool
-	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. There are no other
-	// measurements in between. It changes only while measuring is held.
+	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. The limits are not
+	// applied in between. It changes only while measuring is held.
 	compactionDue atomic.Bool
 
 	// The locks are acquired in this order.
@@ -139,11 +139,10 @@ func (q *quota) AwaitBudget() {
 	}
 	// Errors are ignored, because the write reports a failed disk, and the databases report damage.
 	q.measuring.Lock()
-	exhausted := q.Exhausted()
-	awaitsCompaction := exhausted && q.compactionDue.Load()
-	if exhausted && !awaitsCompaction {
+	if q.Exhausted() {
 		_ = q.renew(context.Background())
 	}
+	awaitsCompaction := q.Exhausted()
 	q.measuring.Unlock()
 	if awaitsCompaction {
 		_ = q.compactIfDue(context.Background())
@@ -174,19 +173,18 @@ func (q *quota) PutContent(put func() error) error {
 }
 
 // Refresh measures the store now, if it has a quota, and shrinks it if necessary.
-func (q *quota) Refresh(ctx context.Context) (err error) {
+func (q *quota) Refresh(ctx context.Context) error {
 	if q.limits.Load() == nil {
 		return nil
 	}
 	q.measuring.Lock()
-	if !q.compactionDue.Load() {
-		err = q.renew(ctx)
-	}
+	err := q.renew(ctx)
 	q.measuring.Unlock()
 	return errors.Join(err, q.compactIfDue(ctx))
 }
 
-// renew measures the store, and grants a new budget, even after an error. The caller holds q.measuring.
+// renew measures the store. It grants a new budget, even after an error, unless that must wait for a compaction.
+// The caller holds q.measuring.
 func (q *quota) renew(ctx context.Context) (err error) {
 	s, limits, step := q.s, q.limits.Load(), int64(q.StepBytes())
 	f, written := q.measure()
@@ -200,10 +198,12 @@ func (q *quota) renew(ctx context.Context) (err error) {
 	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
 	if grown && f.usage()+f.unflushed >= limits.Content && f.tables <= smallStoreBytes && s.Disk.Err() == nil {
 		q.compactionDue.Store(true)
-		q.writeUntil.Store(written + step)
-		return err
 	}
-	q.publish(f, written)
+	if !q.compactionDue.Load() {
+		q.publish(f, written)
+	} else if f.usage() < limits.Total {
+		q.writeUntil.Store(written + step)
+	}
 	return err
 }
 
