@@ -66,7 +66,7 @@ func (s *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
 
 // ServedOnlyBy reports whether all publishers of a provider satisfy isGone. It checks every publisher that has
 // contributed to the provider's registry entry or records, and stops reading records at the first publisher for which
-// isGone returns false.
+// isGone returns false. For a provider with many records, a later call continues where an earlier one has stopped.
 func (s *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, isGone func(publisher peer.ID) bool) (only bool, err error) {
 	return s.records.ServedOnlyBy(ctx, provider, isGone)
 }

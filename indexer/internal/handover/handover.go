@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -47,7 +48,8 @@ type Config struct {
 
 // Handover performs the steps by which an indexer gives up or takes over a publisher.
 type Handover struct {
-	cfg Config
+	cfg      Config
+	checking sync.Map // the peer IDs of the publishers for which awaitCheck is running
 }
 
 // New returns a new Handover.

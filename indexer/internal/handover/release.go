@@ -2,12 +2,20 @@ package handover
 
 import (
 	"context"
+	"fmt"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/internal/coverage/verdicts"
 )
+
+// checkWaitsFor is how long a release waits for the check of one publisher's records. It must be well below the assigner's timeout.
+const checkWaitsFor = time.Second
+
+var errChecking = fmt.Errorf("%w: it is checking whether other publishers share the records; try again in a minute", admin.ErrBusy)
 
 // ReleaseAll makes the indexer give up the publishers and delete their content. It returns the errors by publisher.
 func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
@@ -29,11 +37,14 @@ func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[pe
 // release removes one publisher. It first cancels the publisher's sync, which could otherwise add a provider during the
 // removal. A new sync may start before the removal is complete, so the steps are repeated until nothing remains.
 func (h *Handover) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
+	gone := func(p peer.ID) bool { return p == id }
+	if err := h.awaitCheck(ctx, id, candidates, gone); err != nil {
+		return err
+	}
 	h.cfg.Liveness.Forget(id)
 	if observer := verdicts.ObserverOf(ctx); observer != nil {
 		observer.Releasing(id)
 	}
-	gone := func(p peer.ID) bool { return p == id }
 	providers, err := liveness.ServedOnlyBy(ctx, h.cfg.Store, candidates, gone)
 	if err != nil {
 		return err
@@ -52,5 +63,29 @@ func (h *Handover) release(ctx context.Context, id peer.ID, candidates []peer.ID
 			return nil
 		}
 		h.cfg.Liveness.Forget(id)
+	}
+}
+
+// awaitCheck makes the store read the records of a publisher's providers, so that the next call of ServedOnlyBy is quick. If that takes too
+// long, it returns errChecking, and the check continues until it is complete or the store is closed. The release itself must not follow in
+// the background, because the assigner's evidence of the other replicas would be outdated.
+func (h *Handover) awaitCheck(ctx context.Context, id peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if _, running := h.checking.LoadOrStore(id, true); running {
+		return errChecking
+	}
+	done := make(chan error, 1)
+	go func() {
+		_, err := liveness.ServedOnlyBy(context.WithoutCancel(ctx), h.cfg.Store, providers, gone)
+		h.checking.Delete(id)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(checkWaitsFor):
+		return errChecking
 	}
 }

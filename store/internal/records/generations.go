@@ -96,6 +96,7 @@ func setGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 		rec.Own = gen
 		return writeRecord(t, recID, *rec)
 	}
+	t.NoteAuthor(rec.Provider, gen.Publisher, recID)
 	return t.Set(rows.GenerationKey(recID, gen.Publisher, gen.First), rows.Encode(&gen))
 }
 

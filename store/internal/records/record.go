@@ -111,6 +111,10 @@ func writeRecord(t *state.Tx, id uint64, rec rows.Record) (err error) {
 			return err
 		}
 	}
+	t.NoteAuthor(rec.Provider, rec.Writer, id)
+	if rec.Own.ID != 0 {
+		t.NoteAuthor(rec.Provider, rec.Own.Publisher, id)
+	}
 	return t.Set(rows.IDKey(rows.PrefixRecord, id), rows.Encode(&rec))
 }
 

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -57,12 +58,13 @@ const sweepRecords = 256
 // sweepRemoved deletes the records of removed providers, which turns their postings into garbage.
 func sweepRemoved(ctx context.Context, s *state.State) error {
 	for n := range *s.Peers.Removed.Load() {
-		for done := false; !done; {
+		s.ForgetAuthors(n)
+		for next := rows.NumberKey(rows.PrefixContext, n); next != nil; {
 			if err := errors.Join(ctx.Err(), s.Disk.Err()); err != nil {
 				return err
 			}
 			_, err := s.Update(func(t *state.Tx) (err error) {
-				done, err = sweepProvider(t, n)
+				next, err = sweepProvider(t, n, next)
 				return err
 			})
 			if err != nil {
@@ -73,12 +75,14 @@ func sweepRemoved(ctx context.Context, s *state.State) error {
 	return nil
 }
 
-// sweepProvider deletes up to sweepRecords records with the provider number n, and reports whether none remain.
-func sweepProvider(t *state.Tx, n uint32) (done bool, err error) {
+// sweepProvider deletes up to sweepRecords records with the provider number n, starting at the key from. It returns the key at which to
+// continue, or nil if no records remain. Starting over each time would pass Pebble's tombstones of all earlier deletions.
+func sweepProvider(t *state.Tx, n uint32, from []byte) (next []byte, err error) {
 	swept := 0
-	err = engine.ScanPrefix(t.Batch, rows.NumberKey(rows.PrefixContext, n), func(k, v []byte) error {
+	err = engine.Scan(t.Batch, from, rows.KeyEnd(rows.NumberKey(rows.PrefixContext, n)), func(k, v []byte) error {
 		swept++
 		if swept > sweepRecords {
+			next = bytes.Clone(k)
 			return engine.ErrStop
 		}
 		id, err := rows.DecodeID(v)
@@ -87,10 +91,10 @@ func sweepProvider(t *state.Tx, n uint32) (done bool, err error) {
 		}
 		return errors.Join(sweepRecord(t, id), t.Delete(k))
 	})
-	if err != nil || swept > sweepRecords {
-		return false, err
+	if err != nil || next != nil {
+		return next, err
 	}
-	return true, t.ForgetRemoved(n)
+	return nil, t.ForgetRemoved(n)
 }
 
 func sweepRecord(t *state.Tx, id uint64) error {

@@ -1,8 +1,8 @@
 package records
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -12,53 +12,113 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// ServedOnlyBy implements store.Store.ServedOnlyBy.
+// authorsPage is the number of records that ServedOnlyBy reads from one snapshot.
+const authorsPage = 1024
+
+// ServedOnlyBy implements store.Store.ServedOnlyBy. It remembers its progress for providers with more than one page of records.
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
-	err = c.s.ReadSnapshot("find the publishers of provider", provider, func(r engine.Reader) error {
-		w, ok, err := engine.Get[rows.Provider](r, provider)
-		if err == nil && ok && allPublishersGone(w, gone) {
-			only, err = recordsOnlyBy(ctx, c.s, r, provider, gone)
-		}
-		return err
-	})
+	for decided := false; !decided && err == nil; {
+		err = c.s.ReadSnapshot("find the publishers of provider", provider, func(r engine.Reader) error {
+			only, decided = false, true
+			w, registered, err := engine.Get[rows.Provider](r, provider)
+			if err != nil || !registered || !allPublishersGone(w, gone) {
+				return err
+			}
+			number, err := storedProviderNumber(r, provider)
+			if err != nil || number == 0 {
+				only = true
+				return err
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			only, decided, err = checkAuthors(c.s, number, gone)
+			return err
+		})
+	}
 	return only && err == nil, err
 }
 
-func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provider peer.ID, gone func(peer.ID) bool) (bool, error) {
+// storedProviderNumber returns the number under which a provider's records are stored, or 0 if it has none.
+func storedProviderNumber(r engine.Reader, provider peer.ID) (uint32, error) {
 	n, ok, err := engine.GetRow(r, rows.PeerKey(rows.PrefixRenumbered, provider), rows.Decode[rows.Number])
 	if err == nil && !ok {
-		n, ok, err = engine.GetRow(r, rows.PeerKey(rows.PrefixNumber, provider), rows.Decode[rows.Number])
+		n, _, err = engine.GetRow(r, rows.PeerKey(rows.PrefixNumber, provider), rows.Decode[rows.Number])
 	}
-	if err != nil || !ok {
-		return true, err
-	}
-	only := true
-	known := make(map[uint32]bool) // publishers that have already been checked
-	judge := func(by uint32) error {
-		if by == 0 || known[by] || !only {
-			return nil
+	return uint32(n), err
+}
+
+// checkAuthors reads the next page of a provider's records, and reports whether all of their publishers are gone. If decided is false, it
+// must be called again.
+func checkAuthors(s *state.State, provider uint32, gone func(peer.ID) bool) (allGone, decided bool, err error) {
+	authors := s.AuthorsOf(provider)
+	r := s.Rows.NewSnapshot()
+	defer r.Close() // it fails only if it is closed twice
+	if !authors.Complete {
+		isFirstPage := authors.Next == nil
+		if err := readAuthorsPage(r, provider, &authors); err != nil {
+			return false, false, err
 		}
-		p, err := s.Peers.Name(r, by)
-		only = err == nil && gone(p)
-		known[by] = true
-		return err
+		if isFirstPage && authors.Complete {
+			s.ForgetAuthors(provider)
+		} else {
+			s.SaveAuthors(authors)
+		}
 	}
-	err = engine.ScanPrefix(r, rows.NumberKey(rows.PrefixContext, uint32(n)), func(_, v []byte) error {
-		id, err := rows.DecodeID(v)
-		if err = errors.Join(ctx.Err(), err); err != nil {
+	for publisher, example := range authors.Examples {
+		current := make(map[uint32]uint64)
+		if err := addAuthors(r, example, current); err != nil {
+			return false, false, err
+		}
+		name, err := s.Peers.Name(r, publisher)
+		switch {
+		case err == nil && gone(name):
+		case current[publisher] == 0: // only another scan can tell whether the publisher has other records
+			s.ForgetAuthors(provider)
+			return false, false, nil
+		default:
+			return false, true, err
+		}
+	}
+	return true, authors.Complete, nil
+}
+
+// readAuthorsPage continues the scan of a provider's records.
+func readAuthorsPage(r engine.Reader, provider uint32, a *state.Authors) error {
+	start := rows.NumberKey(rows.PrefixContext, provider)
+	end := rows.KeyEnd(start)
+	if a.Next != nil {
+		start = a.Next
+	}
+	a.Next, a.Complete = nil, true
+	read := 0
+	return engine.Scan(r, start, end, func(key, value []byte) error {
+		read++
+		if read > authorsPage {
+			a.Next, a.Complete = bytes.Clone(key), false
+			return engine.ErrStop
+		}
+		id, err := rows.DecodeID(value)
+		if err != nil {
 			return err
 		}
-		rec, ok, err := ReadRecord(r, id)
-		if err != nil || !ok {
-			return err
-		}
-		err = errors.Join(judge(rec.Writer), Generations(r, id, rec, func(g rows.Generation) error { return judge(g.Publisher) }))
-		if err == nil && !only {
-			err = engine.ErrStop
-		}
-		return err
+		return addAuthors(r, id, a.Examples)
 	})
-	return only, err
+}
+
+// addAuthors makes a record the example of each publisher that has written its metadata or has multihashes in it.
+func addAuthors(r engine.Reader, id uint64, examples map[uint32]uint64) error {
+	rec, ok, err := ReadRecord(r, id)
+	if err != nil || !ok {
+		return err
+	}
+	examples[rec.Writer] = id
+	err = Generations(r, id, rec, func(g rows.Generation) error {
+		examples[g.Publisher] = id
+		return nil
+	})
+	delete(examples, 0) // the number of no publisher
+	return err
 }
 
 // RetireProvider removes a provider if all publishers in its registry entry satisfy isGone.

@@ -53,9 +53,10 @@ type State struct {
 	freezeReason    string
 
 	// Guarded by the transaction lock.
-	moving    map[peer.ID]bool // publishers whose progress mark the background task (Moves) must advance
-	announced map[peer.ID]bool // unknown publishers whose announced head is stored; see chains.MaxAnnounced
-	cursors   int              // number of rows under PrefixCursor
+	moving    map[peer.ID]bool    // publishers whose progress mark the background task (Moves) must advance
+	announced map[peer.ID]bool    // unknown publishers whose announced head is stored; see chains.MaxAnnounced
+	cursors   int                 // number of rows under PrefixCursor
+	authors   map[uint32]*Authors // by provider number
 	rowCache  *rowcache.Cache
 }
 
@@ -121,6 +122,7 @@ func (s *State) load() error {
 	s.publishers, s.unfinished, s.known = make(map[peer.ID]*Publisher, len(next.publishers)), make(map[peer.ID]*Publisher), 0
 	s.setPublishers(next.publishers)
 	s.announced, s.cursors = next.announced, next.cursors
+	s.authors = make(map[uint32]*Authors) // a recovery can bring back records that a scan has not seen
 	s.freezeCommitted, s.freezeTime, s.freezeReason = frozen, latch.Time, why.Text
 	s.Frozen.Store(frozen)
 	return nil
