@@ -27,7 +27,7 @@ type Inventory interface {
 	SweepReleased(ctx context.Context) error
 
 	// Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed
-	// rejects, because lookups do not return their content. It reads one record of each provider.
+	// rejects, because lookups do not return their content. It reads a few records of each provider.
 	Unassigned(ctx context.Context, isAllowed func(peer.ID) bool) (Unassigned, error)
 
 	// HasContent reports whether any record of a provider has both metadata and multihashes. It reads a bounded number of

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -16,6 +17,9 @@ import (
 // maxExamined is the maximum number of providers that the Unassigned method examines. The assigner waits for that
 // method whenever it reads the store's roles, so the method's cost must be bounded.
 const maxExamined = 20_000
+
+// maxSampled is the number of a provider's records in which eachProvider looks for content. A provider can have millions of tombstones.
+const maxSampled = 16
 
 // Unassigned implements storeapi.Inventory.
 //
@@ -43,62 +47,91 @@ func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u st
 	return u, err
 }
 
-// eachProvider calls fn for each provider that lookups can find, up to the given limit. It passes the provider and the
-// publisher of one of its records. A provider is reported twice if it has both records from ads and records from Relay.
+// eachProvider calls fn for each provider that lookups can find, among as many as the limit allows. It passes the provider and the
+// publisher of one of its records. A provider is reported twice if it has both records from ads and records from Relay. It can overlook
+// the former, because it reads only maxSampled of them.
 func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, publisher peer.ID, relayed bool)) error {
 	return c.s.ReadSnapshot("list providers with records", nil, func(r engine.Reader) error {
 		removed := *c.s.Peers.Removed.Load()
-		from := []byte{rows.PrefixContext}
-		for limit > 0 {
+		for from := []byte{rows.PrefixContext}; limit > 0; limit-- {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			rec, gen, err := firstFindable(r, from, removed)
-			if err != nil || rec.Provider == 0 {
+			number, err := nextProvider(r, from)
+			if err != nil || number == 0 {
 				return err
 			}
-			from = rows.KeyEnd(rows.NumberKey(rows.PrefixContext, rec.Provider))
-			if removed[rec.Provider] {
+			from = rows.KeyEnd(rows.NumberKey(rows.PrefixContext, number))
+			if removed[number] {
 				continue
 			}
-			name, err := c.s.Peers.Name(r, rec.Provider)
-			if err != nil {
+			if err := c.sampleProvider(r, number, fn); err != nil {
 				return err
 			}
-			publisher, err := c.s.Peers.Name(r, gen.Publisher)
-			if err != nil {
-				return err
-			}
-			provider, relayed := rows.CutRelayed(name)
-			fn(provider, publisher, relayed)
-			limit--
 		}
 		return nil
 	})
 }
 
-// firstFindable scans the context rows from the given key, and returns the first record that has both metadata and
-// multihashes. It also returns one of that record's generations (groups of postings). The scan stops early at any
-// record of a removed provider, so that the caller can skip that provider. The result is the zero record if nothing
-// matches.
-func firstFindable(r engine.Reader, from []byte, removed map[uint32]bool) (found rows.Record, gen rows.Generation, err error) {
+// nextProvider returns the number of the provider of the first record from the given context key on, or 0 if there is none.
+func nextProvider(r engine.Reader, from []byte) (number uint32, err error) {
 	err = engine.Scan(r, from, []byte{rows.PrefixContext + 1}, func(_, value []byte) error {
 		id, err := rows.DecodeID(value)
 		if err != nil {
 			return err
 		}
-		rec, _, err := records.ReadRecord(r, id)
-		if err == nil && rec.Held() {
-			err = records.Generations(r, id, rec, func(g rows.Generation) error {
-				gen = g
-				return nil
-			})
-		}
-		if err != nil || gen.ID == 0 && !removed[rec.Provider] {
+		rec, found, err := records.ReadRecord(r, id)
+		if err != nil || !found {
 			return err
 		}
-		found = rec
+		number = rec.Provider
 		return engine.ErrStop
 	})
-	return found, gen, err
+	return number, err
+}
+
+// sampleProvider calls fn for a provider's first record that has both metadata and multihashes; see eachProvider.
+func (c Store) sampleProvider(r engine.Reader, number uint32, fn func(provider, publisher peer.ID, relayed bool)) error {
+	name, err := c.s.Peers.Name(r, number)
+	if err != nil {
+		return err
+	}
+	provider, relayed := rows.CutRelayed(name)
+	read := 0
+	return engine.ScanPrefix(r, rows.NumberKey(rows.PrefixContext, number), func(_, value []byte) error {
+		read++
+		if read > maxSampled && !relayed {
+			return engine.ErrStop
+		}
+		gen, err := findableGeneration(r, value)
+		if err != nil || gen.ID == 0 {
+			return err
+		}
+		publisher, err := c.s.Peers.Name(r, gen.Publisher)
+		if err != nil {
+			return err
+		}
+		fn(provider, publisher, relayed)
+		return engine.ErrStop
+	})
+}
+
+// findableGeneration returns a generation of the record that a context row refers to, or the zero value if lookups cannot find any.
+func findableGeneration(r engine.Reader, contextRow []byte) (gen rows.Generation, err error) {
+	id, err := rows.DecodeID(contextRow)
+	if err != nil {
+		return gen, err
+	}
+	rec, _, err := records.ReadRecord(r, id)
+	if err != nil || !rec.Held() {
+		return gen, err
+	}
+	err = records.Generations(r, id, rec, func(g rows.Generation) error {
+		gen = g
+		return engine.ErrStop
+	})
+	if errors.Is(err, engine.ErrStop) {
+		err = nil
+	}
+	return gen, err
 }
