@@ -114,7 +114,7 @@ func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 }
 
 func (x *Index) readRegion(ctx context.Context, region int, lost *losses) error {
-	return x.forEachPrefix(uint16(region)<<8, lost, func(uint16, []posting) error { return ctx.Err() })
+	return x.forEachGroup(Hash{byte(region)}, lost, func(uint16, []posting, Hash) error { return ctx.Err() })
 }
 
 // forgetBlocks empties the block cache, so that subsequent reads come from the files.

@@ -76,8 +76,8 @@
 // A lookup in buckets reads one block per level. To avoid that, a region is compacted into a page file in two cases
 // (see settle.go): when the index is idle, and when the region's buckets are full and hold at least half as many
 // entries as its pages. A single ingestion installs the new file and deletes the buckets. A lookup then reads one 4 KiB
-// page. The page index is kept in memory, and takes 4 bytes per page, or 0.01 bytes per posting. Regions share a file
-// until they have millions of entries.
+// page. The page index is kept in memory, outside the Go heap, and takes 4 bytes per page, or 0.01 bytes per posting. Regions share a
+// file until they have millions of entries.
 //
 //	file:  pages | first 32 bits of the first hash of each page (4B each) | checksum of these (4B)
 //	page:  checksum (4B) | runs | zeros

@@ -169,7 +169,7 @@ func (x *Index) buildRegionFilter(region int) error {
 	var ps []posting
 	sinceYield := 0
 	for top := region << 8; top>>8 == region && buckets.valid && err == nil; top++ {
-		ps, err = buckets.read(ps[:0], uint16(top))
+		ps, _, err = buckets.read(ps[:0], uint16(top), prefixSlots, prefixSlots)
 		for _, p := range ps {
 			filter.add(regionKey(uint16(top), p.suffix))
 		}

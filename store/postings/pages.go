@@ -8,6 +8,7 @@ import (
 	"io"
 	"sort"
 	"sync"
+	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -26,6 +27,8 @@ const (
 	// aheadPages is the number of pages that a scan prefetches at a time. The kernel does no readahead, because the
 	// files are opened for random reads.
 	aheadPages = 32
+	// minMappedPages is the number of pages from which the index of a file is allocated outside the Go heap.
+	minMappedPages = 1024
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -39,6 +42,7 @@ type pageFile struct {
 	cache   pagecache.Reader
 	bytes   uint64
 	starts  []uint32 // the first 32 bits of the first hash in each page
+	unmap   func()   // frees starts; nil if they are on the Go heap
 	fileErr error    // set if the file is missing or its page index is corrupt
 }
 
@@ -88,11 +92,37 @@ func (p *pageFile) readStarts(fs vfs.FS, dir string) error {
 	if crc32.Checksum(b, castagnoli) != sum {
 		return corrupt("index of pages")
 	}
-	p.starts = make([]uint32, count)
+	if err := p.allocateStarts(count); err != nil {
+		return err
+	}
 	for i := range p.starts {
 		p.starts[i] = binary.BigEndian.Uint32(b[4*i:])
 	}
 	return nil
+}
+
+// allocateStarts allocates the page index. That of a large index takes gigabytes, so it must stay outside the Go heap. It would otherwise
+// use up the runtime's memory limit, and keep the garbage collector running.
+func (p *pageFile) allocateStarts(count int) error {
+	if count < minMappedPages {
+		p.starts = make([]uint32, count)
+		return nil
+	}
+	memory, unmap, err := mapMemory(4 * count)
+	if err != nil {
+		return err
+	}
+	p.starts, p.unmap = unsafe.Slice((*uint32)(unsafe.Pointer(&memory[0])), count), unmap
+	return nil
+}
+
+// isPinned reports whether the file has another link, such as that of a checkpoint. Replacing it would then free no space.
+func (p *pageFile) isPinned() bool {
+	if p == nil || p.file == nil {
+		return false
+	}
+	info, err := p.file.Stat()
+	return err == nil && linkCount(info) > 1
 }
 
 // findStarts rebuilds the page index, p.starts, by reading every page. It is used if the index stored in the file is
@@ -118,6 +148,10 @@ func (p *pageFile) findStarts() error {
 // close waits for current readers, locks out future ones, and closes the file.
 func (p *pageFile) close() error {
 	p.inUse.Lock()
+	if p.unmap != nil {
+		p.starts = nil
+		p.unmap()
+	}
 	if p.file == nil {
 		return nil
 	}

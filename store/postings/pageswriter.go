@@ -3,6 +3,7 @@ package postings
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -51,14 +52,14 @@ func (w *pagesWriter) Write(pages []byte) (int, error) {
 }
 
 // encode reads the live postings of a range of prefixes, and writes them to out as pages. It is safe for concurrent use if lost is nil.
-func (w *pagesWriter) encode(out io.Writer, prefixes prefixRange, lost *losses) error {
+func (w *pagesWriter) encode(ctx context.Context, out io.Writer, prefixes prefixRange, lost *losses) error {
 	e := pageEncoder{out: out, turn: w.x.pace.maintenanceTurn(), page: make([]byte, sumBytes, pageBytes), bytesPerPosting: 9}
 	defer e.turn.End()
 	for from := prefixes.from; from < prefixes.to; from = (from>>8 + 1) << 8 {
-		err := w.x.forEachPrefix(uint16(from), lost, func(top uint16, ps []posting) error {
+		err := w.x.forEachGroup(hashOf(uint16(from), 0), lost, func(top uint16, ps []posting, next Hash) error {
 			w.entries[top>>8].Add(uint64(len(ps)))
-			err := e.add(top, ps)
-			if err == nil && int(top)+1 == prefixes.to && byte(prefixes.to) != 0 { // the range ends within the region
+			err := cmp.Or(e.add(top, ps), ctx.Err())
+			if err == nil && int(next.top()) == prefixes.to && byte(prefixes.to) != 0 { // the range ends within the region
 				return errStopScan
 			}
 			return err
@@ -105,8 +106,7 @@ type pageEncoder struct {
 	enc             encoder
 }
 
-// add writes one group of postings. The group must consist of all postings whose hash starts with the given 16 bits.
-// The suffix of each posting holds the other 64 bits.
+// add writes one group of postings; see forEachGroup.
 func (e *pageEncoder) add(top uint16, ps []posting) error {
 	for len(ps) > 0 {
 		n := e.addRun(top, ps)

@@ -2,6 +2,7 @@ package postings
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -20,7 +21,7 @@ const (
 	// flushRanges is the number of equal ranges of hashes that a flush distributes. Each consists of complete regions and complete
 	// partitions of a memtable, so the goroutines share neither.
 	flushRanges = 16
-	// decodedPostingBytes is the approximate memory that a task needs for each posting of the prefix that it is working on.
+	// decodedPostingBytes is the approximate memory that a task needs for each posting of the group that it is working on.
 	decodedPostingBytes = 64
 )
 
@@ -57,14 +58,14 @@ func (t *tables) addMemtable(m *memtable, next *meta) error {
 
 // addRegions writes the live postings of a range of regions, which have about the given number of entries. If lost is not nil, corrupt
 // data is recorded there and skipped.
-func (w *pagesWriter) addRegions(all prefixRange, entries uint64, lost *losses) error {
+func (w *pagesWriter) addRegions(ctx context.Context, all prefixRange, entries uint64, lost *losses) error {
 	prefixes := all.to - all.from
 	tasks := int(max(1, min(entries/taskEntries, uint64(prefixes))))
 	// The tasks keep their pages in memory. More than two run concurrently only if they fit in an eighth of the budget.
-	taskBytes := entries/uint64(tasks)*postingBytes + entries/uint64(prefixes)*decodedPostingBytes + pageBytes
+	taskBytes := entries/uint64(tasks)*postingBytes + min(entries/uint64(prefixes), 2*groupEntries)*decodedPostingBytes + pageBytes
 	workers := min(w.x.pace.availableCPUs(), tasks, max(2, int(uint64(w.x.cfg.MemoryBytes)/8/taskBytes)))
 	if workers <= 1 || lost != nil { // losses must be recorded in order
-		return w.encode(w, all, lost)
+		return w.encode(ctx, w, all, lost)
 	}
 
 	// The workers take the tasks in rotation. A token circulates among them, and permits its holder to append to the file.
@@ -81,7 +82,7 @@ func (w *pagesWriter) addRegions(all prefixRange, entries uint64, lost *losses) 
 			var pages bytes.Buffer
 			for task := n; task < tasks; task += workers {
 				if !failed.Load() {
-					errs[n] = w.encode(&pages, prefixRange{boundary(task), boundary(task + 1)}, nil)
+					errs[n] = w.encode(ctx, &pages, prefixRange{boundary(task), boundary(task + 1)}, nil)
 				}
 				<-tokens[n]
 				if errs[n] == nil && !failed.Load() {

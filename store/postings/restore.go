@@ -17,7 +17,7 @@ func (x *Index) Scrub(ctx context.Context, region uint8) error {
 	turn := x.Turn()
 	defer turn.End()
 	var lost losses
-	err := x.forEachPrefix(uint16(region)<<8, &lost, func(uint16, []posting) error {
+	err := x.forEachGroup(Hash{byte(region)}, &lost, func(uint16, []posting, Hash) error {
 		turn.Take()
 		return ctx.Err()
 	})

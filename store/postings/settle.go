@@ -39,9 +39,10 @@ const (
 
 	// These constants control when an idle index moves postings from buckets to page files. The files must have been
 	// unchanged for quietTime, and must have more than quietEntries entries. A region is then rewritten if its buckets
-	// hold more than 1/quietShare as many entries as its page file.
+	// hold about 1/quietShare as many entries as its page file, or 1/pinnedShare as many if a checkpoint would keep that file.
 	quietTime    = 10 * time.Second
 	quietShare   = 16
+	pinnedShare  = 4
 	quietEntries = 1 << 17
 	// backlogRate is the number of new postings per second from which an index is not idle, even between two flushes. It is well
 	// above the rate of a public index that has caught up. Without it, a first sync would rewrite the index for every sixteenth of growth.
@@ -96,9 +97,9 @@ func (x *Index) settleLoop() {
 			return
 		}
 		if x.meta.Load() == seen && x.Entries() > quietEntries {
-			x.settleWhere(func(_ int, r *regionMeta) bool {
+			x.settleWhere(func(region int, r *regionMeta) bool {
 				rate := float64(x.added.Load()-added) / time.Since(since).Seconds()
-				return rate < backlogRate && r.bucketEntries() > r.pageEntries/quietShare
+				return rate < backlogRate && r.isDueWhenIdle(region)
 			})
 		}
 		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.noRecentLookups() {
@@ -106,6 +107,19 @@ func (x *Index) settleLoop() {
 			_ = x.updateLost(func(*pieces) {})
 		}
 	}
+}
+
+// isDueWhenIdle reports whether an idle index should rewrite a region.
+func (r *regionMeta) isDueWhenIdle(region int) bool {
+	threshold := r.pageEntries / quietShare
+	if r.pageEntries >= fileEntries {
+		// All regions fill at the same rate. Thresholds from two to four thirds of the average spread their rewrites over time.
+		threshold = threshold * uint64(regions+region) / (regions * 3 / 2)
+	}
+	if r.bucketEntries() <= threshold {
+		return false
+	}
+	return r.bucketEntries() > r.pageEntries/pinnedShare || !r.pages.isPinned()
 }
 
 func (x *Index) settleWhere(shouldCompact func(region int, r *regionMeta) bool) {
@@ -142,7 +156,7 @@ func (x *Index) settleEach(
 			err = x.checkRoom(region)
 		}
 		if yes && err == nil {
-			end, err = x.settleFrom(region, damageLog)
+			end, err = x.settleFrom(ctx, region, damageLog)
 			dropped += before - x.Entries()
 		}
 		x.ingesting.Unlock()
@@ -157,7 +171,7 @@ func (x *Index) settleEach(
 // settleFrom rewrites a region into a new page file and atomically deletes its buckets. It adds subsequent regions to
 // the same file until they have fileEntries entries, and returns the first region that it did not include. The
 // caller must hold x.ingesting.
-func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
+func (x *Index) settleFrom(ctx context.Context, region int, lost *losses) (end int, err error) {
 	old := x.meta.Load()
 	next, t := *old, x.newTables()
 	w, err := x.newPages()
@@ -171,7 +185,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 		(entries < fileEntries || lost != nil && x.checkAdjacentBuckets(bucketsOf(region, end)) != nil); end++ {
 		entries += old.regions[end].entries
 	}
-	err = w.addRegions(prefixRange{region << 8, end << 8}, entries, lost)
+	err = w.addRegions(ctx, prefixRange{region << 8, end << 8}, entries, lost)
 	for n := region; n < end; n++ {
 		written := w.entries[n].Load()
 		next.regions[n] = regionMeta{width: x.widthFor(written), entries: written, pageEntries: written, pages: w.p}

@@ -66,12 +66,14 @@ func (x *Index) Stats(maxSamples int) (Stats, error) {
 }
 
 // estimate sets s.Living, s.Hashes and s.Error by sampling random parts of the hash space. Each part is 1/65,536 of
-// that space.
+// that space, or a fraction of that in a large index.
 func (x *Index) estimate(s *Stats, sample int) error {
 	var parts, living, hashes float64
 	for ; sample > 0 && hashes < 1<<16; sample-- {
-		err := x.forEachPrefix(uint16(rand.Uint32()), nil, func(_ uint16, ps []posting) error {
-			parts, living = parts+1, living+float64(len(ps))
+		from := hashOf(uint16(rand.Uint32()), 0)
+		err := x.forEachGroup(from, nil, func(_ uint16, ps []posting, next Hash) error {
+			parts += float64(next.Prefix()-from.Prefix()) / (1 << 48)
+			living += float64(len(ps))
 			hashes += float64(len(slices.CompactFunc(ps, func(p, q posting) bool { return p.suffix == q.suffix })))
 			return errStopScan
 		})
