@@ -110,7 +110,7 @@ func New(cfg Config) *Copier {
 	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}
 	c.client = &copies.Client{
 		Store: c.cfg.Store, HTTP: hc, Token: token, Self: c.cfg.Self,
-		MemoryBytes: uint64(cmp.Or(c.cfg.StoreMemory, store.DefaultMemoryBytes)) / 8,
+		MemoryBytes: uint64(cmp.Or(c.cfg.StoreMemory, store.DefaultMemoryBytes)) / 4,
 		MayPublish:  c.cfg.Policy.MayMerge,
 		Save:        func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}

@@ -8,7 +8,7 @@
 //  1. The list of parts that the source can provide. Each part ends at the requested advertisement, and reaches back as
 //     far as the source has the chain without gaps.
 //  2. The records of those parts, for all publishers together.
-//  3. The postings of those records in hash order, from one sequential scan of the index. The target writes them with
+//  3. The postings of those records in hash order, from one scan of the index (scan.go). The target writes them with
 //     Loader.Put.
 //  4. The list of parts again. The target drops any part that changed during the transfer.
 //  5. The ledger, which holds the outcome of each advertisement in the parts.
@@ -21,9 +21,6 @@
 package copies
 
 import (
-	"encoding/binary"
-	"math"
-	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -41,10 +38,9 @@ const Path = "/signpost/v1/copy"
 const (
 	// stallTimeout is how long the source or the target of a copy waits for the other side before it gives up.
 	stallTimeout = 2 * time.Minute
-	// maxRecords is the maximum number of record IDs that one request covers. A larger copy takes several requests
-	// (passes). The target indexer uses idBytes of memory for each ID.
+	// maxRecords is the maximum number of record IDs that one request covers, unless it has Request.MapBytes. A larger copy takes
+	// several requests (passes).
 	maxRecords = 8 << 20
-	idBytes    = 40
 	// recordsAtOnce, postingsAtOnce and providersAtOnce are the approximate numbers of items per frame. The number of
 	// providers is small because each can be as large as an advertisement. maxFrame and maxRequest are in bytes.
 	recordsAtOnce   = 1 << 10
@@ -91,6 +87,8 @@ type Request struct {
 	Parts []Part
 	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
+	// MapBytes limits the size of the target's idMap instead, unless it is 0. Older releases ignore it.
+	MapBytes uint64
 	// Room limits the answer to the parts that fit into that many bytes; see measure.go. It is 0 for no limit, and requires Ask.
 	Room int64
 	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
@@ -147,73 +145,7 @@ type frame struct {
 	Records   []storeapi.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records
+	EndID     uint64           // an upper bound of the source's record IDs; set with Until, except by older releases
 	Next      []byte           // the hash at which the postings of the next frame start
 	Postings  []byte           // a sequence of hashes, each followed by a big-endian 8-byte record ID
-}
-
-// idSet is a bitmap of record IDs.
-type idSet struct {
-	words []uint64
-	n     uint64
-}
-
-func (s *idSet) add(id uint64) {
-	if n := int(id/64) + 1; n > len(s.words) {
-		s.words = append(s.words, make([]uint64, n-len(s.words))...)
-	}
-	s.words[id/64] |= 1 << (id % 64)
-	s.n++
-}
-
-func (s *idSet) has(id uint64) bool {
-	return id/64 < uint64(len(s.words)) && s.words[id/64]&(1<<(id%64)) != 0
-}
-
-// stalledAfter is how long a copy may make no progress before it has no estimate of the remaining time.
-const stalledAfter = 10 * time.Second
-
-// Progress tracks the progress of a copy. It is safe for concurrent use.
-type Progress struct {
-	mu    sync.Mutex // guards the fields below
-	now   admin.Copy
-	began float64 // fraction done at the first update; -1 until that update
-
-	beganAt    time.Time // of the first update
-	advancedAt time.Time // of the last update that increased the fraction done
-}
-
-// NewProgress returns a Progress for a copy that is starting or resuming.
-func NewProgress(from, to peer.ID, publishers int) *Progress {
-	return &Progress{began: -1, now: admin.Copy{From: from, To: to, Publishers: publishers, Since: time.Now().UTC()}}
-}
-
-// add records that some multihashes were transferred. nextHash is the hash at which the transfer continues, or the zero
-// hash at the end. Hashes are uniformly distributed and sent in order, so nextHash also gives the fraction done.
-func (p *Progress) add(multihashes int, nextHash postings.Hash) {
-	done := float64(binary.BigEndian.Uint64(nextHash[:8])) / math.MaxUint64
-	if nextHash == (postings.Hash{}) {
-		done = 1
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.began < 0 {
-		p.began, p.beganAt = done, time.Now()
-	}
-	if done > p.now.Done {
-		p.advancedAt = time.Now()
-	}
-	p.now.Multihashes, p.now.Done = p.now.Multihashes+uint64(multihashes), done
-}
-
-// Now returns the current progress in the format of the admin API. It estimates the remaining time only while postings are being
-// transferred.
-func (p *Progress) Now() admin.Copy {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	c, took := p.now, time.Since(p.now.Since).Seconds()
-	c.MultihashesPerSecond = float64(c.Multihashes) / took
-	if p.began >= 0 && c.Done > p.began && time.Since(p.advancedAt) < stalledAfter {
-		c.SecondsLeft = time.Since(p.beganAt).Seconds() * (1 - c.Done) / (c.Done - p.began)
-	}
-	return c
 }

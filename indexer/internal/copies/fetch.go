@@ -136,8 +136,9 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 		return err
 	}
 	for at := cp.resumePoint(load.Cursor()); at.Record != math.MaxUint64; {
-		in := &incoming{c: c, cp: cp, load: load, at: at, p: p, ids: make(map[uint64]uint64)}
-		if err := c.open(ctx, cp.Find, Request{Parts: cp.Parts, Place: at, Most: c.MemoryBytes / idBytes}, in.take); err != nil {
+		in := &incoming{c: c, cp: cp, load: load, at: at, p: p}
+		q := Request{Parts: cp.Parts, Place: at, Most: c.MemoryBytes / idBytes, MapBytes: c.MemoryBytes}
+		if err := c.open(ctx, cp.Find, q, in.take); err != nil {
 			return fmt.Errorf("copy from %s: %w", cp.From, err)
 		}
 		at = Place{Record: in.at.Until}
@@ -181,8 +182,8 @@ type incoming struct {
 	p               *Progress
 	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
 	postingsFlushed bool                // all postings of the pass have been received and flushed
-	ids             map[uint64]uint64   // maps the source's record IDs to local ones
-	mapped          *idMap              // replaces ids when the first postings arrive
+	hasRecords      bool                // the first postings have arrived, so ids is complete
+	ids             idMap
 	ps              []postings.Posting
 }
 
@@ -208,11 +209,12 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	}
 	if f.Until != 0 {
 		in.at.Until = f.Until
+		in.p.setPass(in.at.Record, f.Until, f.EndID)
 	}
 	if len(f.Next) > 0 {
 		return false, in.postings(f)
 	}
-	if in.mapped != nil { // all records precede the postings
+	if in.hasRecords { // all records precede the postings
 		return true, errFrame
 	}
 	return false, in.records(f)
@@ -270,7 +272,7 @@ func (in *incoming) records(f frame) error {
 	ids, err := in.load.Add(taken)
 	for n, id := range ids {
 		for _, there := range f.Records[n].IDs {
-			in.ids[there] = id
+			in.ids.set(there, id)
 		}
 	}
 	return err
@@ -292,10 +294,8 @@ func (f frame) appendPostings(dst []postings.Posting, ids *idMap) ([]postings.Po
 }
 
 func (in *incoming) postings(f frame) (err error) {
-	if in.mapped == nil {
-		in.mapped, in.ids = newIDMap(in.ids), nil
-	}
-	if in.ps, err = f.appendPostings(in.ps[:0], in.mapped); err != nil {
+	in.hasRecords = true
+	if in.ps, err = f.appendPostings(in.ps[:0], &in.ids); err != nil {
 		return err
 	}
 	next := postings.Hash(f.Next)

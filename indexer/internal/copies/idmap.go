@@ -1,40 +1,101 @@
 package copies
 
-import "math"
+import (
+	"math"
+	"math/bits"
+)
 
-// idMap maps the source's record IDs to local ones.
-//
-// Postings arrive in the order of their hashes, so each one has a random ID. A Go map of a large index's IDs does not fit into the CPU's
-// cache, so idMap uses an array if the IDs are dense.
+// Each pass of a copy scans the source's whole index, so the target must map as many record IDs as possible in its memory. The IDs are
+// divided into blocks. A block with many selected IDs becomes an array with 4 bytes per ID, and the others share a Go map.
+const (
+	blockIDs   = 256
+	blockBytes = 4 * blockIDs
+	// idBytes is the memory for one entry of the Go map.
+	idBytes = 40
+	// denseIDs is the number of IDs from which an array is smaller.
+	denseIDs = blockBytes/idBytes + 1
+	// maxBlocks limits the directory of the blocks. Higher IDs stay in the Go map.
+	maxBlocks = 1 << 24
+)
+
+// idMap maps the source's record IDs to local ones. The zero value is empty.
 type idMap struct {
 	sparse map[uint64]uint64
-	dense  []uint64 // starts with the ID first
-	first  uint64
+	blocks []*[blockIDs]uint32
+	counts []uint8 // the number of IDs in each block that has no array
 }
 
-// maxSpread is the most array elements that an idMap uses per ID. The array is then no larger than the map.
-const maxSpread = 4
+// set adds an ID. The local ID 0 means that there is none.
+func (m *idMap) set(id, local uint64) {
+	if array := m.arrayFor(id); array != nil && local <= math.MaxUint32 {
+		array[id%blockIDs] = uint32(local)
+		return
+	}
+	if m.sparse == nil {
+		m.sparse = make(map[uint64]uint64)
+	}
+	m.sparse[id] = local
+}
 
-// newIDMap returns an idMap with the contents of ids, which the caller must not change afterwards.
-func newIDMap(ids map[uint64]uint64) *idMap {
-	var first, last uint64 = math.MaxUint64, 0
-	for id := range ids {
-		first, last = min(first, id), max(last, id)
+// arrayFor counts a new ID, and returns the array of its block, or nil if the block is too sparse for one.
+func (m *idMap) arrayFor(id uint64) *[blockIDs]uint32 {
+	block := id / blockIDs
+	if block >= maxBlocks {
+		return nil
 	}
-	if last-first >= maxSpread*uint64(len(ids)) {
-		return &idMap{sparse: ids}
+	if missing := int(block) + 1 - len(m.blocks); missing > 0 {
+		m.blocks = append(m.blocks, make([]*[blockIDs]uint32, missing)...)
+		m.counts = append(m.counts, make([]uint8, missing)...)
 	}
-	m := &idMap{dense: make([]uint64, last-first+1), first: first}
-	for id, local := range ids {
-		m.dense[id-first] = local
+	if m.blocks[block] != nil {
+		return m.blocks[block]
 	}
-	return m
+	m.counts[block]++
+	if m.counts[block] < denseIDs {
+		return nil
+	}
+	m.blocks[block] = new([blockIDs]uint32)
+	for other := block * blockIDs; other < (block+1)*blockIDs; other++ {
+		if local, ok := m.sparse[other]; ok {
+			delete(m.sparse, other)
+			m.set(other, local)
+		}
+	}
+	return m.blocks[block]
 }
 
 // local returns the local ID, or 0 if there is none.
 func (m *idMap) local(id uint64) uint64 {
-	if i := id - m.first; i < uint64(len(m.dense)) {
-		return m.dense[i]
+	if block := id / blockIDs; block < uint64(len(m.blocks)) && m.blocks[block] != nil {
+		if local := m.blocks[block][id%blockIDs]; local != 0 {
+			return uint64(local)
+		}
 	}
 	return m.sparse[id]
+}
+
+// idSet is a bitmap of the record IDs that the source has selected.
+type idSet struct {
+	blocks   [][blockIDs / 64]uint64
+	n        uint64
+	mapBytes uint64 // the approximate size of an idMap with these IDs
+}
+
+func (s *idSet) add(id uint64) {
+	if missing := int(id/blockIDs) + 1 - len(s.blocks); missing > 0 {
+		s.blocks = append(s.blocks, make([][blockIDs / 64]uint64, missing)...)
+	}
+	block, earlier := &s.blocks[id/blockIDs], 0
+	for _, word := range block {
+		earlier += bits.OnesCount64(word)
+	}
+	if earlier < denseIDs || id/blockIDs >= maxBlocks {
+		s.mapBytes += idBytes
+	}
+	block[id%blockIDs/64] |= 1 << (id % 64)
+	s.n++
+}
+
+func (s *idSet) has(id uint64) bool {
+	return id/blockIDs < uint64(len(s.blocks)) && s.blocks[id/blockIDs][id%blockIDs/64]&(1<<(id%64)) != 0
 }

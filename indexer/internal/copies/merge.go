@@ -191,7 +191,7 @@ func (h *Handler) sendSelected(
 	if err != nil || ids.n == 0 {
 		return withContent, err
 	}
-	return withContent, h.sendPostings(postings.Hash{}, ids, p, send)
+	return withContent, h.sendPostings(postings.Hash{}, ids, 1, p, send)
 }
 
 // request sends a MergeRequest, and passes each frame but the last to handle, which may be nil. It returns the last frame.

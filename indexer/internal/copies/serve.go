@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/subtle"
-	"encoding/binary"
 	"encoding/gob"
 	"errors"
 	"io"
@@ -25,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // maxServed is the maximum number of copies served concurrently. Each of them scans the entire index.
@@ -175,10 +173,10 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 	ids := &idSet{}
 	until := uint64(0)
 	if err = send(frame{Has: &has}); err == nil {
-		until, err = h.sendRecords(q, has.Parts, ids, send)
+		until, err = h.sendRecords(q, has.Parts, ids, p, send)
 	}
-	if err == nil {
-		err = h.sendPostings(q.Hash, ids, p, send)
+	if err == nil && ids.n > 0 {
+		err = h.sendPostings(q.Hash, ids, maxScanWorkers, p, send)
 	}
 	if err == nil {
 		has, err = h.availableParts(q.Parts) // check again, because content may have been removed during the copy
@@ -358,7 +356,7 @@ func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error
 
 // sendRecords sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass,
 // or math.MaxUint64 if this is the last pass.
-func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(frame) error) (until uint64, err error) {
+func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, progress *Progress, send func(frame) error) (until uint64, err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, first, last uint64) bool {
 		p, ok := of[publisher]
@@ -387,15 +385,26 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(fra
 			until = q.Until
 		case next == 0:
 			until = math.MaxUint64
-		case q.Until == 0 && ids.n >= min(cmp.Or(q.Most, maxRecords), maxRecords):
+		case q.Until == 0 && q.isFilledBy(ids):
 			until = next
 		}
-		f.Until = until
+		if until != 0 {
+			f.Until, f.EndID = until, storeapi.Of(h.Store).Bulk.NextID()
+			progress.setPass(q.Record, f.Until, f.EndID)
+		}
 		if err := send(f); err != nil {
 			return 0, err
 		}
 	}
 	return until, nil
+}
+
+// isFilledBy reports whether a pass has as many record IDs as the target can map.
+func (q Request) isFilledBy(ids *idSet) bool {
+	if q.MapBytes > 0 {
+		return ids.mapBytes >= q.MapBytes
+	}
+	return ids.n >= min(cmp.Or(q.Most, maxRecords), maxRecords)
 }
 
 // addProvider adds to f the provider information that is needed to serve the record r:
@@ -425,26 +434,4 @@ func (h *Handler) addProvider(f *frame, r storeapi.StoredRecord, sentProviders m
 		f.Providers = append(f.Providers, p)
 	}
 	return nil
-}
-
-// sendPostings sends the postings of the records in ids, in hash order from the given hash onward.
-func (h *Handler) sendPostings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
-	ctx := context.Background() // each call is short, so it needs no cancellation
-	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash. A resumed
-	// pass starts at a later hash, so first make a dummy call with the zero hash.
-	_, _, err := storeapi.Of(h.Store).Bulk.PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
-	var ps []postings.Posting
-	var encoded []byte
-	for more := true; more && err == nil; more = from != (postings.Hash{}) {
-		if ps, from, err = storeapi.Of(h.Store).Bulk.PostingsFrom(ctx, ps[:0], from, postingsAtOnce, ids.has); err != nil {
-			return err
-		}
-		encoded = slices.Grow(encoded[:0], len(ps)*postingBytes)
-		for i := range ps {
-			encoded = binary.BigEndian.AppendUint64(append(encoded, ps[i].Hash[:]...), ps[i].ID)
-		}
-		err = send(frame{Next: from[:], Postings: encoded})
-		p.add(len(ps), from)
-	}
-	return err
 }

@@ -76,6 +76,9 @@ func appendStored(
 	return dst, err
 }
 
+// NextID implements storeapi.Bulk.
+func (c Store) NextID() uint64 { return c.s.NextID() }
+
 // PostingsFrom implements storeapi.Bulk.
 func (c Store) PostingsFrom(
 	ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool,

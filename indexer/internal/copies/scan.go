@@ -1,0 +1,153 @@
+package copies
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"math/bits"
+	"runtime"
+	"slices"
+	"sync"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// This file scans the source's postings. A large index is divided into equal ranges of hashes, which several workers take in rotation.
+// Their frames are sent in hash order, so that the target can resume at one hash. The store throttles the workers while lookups arrive.
+
+const (
+	// minParallelPostings is the size of the smallest index that is scanned by several workers.
+	minParallelPostings = 1 << 28
+	// A range has between half of rangePostings and all of them. A worker can buffer about one range.
+	rangePostings = 1 << 19
+	rangeFrames   = rangePostings/postingsAtOnce + 1
+	// maxScanWorkers limits the memory of the buffers to about 80 MiB.
+	maxScanWorkers = 8
+	// maxRangeBits is the length of the longest prefix at which the store can start a scan efficiently.
+	maxRangeBits = 32
+)
+
+// sendPostings sends the postings of the records in ids, in hash order from the given hash onward. It uses up to maxWorkers CPUs.
+func (h *Handler) sendPostings(from postings.Hash, ids *idSet, maxWorkers int, p *Progress, send func(frame) error) error {
+	s := scanner{bulk: storeapi.Of(h.Store).Bulk, ids: ids}
+	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash.
+	if _, _, err := s.read(nil, postings.Hash{}, 0); err != nil {
+		return err
+	}
+	counts, err := h.Store.Counts()
+	if err != nil {
+		return err
+	}
+	emit := func(f frame) error {
+		p.add(len(f.Postings)/postingBytes, postings.Hash(f.Next))
+		return send(f)
+	}
+	size := counts.Postings + counts.Garbage
+	workers := min(runtime.NumCPU()/2, runtime.GOMAXPROCS(0)/2, maxWorkers)
+	if size < minParallelPostings || workers < 2 {
+		return s.scan(from, emit)
+	}
+	return s.scanInParallel(from, workers, min(bits.Len64(size/rangePostings), maxRangeBits), emit)
+}
+
+// scanner reads the selected postings of a store. It is safe for concurrent use.
+type scanner struct {
+	bulk storeapi.Bulk
+	ids  *idSet
+}
+
+func (s scanner) read(dst []postings.Posting, from postings.Hash, limit int) ([]postings.Posting, postings.Hash, error) {
+	return s.bulk.PostingsFrom(context.Background(), dst, from, limit, s.ids.has) // each call is short, so it needs no cancellation
+}
+
+// scan passes the frames from the given hash onward to emit, which must not retain them.
+func (s scanner) scan(from postings.Hash, emit func(frame) error) (err error) {
+	var ps []postings.Posting
+	var encoded []byte
+	for more := true; more && err == nil; more = from != (postings.Hash{}) {
+		if ps, from, err = s.read(ps[:0], from, postingsAtOnce); err != nil {
+			return err
+		}
+		encoded = appendEncoded(encoded[:0], ps)
+		err = emit(frame{Next: from[:], Postings: encoded})
+	}
+	return err
+}
+
+// appendEncoded appends postings in the format of frame.Postings.
+func appendEncoded(dst []byte, ps []postings.Posting) []byte {
+	dst = slices.Grow(dst, len(ps)*postingBytes)
+	for i := range ps {
+		dst = binary.BigEndian.AppendUint64(append(dst, ps[i].Hash[:]...), ps[i].ID)
+	}
+	return dst
+}
+
+// scanInParallel is like scan. Each range consists of the hashes that have the same first rangeBits bits.
+func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit func(frame) error) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancelCause(context.Background())
+	defer cancel(nil)
+
+	first, ranges := from.Prefix()>>(64-rangeBits), uint64(1)<<rangeBits
+	// startOf returns the first hash to scan in a range. After the last range, that is the zero hash.
+	startOf := func(n uint64) (start postings.Hash) {
+		if n == first {
+			return from
+		}
+		binary.BigEndian.PutUint64(start[:], n<<(64-rangeBits))
+		return start
+	}
+	outputs := make([]chan frame, workers)
+	for worker := range workers {
+		out := make(chan frame, rangeFrames)
+		outputs[worker] = out
+		running.Go(func() {
+			for n := first + uint64(worker); n < ranges && ctx.Err() == nil; n += uint64(workers) {
+				if err := s.scanRange(ctx, startOf(n), startOf(n+1), out); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	for n := first; n < ranges; {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case f := <-outputs[(n-first)%uint64(workers)]:
+			if err := emit(f); err != nil {
+				return err
+			}
+			if postings.Hash(f.Next) == startOf(n+1) {
+				n++
+			}
+		}
+	}
+	return nil
+}
+
+// scanRange sends the frames of the hashes [from, end) to out. In the last one, Next equals end. The zero hash is the end of the index.
+func (s scanner) scanRange(ctx context.Context, from, end postings.Hash, out chan<- frame) (err error) {
+	isBeyond := func(h postings.Hash) bool { return end != postings.Hash{} && bytes.Compare(h[:], end[:]) >= 0 }
+	var ps []postings.Posting
+	for done := false; !done; {
+		if ps, from, err = s.read(ps, from, 0); err != nil {
+			return err
+		}
+		done = from == postings.Hash{} || isBeyond(from)
+		if done {
+			ps, from = slices.DeleteFunc(ps, func(p postings.Posting) bool { return isBeyond(p.Hash) }), end
+		} else if len(ps) < postingsAtOnce {
+			continue
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case out <- frame{Next: bytes.Clone(from[:]), Postings: appendEncoded(nil, ps)}:
+			ps = ps[:0]
+		}
+	}
+	return nil
+}
