@@ -223,6 +223,7 @@ func (ix *Indexer) open() error {
 	ix.disk, err = diskwatch.Open(diskwatch.Config{
 		Store:         st,
 		Inventory:     storeapi.Of(st).Inventory,
+		Checkpoints:   ix.checkpoints,
 		CacheDirs:     ix.cacheDirs(),
 		DataDir:       ix.cfg.DataDir,
 		MirrorDir:     mirror.Dir(ix.cfg.MirrorTo),

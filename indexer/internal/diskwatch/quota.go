@@ -48,13 +48,17 @@ type quotaMeter struct {
 }
 
 func newQuotaMeter(cfg Config) *quotaMeter {
-	return &quotaMeter{
+	m := &quotaMeter{
 		store:    cfg.Inventory.Quota(),
 		bytes:    cfg.QuotaBytes,
 		dataDir:  cfg.DataDir,
 		excluded: append([]string{filepath.Join(cfg.DataDir, "store"), cfg.MirrorDir}, cfg.CacheDirs...),
 		caches:   int64(len(cfg.CacheDirs)),
 	}
+	if cfg.Checkpoints != nil {
+		m.excluded = append(m.excluded, cfg.Checkpoints.Dir())
+	}
+	return m
 }
 
 // measure returns the usage without the caches, and updates the store's limits. limit is the percentage at which the indexer freezes.

@@ -16,14 +16,16 @@ import (
 // volume tracks the usage and growth of a volume: either a file system that the indexer writes to, or the quota of
 // its data directory.
 type volume struct {
-	dirs    []string // directories on the volume; the first is used as its name
-	quota   bool
-	mirror  bool   // only the mirror depends on it, so it never freezes the indexer
-	minFree uint64 // bytes that must stay free (the reserve); 0 for a quota
+	dirs        []string // directories on the volume; the first is used as its name
+	quota       bool
+	mirror      bool         // only the mirror depends on it, so it never freezes the indexer
+	checkpoints *pinnedMeter // nil if the checkpoints are on another volume
+	minFree     uint64       // bytes that must stay free (the reserve); 0 for a quota
 
 	usage    disk.UsageStat // in bytes
 	reserved uint64         // the part of the usage of a quota that is reserved for compactions
-	known    bool           // usage was measured
+	pinned   pinned
+	known    bool // usage was measured
 	growth   growth.Forecast
 
 	measuring *measurement // nil unless a measurement is running
@@ -81,7 +83,7 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 
 // freezeReason returns the reason to freeze if v has reached its limit, and the zero reason otherwise.
 func (v *volume) freezeReason(limit float64) reason {
-	if !v.known || v.mirror || v.bytesUntilLimit(limit) > 0 {
+	if !v.known || v.mirror || v.withoutCheckpoint().bytesUntilLimit(limit) > 0 {
 		return reason{}
 	}
 	by, description := v.describe(limit)

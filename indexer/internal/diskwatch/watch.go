@@ -48,6 +48,7 @@ type Inventory interface {
 type Config struct {
 	Store         Store
 	Inventory     Inventory
+	Checkpoints   Checkpoints // may be nil; they must be in DataDir
 	DataDir       string
 	CacheDirs     []string      // the directories in DataDir that stay within CacheLimit
 	MirrorDir     string        // empty unless the indexer writes a mirror to a local directory
@@ -81,8 +82,12 @@ type Watch struct {
 // Open finds the volumes to monitor, and reads the maintenance hold that an earlier process stored. Only the quota is
 // measured before Run is called.
 func Open(cfg Config) (*Watch, error) {
+	var checkpoints *pinnedMeter
+	if cfg.Checkpoints != nil {
+		checkpoints = &pinnedMeter{Checkpoints: cfg.Checkpoints}
+	}
 	written := []*volume{
-		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
+		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes, checkpoints: checkpoints},
 		{dirs: []string{filepath.Join(cfg.DataDir, "store")}, minFree: cfg.ReserveBytes},
 	}
 	volumes, err := groupByDevice(written, deviceOf)
@@ -104,7 +109,7 @@ func Open(cfg Config) (*Watch, error) {
 	var quota *volume
 	if cfg.QuotaBytes > 0 {
 		w.quota = newQuotaMeter(cfg)
-		quota = &volume{dirs: []string{cfg.DataDir}, quota: true, usage: *w.quota.measure(w.limit)}
+		quota = &volume{dirs: []string{cfg.DataDir}, quota: true, checkpoints: checkpoints, usage: *w.quota.measure(w.limit)}
 		w.volumes = append(w.volumes, quota)
 	}
 	w.quotaRaised = w.quotaWasRaised(quota)
@@ -197,19 +202,27 @@ func (w *Watch) startMeasurement(v *volume) {
 	go func() {
 		defer close(m.done)
 		usage, err := stat(v.dirs[0])
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		v.measuring = nil
-		v.err = err
-		if v.quota {
-			v.reserved = uint64(w.quota.reserved)
-		}
-		if err == nil {
-			v.usage = *usage
-			v.known = true
-			v.growth.Add(time.Now(), float64(usage.Used))
+		if crowded := w.finishMeasurement(v, usage, v.checkpoints.measure(), err); crowded {
+			v.checkpoints.RevokeForSpace()
 		}
 	}()
+}
+
+// finishMeasurement stores the results of a measurement, and reports whether the checkpoint on v must be deleted.
+func (w *Watch) finishMeasurement(v *volume, usage *disk.UsageStat, p pinned, err error) (crowded bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	v.measuring = nil
+	v.err = err
+	if v.quota {
+		v.reserved = uint64(w.quota.reserved)
+	}
+	if err != nil {
+		return false
+	}
+	v.usage, v.pinned, v.known = *usage, p, true
+	v.growth.Add(time.Now(), float64(usage.Used))
+	return v.isCrowdedByCheckpoint(w.limit, w.store.Frozen())
 }
 
 // measurementErrors returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.

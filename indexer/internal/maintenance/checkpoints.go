@@ -135,6 +135,22 @@ func (c *CheckpointManager) EndSnapshot(_ context.Context, id string) error {
 	return c.end()
 }
 
+// Dir implements diskwatch.Checkpoints.
+func (c *CheckpointManager) Dir() string { return c.dir }
+
+// RevokeForSpace implements diskwatch.Checkpoints. It does not wait for a checkpoint that is being made or removed.
+func (c *CheckpointManager) RevokeForSpace() {
+	if !c.mu.TryLock() {
+		return
+	}
+	defer c.mu.Unlock()
+	if id := c.lent; id != "" {
+		err := c.end()
+		c.cfg.Log.Warn("snapshot canceled, because the store needs the space of its checkpoint: repeat it with a higher --rate, or add space",
+			"checkpoint", id, "err", err)
+	}
+}
+
 // end deletes the current checkpoint, if any. The caller holds mu.
 func (c *CheckpointManager) end() error {
 	if c.timer != nil {
