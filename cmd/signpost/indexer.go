@@ -337,6 +337,7 @@ func (s *service) prepareIndexer(cfg *indexer.Config, inPool bool) (err error) {
 		cfg.Left = func() { context.AfterFunc(drained, s.end) }
 	}
 	cfg.Processors = doubleMaxProcs()
+	s.fitMemory(cfg)
 	setMemory()
 	return nil
 }
