@@ -1,6 +1,7 @@
 package diskwatch
 
 import (
+	"path/filepath"
 	"sync"
 	"time"
 )
@@ -42,7 +43,10 @@ func (m *pinnedMeter) measure() pinned {
 	if m == nil {
 		return pinned{}
 	}
-	bytes := uint64(directoryBytes(m.Dir(), nil))
+	var bytes uint64
+	if isOnParentsDevice(m.Dir()) {
+		bytes = uint64(directoryBytes(m.Dir(), nil))
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if bytes >= m.peak || time.Since(m.peakAt) >= pinnedLinger {
@@ -51,8 +55,18 @@ func (m *pinnedMeter) measure() pinned {
 	return pinned{now: bytes, recent: m.peak}
 }
 
-// isCrowdedByCheckpoint reports whether the store is about to need the space of the checkpoint. A frozen store needs little, and must remain
-// able to take snapshots.
+// isOnParentsDevice reports whether a directory exists, and is neither a mount of another file system nor a link to one.
+func isOnParentsDevice(dir string) bool {
+	own, err := deviceOf(dir)
+	if err != nil {
+		return false
+	}
+	parents, err := deviceOf(filepath.Dir(dir))
+	return err == nil && own == parents
+}
+
+// isCrowdedByCheckpoint reports whether the store is about to need the space of the checkpoint. A frozen store needs little, and must
+// remain able to take snapshots.
 func (v *volume) isCrowdedByCheckpoint(limit float64, frozen bool) bool {
 	if v.pinned.now == 0 {
 		return false

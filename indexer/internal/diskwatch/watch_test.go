@@ -370,7 +370,8 @@ func TestDirectoriesAreGroupedByFileSystem(t *testing.T) {
 		{dirs: []string{"/data", "/data/store", "/dmirror"}, minFree: 5 * gib},
 		{dirs: []string{"/mirror"}, minFree: mirrorMinFree},
 	}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(volume{}, pinned{}), cmpopts.EquateComparable(growth.Forecast{})); diff != "" || err != nil {
+	diff := cmp.Diff(want, got, cmp.AllowUnexported(volume{}, pinned{}), cmpopts.EquateComparable(growth.Forecast{}))
+	if diff != "" || err != nil {
 		t.Error(err, diff)
 	}
 	if _, err := groupByDevice([]*volume{on("/gone", 0)}, device); err == nil {

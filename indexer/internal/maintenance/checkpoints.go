@@ -146,7 +146,7 @@ func (c *CheckpointManager) RevokeForSpace() {
 	defer c.mu.Unlock()
 	if id := c.lent; id != "" {
 		err := c.end()
-		c.cfg.Log.Warn("snapshot canceled, because the store needs the space of its checkpoint: repeat it with a higher --rate, or add space",
+		c.cfg.Log.Warn("snapshot canceled, because the store needs its space: repeat it with a higher --rate, or add space",
 			"checkpoint", id, "err", err)
 	}
 }

@@ -66,7 +66,7 @@ func (l *lease) take(ctx context.Context, cfg snapshot.TakeConfig, state []snaps
 	}
 	taken, err := snapshot.TakeFrom(ctx, cfg, l.remote)
 	if err != nil && errors.Is(l.renew(ctx), admin.ErrNotFound) {
-		err = fmt.Errorf("the indexer removed the checkpoint, because it restarted, was unreachable for too long, or needed the space: %w", err)
+		err = fmt.Errorf("the indexer removed the checkpoint, because it restarted, was unreachable for too long, or needed space: %w", err)
 	}
 	return taken, err
 }
