@@ -33,7 +33,7 @@ func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	}
 	for at, more := (postings.Hash{}), true; more; more = at != (postings.Hash{}) {
 		var ps []postings.Posting
-		ps, at, err = storeapi.Of(from).Bulk.PostingsFrom(t.Context(), nil, at, 2, func(id uint64) bool { return ids[id] != 0 })
+		ps, at, err = storeapi.Of(from).Bulk.PostingsFrom(t.Context(), nil, at, 2, 0, func(id uint64) bool { return ids[id] != 0 })
 		storetest.Must(t, err)
 		for i := range ps {
 			ps[i].ID = ids[ps[i].ID]

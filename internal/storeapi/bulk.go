@@ -44,12 +44,13 @@ type Bulk interface {
 	// NextID returns an upper bound of the record IDs that are in use.
 	NextID() uint64
 	// PostingsFrom appends one page of postings to dst, in hash order. The page has about limit postings, possibly
-	// slightly more. The include function selects postings by record ID.
+	// slightly more. The include function selects postings by record ID, among those from minID on. A recent minID lets the scan skip
+	// most of the index.
 	//
 	// The page starts at startHash. The returned Hash is the start of the next page, or zero if the scan is complete. A
 	// page may be empty even if the scan is not complete. A scan that starts at the zero Hash sees all postings that
 	// were written before it started. With a limit of 0, the page covers as few hashes as can be read efficiently.
-	PostingsFrom(ctx context.Context, dst []postings.Posting, startHash postings.Hash, limit int,
+	PostingsFrom(ctx context.Context, dst []postings.Posting, startHash postings.Hash, limit int, minID uint64,
 		include func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
 	// LedgerOf appends one page of up to limit ledger entries (outcomes of advertisements) to dst. The include function
 	// selects entries by publisher and position. Entries of imported advertisements are always included, because their

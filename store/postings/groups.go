@@ -34,7 +34,15 @@ var spareScanBuffers = sync.Pool{New: func() any { return new(scanBuffers) }}
 //
 // If damageLog is nil, corrupt data causes an error. Otherwise the damage is recorded there, and the corrupt data is
 // skipped.
-func (x *Index) forEachGroup(from Hash, damageLog *losses, fn func(top uint16, ps []posting, next Hash) error) (err error) {
+func (x *Index) forEachGroup(from Hash, damageLog *losses, fn groupFunc) error {
+	return x.forEachRecentGroup(from, 0, damageLog, fn)
+}
+
+// groupFunc is the callback of forEachGroup.
+type groupFunc func(top uint16, ps []posting, next Hash) error
+
+// forEachRecentGroup is like forEachGroup, but may omit postings whose IDs are below minID.
+func (x *Index) forEachRecentGroup(from Hash, minID uint64, damageLog *losses, fn groupFunc) (err error) {
 	region := from.region()
 	it, err := x.newBucketIter(region)
 	if err != nil {
@@ -55,7 +63,7 @@ func (x *Index) forEachGroup(from Hash, damageLog *losses, fn func(top uint16, p
 	if err := buckets.seek(from); err != nil {
 		return err
 	}
-	if r.pages != nil {
+	if r.pages != nil && r.pages.mayHaveIDsFrom(minID) {
 		pages.p, pages.next = r.pages, max(0, r.pages.lastPageBefore(uint32(from.Prefix()>>32)))
 	}
 	b := spareScanBuffers.Get().(*scanBuffers)

@@ -225,6 +225,9 @@ func (x *Index) prepare() error {
 	if m.fingerprint != x.cfg.Secret.fingerprint() {
 		return fmt.Errorf("%w: %s", ErrSecret, x.cfg.Dir)
 	}
+	if err := m.readHighestIDs(x.db); err != nil {
+		return err
+	}
 	x.meta.Store(m)
 	x.next.Store(m)
 	if err := x.openPages(m); err != nil {

@@ -18,7 +18,7 @@ const (
 	maxWidth = 40
 )
 
-// metaKey is the key of the meta row, the only row that is not a bucket.
+// metaKey is the key of the meta row.
 var metaKey = []byte{prefixMeta}
 
 // bucketKey appends to dst the key of the bucket that contains h at the given width.

@@ -44,6 +44,8 @@ type pageFile struct {
 	starts  []uint32 // the first 32 bits of the first hash in each page
 	unmap   func()   // frees starts; nil if they are on the Go heap
 	fileErr error    // set if the file is missing or its page index is corrupt
+
+	highestID uint64 // 0 if it is unknown; see highest.go
 }
 
 func pagesName(number uint64) string { return fmt.Sprintf("pages-%06d.sst", number) }

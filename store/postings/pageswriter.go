@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/bits"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -27,6 +28,7 @@ type pagesWriter struct {
 	file    vfs.File
 	out     *bufio.Writer
 	entries [regions]atomic.Uint64 // the number of postings that have been encoded for each region
+	mu      sync.Mutex             // guards p.highestID
 }
 
 // newPages creates a page file. The caller must hold x.ingesting.
@@ -68,6 +70,9 @@ func (w *pagesWriter) encode(ctx context.Context, out io.Writer, prefixes prefix
 			return err
 		}
 	}
+	w.mu.Lock()
+	w.p.highestID = max(w.p.highestID, e.highestID)
+	w.mu.Unlock()
 	if len(e.page) == sumBytes {
 		return nil
 	}
@@ -99,6 +104,7 @@ type pageEncoder struct {
 	out             io.Writer
 	turn            Turn
 	pages           int // the number of pages written
+	highestID       uint64
 	page            []byte
 	bytesPerPosting float64 // estimated encoded bytes per posting
 	run             []posting
@@ -140,6 +146,7 @@ func (e *pageEncoder) addRun(top uint16, ps []posting) int {
 		e.run = e.run[:0]
 		for _, p := range ps[:n] {
 			e.run = append(e.run, posting{p.suffix - base, p.id})
+			e.highestID = max(e.highestID, p.id)
 		}
 		width := bits.Len64(e.run[n-1].suffix)
 		e.value = e.enc.encode(e.value[:0], e.run, uint(width))

@@ -37,6 +37,13 @@ var errStopScan = errors.New("enough")
 // The scan reads only postings on disk. It sees at least the postings that were added before the start of the last
 // completed Flush. AppendFrom returns ErrLost if postings may be missing from the region.
 func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, wantID func(id uint64) bool) (_ []Posting, next Hash, err error) {
+	return x.AppendRecent(dst, from, limit, 0, wantID)
+}
+
+// AppendRecent is like AppendFrom, but omits the IDs below minID. It does not read the page files that have only such IDs.
+func (x *Index) AppendRecent(
+	dst []Posting, from Hash, limit int, minID uint64, wantID func(id uint64) bool,
+) (_ []Posting, next Hash, err error) {
 	if err := x.acquireOpen(); err != nil {
 		return dst, from, err
 	}
@@ -44,11 +51,11 @@ func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, wantID func(id u
 	region, read, turn := from.region(), 0, x.Turn()
 	defer turn.End()
 	next = Hash{byte(region + 1)}
-	err = x.forEachGroup(from, nil, func(top uint16, ps []posting, after Hash) error {
+	err = x.forEachRecentGroup(from, minID, nil, func(top uint16, ps []posting, after Hash) error {
 		turn.Take()
 		for _, p := range ps {
 			next = hashOf(top, p.suffix)
-			if next.compare(from) < 0 || !wantID(p.id) {
+			if p.id < minID || next.compare(from) < 0 || !wantID(p.id) {
 				continue
 			}
 			if n := len(dst); n >= scanEntries && dst[n-1].Hash != next {

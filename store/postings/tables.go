@@ -103,7 +103,7 @@ func (t *tables) finish(m *meta) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := w.Set(metaKey, m.encode()); err != nil {
+	if err := errors.Join(w.Set(metaKey, m.encode()), w.Set(highestIDsKey, m.encodeHighestIDs())); err != nil {
 		return nil, fmt.Errorf("write table: %w", err)
 	}
 	return t.paths, errors.Join(t.closeTable(), t.awaitClosing())

@@ -78,6 +78,7 @@ func (m *idMap) local(id uint64) uint64 {
 type idSet struct {
 	blocks   [][blockIDs / 64]uint64
 	n        uint64
+	lowest   uint64
 	mapBytes uint64 // the approximate size of an idMap with these IDs
 }
 
@@ -93,6 +94,9 @@ func (s *idSet) add(id uint64) {
 		s.mapBytes += idBytes
 	}
 	block[id%blockIDs/64] |= 1 << (id % 64)
+	if s.n == 0 || id < s.lowest {
+		s.lowest = id
+	}
 	s.n++
 }
 

@@ -58,7 +58,8 @@ type scanner struct {
 }
 
 func (s scanner) read(dst []postings.Posting, from postings.Hash, limit int) ([]postings.Posting, postings.Hash, error) {
-	return s.bulk.PostingsFrom(context.Background(), dst, from, limit, s.ids.has) // each call is short, so it needs no cancellation
+	// Each call is short, so it needs no cancellation.
+	return s.bulk.PostingsFrom(context.Background(), dst, from, limit, s.ids.lowest, s.ids.has)
 }
 
 // scan passes the frames from the given hash onward to emit, which must not retain them.

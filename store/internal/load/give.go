@@ -81,7 +81,7 @@ func (c Store) NextID() uint64 { return c.s.NextID() }
 
 // PostingsFrom implements storeapi.Bulk.
 func (c Store) PostingsFrom(
-	ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, want func(id uint64) bool,
+	ctx context.Context, dst []postings.Posting, from postings.Hash, limit int, minID uint64, want func(id uint64) bool,
 ) (_ []postings.Posting, next postings.Hash, err error) {
 	if err := c.s.Enter(); err != nil {
 		return dst, from, err
@@ -92,7 +92,7 @@ func (c Store) PostingsFrom(
 			return dst, from, fmt.Errorf("read postings: %w", err)
 		}
 	}
-	return c.s.Index.AppendFrom(dst, from, limit, want)
+	return c.s.Index.AppendRecent(dst, from, limit, minID, want)
 }
 
 // LedgerOf implements storeapi.Bulk.

@@ -270,7 +270,7 @@ func (l *loader) countPostings() error {
 	ours := func(id uint64) bool { return id-first < uint64(len(counts)) }
 	var ps []postings.Posting
 	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
-		if ps, from, err = l.s.Index.AppendFrom(ps[:0], from, putPostings, ours); err == nil {
+		if ps, from, err = l.s.Index.AppendRecent(ps[:0], from, putPostings, first, ours); err == nil {
 			err = l.s.Disk.Err()
 		}
 		if err != nil {

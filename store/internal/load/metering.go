@@ -168,7 +168,7 @@ func (c Store) takeSample(ctx context.Context, limits sampleLimits) (_ *sample, 
 	var next postings.Hash
 	lost := 0.0 // the fraction of the index that is unreadable
 	for read := 0; read < limits.postings && len(s.shared) < limits.shared; read += len(ps) {
-		ps, next, err = c.PostingsFrom(ctx, ps[:0], next, min(limits.postings, 1<<16), func(uint64) bool { return true })
+		ps, next, err = c.PostingsFrom(ctx, ps[:0], next, min(limits.postings, 1<<16), 0, func(uint64) bool { return true })
 		if errors.Is(err, engine.ErrLost) {
 			ps, next, lost, err = ps[:0], postings.Hash{next[0] + 1}, lost+1.0/postings.Regions, nil
 		}

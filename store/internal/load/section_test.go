@@ -178,7 +178,7 @@ func loadPart(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.Ch
 	}
 	var all []postings.Posting
 	for next, more := (postings.Hash{}), true; more; more = next != (postings.Hash{}) {
-		all, next, err = load.On(from).PostingsFrom(t.Context(), all, next, 1<<20, func(id uint64) bool { return ids[id] != 0 })
+		all, next, err = load.On(from).PostingsFrom(t.Context(), all, next, 1<<20, 0, func(id uint64) bool { return ids[id] != 0 })
 		storetest.Must(t, err)
 	}
 	for i := range all {

@@ -74,6 +74,8 @@ type replica struct {
 	givesUp int  // index of an ad that the replica rejects, or -1
 	blocks  bool // the replica's policy rejects every provider
 	loaded  int  // number of postings that merges have loaded
+	// meanwhile, if it is set, is called between the steps of a merge into this replica.
+	meanwhile func()
 }
 
 func newReplica(t *testing.T, chain []testAd) *replica {
@@ -235,8 +237,10 @@ func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 	ctx, noPause := r.t.Context(), func() error { return nil }
 	described, err := storeapi.Of(source.Store).Merger.Describe(ctx, []storeapi.ChainSummary{r.summary()}, noPause)
 	r.must(err)
+	r.betweenSteps()
 	m, err := storeapi.Of(r.Store).Merger.Begin(ctx, described, func(_, _ peer.ID) bool { return !r.blocks }, noPause)
 	r.must(err)
+	r.betweenSteps()
 	ids := make(map[uint64]uint64)
 	r.must(storeapi.Of(source.Store).Merger.Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
 		return errors.Join(m.AddRecords(records, ids), m.AddProviders(providers))
@@ -245,7 +249,7 @@ func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 	r.must(err)
 	for from, more := (postings.Hash{}), len(ids) > 0; more; more = from != (postings.Hash{}) {
 		var page []postings.Posting
-		page, from, err = storeapi.Of(source.Store).Bulk.PostingsFrom(ctx, nil, from, 1000, func(id uint64) bool { return ids[id] != 0 })
+		page, from, err = storeapi.Of(source.Store).Bulk.PostingsFrom(ctx, nil, from, 1000, 0, func(id uint64) bool { return ids[id] != 0 })
 		r.must(err)
 		for i := range page {
 			page[i].ID = ids[page[i].ID]
@@ -254,10 +258,17 @@ func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 		r.must(load.Put(page, nil))
 	}
 	r.must(load.End())
+	r.betweenSteps()
 	if finish {
 		r.must(m.Commit(ctx, []storeapi.ChainSummary{source.summary()}))
 	}
 	return m.Results()[0]
+}
+
+func (r *replica) betweenSteps() {
+	if r.meanwhile != nil {
+		r.meanwhile()
+	}
 }
 
 // applied returns the indexes of the ads that have taken effect.

@@ -48,7 +48,7 @@ func (r *replica) hashesOf(part storeapi.ChainPart) (hashes []postings.Hash) {
 	}
 	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
 		var page []postings.Posting
-		page, from, err = bulk.PostingsFrom(r.t.Context(), nil, from, 1000, func(id uint64) bool { return slices.Contains(ids, id) })
+		page, from, err = bulk.PostingsFrom(r.t.Context(), nil, from, 1000, 0, func(id uint64) bool { return slices.Contains(ids, id) })
 		r.must(err)
 		for _, p := range page {
 			hashes = append(hashes, p.Hash)
