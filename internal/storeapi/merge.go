@@ -87,6 +87,8 @@ type ChainSummary struct {
 // Chain describes what the source has of a chain, beyond the target's checkpoint.
 type Chain struct {
 	ChainSummary
+	// Target is the target's summary that the description is relative to.
+	Target ChainSummary
 	// Obstacle says why the source offers no Checkpoint although it is ahead.
 	Obstacle string
 	Addrs    []string
@@ -95,14 +97,15 @@ type Chain struct {
 
 	// Checkpoint is the advertisement to which the target can move its mark. It is nil if the source is not ahead. The
 	// remaining fields are set only with it.
-	Checkpoint *Checkpoint
-	Floor      uint64    // the position of the target's checkpoint, or 0 if it has none
-	Passed     []ChainAd // the advertisements from Floor to Checkpoint, in no order and without CIDs
-	Applied    []uint64  // the first bytes of the keys of all advertisements that the source has applied, sorted
-	Lossless   bool      // it has applied every advertisement up to Checkpoint
-	InPlace    bool      // the content of each advertisement after Floor is at its own position
-	From       cid.Cid   // the advertisement before its content; undefined if it has the start of the chain
-	OffChain   [][16]byte
+	Checkpoint   *Checkpoint
+	Floor        uint64    // the position of the target's checkpoint, or 0 if it has none
+	FloorContent uint64    // the highest position that the content up to Floor can have; 0 from an older release
+	Passed       []ChainAd // the advertisements from Floor to Checkpoint, in no order and without CIDs
+	Applied      []uint64  // the first bytes of the keys of all advertisements that the source has applied, sorted
+	Lossless     bool      // it has applied every advertisement up to Checkpoint
+	InPlace      bool      // the content of each advertisement after Floor is at its own position
+	From         cid.Cid   // the advertisement before its content; undefined if it has the start of the chain
+	OffChain     [][16]byte
 }
 
 // Checkpoint is an advertisement that is done along with all older ones.

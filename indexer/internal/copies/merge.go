@@ -227,9 +227,9 @@ func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.I
 func (c *Client) Merge(
 	ctx context.Context, base string, own []storeapi.ChainSummary, maxBytes int64, p *Progress, stopSync func(peer.ID),
 ) ([]storeapi.MergeResult, error) {
-	described := describedChains{asked: make(map[peer.ID]bool)}
+	described := describedChains{asked: make(map[peer.ID]*storeapi.ChainSummary)}
 	for _, summary := range own {
-		described.asked[summary.Publisher] = true
+		described.asked[summary.Publisher] = &summary
 	}
 	before, err := c.request(ctx, base, MergeRequest{Describe: own}, described.add)
 	if err != nil {
@@ -272,7 +272,7 @@ func (c *Client) Merge(
 
 // describedChains collects the response to MergeRequest.Describe.
 type describedChains struct {
-	asked         map[peer.ID]bool
+	asked         map[peer.ID]*storeapi.ChainSummary
 	chains        []storeapi.Chain
 	ads, compared int
 }
@@ -282,7 +282,8 @@ func (d *describedChains) add(f frame) error {
 	switch {
 	case part == nil:
 		return nil
-	case part.Chain != nil && d.asked[part.Chain.Publisher]:
+	case part.Chain != nil && d.asked[part.Chain.Publisher] != nil:
+		part.Chain.Target = *d.asked[part.Chain.Publisher] // an older release does not send it
 		delete(d.asked, part.Chain.Publisher)
 		d.chains = append(d.chains, *part.Chain)
 	case part.Chain != nil || len(d.chains) == 0:

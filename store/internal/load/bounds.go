@@ -66,6 +66,18 @@ func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (conte
 	return b, nil
 }
 
+// ContentEnd returns the highest position at which the store can have content of the ad at pos, or of an older one.
+func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, error) {
+	b, err := contentInRanges(t, pub, 0, pos)
+	end := max(b.last, b.rangeEnd)
+	for _, span := range t.Publisher(pub).Assignment.Spans {
+		if span.Copied && span.Has(pos) {
+			end = max(end, span.Last)
+		}
+	}
+	return end, err
+}
+
 // isInPlace reports whether only resets and the recorded merges have separated content from its ledger entries.
 func isInPlace(p *state.Publisher) bool { return p.Assignment.InPlace && p.Runs.LeftTo() == 0 }
 

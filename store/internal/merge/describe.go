@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -137,7 +138,7 @@ func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *descri
 		if err != nil || !keeps {
 			return err
 		}
-		d = &description{Chain: storeapi.Chain{ChainSummary: summary, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
+		d = &description{Chain: storeapi.Chain{ChainSummary: summary, Target: target, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
 		tail = summary.Above + summary.Pending + p.Progress.Scans
 		switch {
 		case sharesAds:
@@ -193,7 +194,11 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		d.Obstacle = reprocessing
 		return 0, nil
 	case floorAd.Defined():
-		d.Floor = uint64(floor.Pos)
+		end, err := load.ContentEnd(t, d.Publisher, floor.Pos)
+		if err != nil {
+			return 0, err
+		}
+		d.Floor, d.FloorContent = uint64(floor.Pos), uint64(end)
 	}
 	ref := rows.AdRef{Ad: stand.Ad, Pos: stand.Pos}
 	if stand.Ad == mark.Ad {

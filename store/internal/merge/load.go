@@ -96,16 +96,25 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 		id, err := m.addRecord(t, p, r, ids)
 		if id != 0 && r.First != 0 && p.checkpoint != nil {
 			p.remaining = append(p.remaining, id)
-			// Content up to the floor is at most one position above it, where a copy puts it.
-			if r.First > p.source.Floor+1 && !p.hasContent {
+			if p.replacesOlderContent(r) {
 				p.readded = append(p.readded, id)
 			}
-			if r.Last > p.checkpoint.Pos && p.before.Runs.LeftTo() > 0 {
+			if (r.Last > p.checkpoint.Pos || !p.expected.Takes) && p.before.Runs.LeftTo() > 0 {
 				p.continued = append(p.continued, id)
 			}
 		}
 		return err
 	})
+}
+
+// replacesOlderContent reports whether the target's content of a record up to the floor is obsolete, because all of the source's is newer.
+func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
+	floor := p.source.Floor + 1 // a copy puts content one position above its ledger entries
+	if !p.expected.Takes {
+		// The source can have older content at a higher position too. That is harmless only if the target loads it again.
+		floor = max(floor, p.source.FloorContent)
+	}
+	return r.First > floor && !p.hasContent
 }
 
 // addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0.

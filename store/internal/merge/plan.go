@@ -57,8 +57,8 @@ type plan struct {
 	keepBelow   rows.Position
 	// remaining has the local IDs of the records that the source has too, and readded those whose older content it has removed.
 	remaining, readded []uint64
-	// continued has the local IDs of the records to which the source has added content beyond the checkpoint. It is set only if the
-	// target has off-chain content.
+	// continued has the local IDs of the records whose newer content the target may not load, because that is beyond the checkpoint or
+	// because it accepts none. It is set only if the target has off-chain content.
 	continued []uint64
 	providers map[peer.ID]bool // those in the source's registry
 }
@@ -129,6 +129,9 @@ func (m *merge) readOwnState(p *plan) error {
 		if err != nil || !keeps {
 			return err
 		}
+		if p.source.Checkpoint != nil && !sameCheckpoint(summary, p.source.Target) {
+			return errChanged // the source's floor is no longer the target's, so content above it would seem to be removed
+		}
 		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
 			p.result.Obstacle = tooLarge
 			return nil
@@ -151,6 +154,11 @@ func (m *merge) readOwnState(p *plan) error {
 		slices.SortFunc(p.layout.tail, func(a, b tailRow) int { return cmp.Compare(a.Pos, b.Pos) })
 		return err
 	})
+}
+
+// sameCheckpoint reports whether a source would offer the same catch-up for both summaries.
+func sameCheckpoint(a, b storeapi.ChainSummary) bool {
+	return a.Mark == b.Mark && a.Stand == b.Stand && a.Takes == b.Takes && a.Follows == b.Follows && a.Life == b.Life
 }
 
 func sameProgress(a, b rows.Progress) bool {

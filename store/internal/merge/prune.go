@@ -68,7 +68,7 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// An off-chain copy has an old position, but can include content from beyond the checkpoint, which the merge may not load.
+	// An off-chain copy has an old position, but can include newer content, which the merge may not load.
 	copied := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
 	if _, continued := slices.BinarySearch(p.continued, record); continued && copied {
 		return false
