@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -93,6 +94,7 @@ type Copier struct {
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
 	unavailable    *changelog.Subset       // assigned publishers for which PublisherUnavailable is true; only Run uses it
+	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
 	unfilled       unfilledRanges
 	merger         merger
 	skipMerges     skipMerges

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -74,11 +75,16 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	if len(stalled) == 0 || len(c.cfg.IndexSecret) == 0 {
 		return next
 	}
+	ctx, stop := c.untilNewBackfill(ctx)
+	defer stop()
 	find := c.cfg.PoolMap.Members()
 	ids, answers, _ := c.askSummaries(ctx, find, stalled) // a member that does not answer is asked again in the next round
 	for i, id := range ids {
 		changed, err := c.mergeFrom(ctx, id, find[id], answers[i])
-		if err != nil && ctx.Err() == nil {
+		if ctx.Err() != nil {
+			return 0
+		}
+		if err != nil {
 			c.cfg.Log.Log(ctx, c.merger.failures.Fail(slog.LevelWarn), "cannot merge another replica; will retry", "from", id, "err", err)
 		}
 		if changed {
@@ -93,6 +99,28 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		}
 	}
 	return next
+}
+
+// untilNewBackfill returns a context that is canceled within recheckInterval of a request for a range that lacks a replica. Such a copy
+// is more urgent than a merge, which mostly concerns a few advertisements, and which is repeated afterwards.
+func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	// The copier has just found no source for the earlier requests.
+	earlier := c.planned
+	isNew := func(p copies.Part) bool { return !p.OnlyLeft && earlier[p.Publisher] != p.Top }
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		for wait.For(ctx, recheckInterval) {
+			if slices.ContainsFunc(c.PendingBackfills(), isNew) {
+				c.cfg.Log.Info("postponing a merge, to restore a missing replica first")
+				cancel()
+			}
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watching.Wait()
+	}
 }
 
 // askSummaries asks members for their summaries of chains. find maps the members to their URLs. The three results are in the

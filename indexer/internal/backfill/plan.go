@@ -36,6 +36,10 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	}
 	c.Adopt(ctx, AskTimeout, failing)
 	wanted := c.PendingBackfills()
+	c.planned = make(map[peer.ID]cid.Cid, len(wanted))
+	for _, w := range wanted {
+		c.planned[w.Publisher] = w.Top
+	}
 	if len(wanted) == 0 {
 		c.failedSource.Store(nil)
 		return cp
