@@ -29,7 +29,8 @@ import (
 //  2. A frozen machine is destroyed, and an empty one replaces it.
 //  3. An empty machine is added, and another frozen one is drained and removed.
 //
-// A phase ends when the pool has all replicas, and health asks for no machine. A sample of all published advertisements is then looked up.
+// A phase ends when the pool has all replicas, and health asks for no machine. A sample of all published advertisements is then looked up,
+// and the replicas are counted (audit.go).
 
 const (
 	growthReplicas     = 2
@@ -213,6 +214,9 @@ func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(co
 		}
 	}
 	if err := g.sweep(ctx); err != nil {
+		return err
+	}
+	if result.faultyAds, err = g.audit(ctx); err != nil {
 		return err
 	}
 	if _, err := g.sample(ctx, name); err != nil {

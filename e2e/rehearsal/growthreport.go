@@ -40,6 +40,7 @@ type growthResult struct {
 	publishedBefore, published int
 	removed                    storeSize // the store that the phase has replaced, if any
 	stores                     []storeSize
+	faultyAds                  int // the result of the audit
 }
 
 func (g *growth) measureStores(ctx context.Context) (stores []storeSize, _ error) {
@@ -125,13 +126,16 @@ func (g *growth) costs(r growthResult) (c growthCosts) {
 	return c
 }
 
-// brokenPromises returns an error if an answer was wrong, lookups have needed a removed machine, or the pool has used too much.
+// brokenPromises returns an error if an answer or a replica was wrong, lookups have needed a removed machine, or the pool has used too much.
 func (g *growth) brokenPromises() (err error) {
 	if wrong := merge(g.record.samples).Wrong; wrong > 0 {
 		err = fmt.Errorf("%d answers were wrong", wrong)
 	}
 	for _, r := range g.results {
 		c, s := g.costs(r), merge(g.record.of(r.phase))
+		if r.faultyAds > 0 {
+			err = errors.Join(err, fmt.Errorf("phase %s: %d advertisements have the wrong number of replicas", r.phase, r.faultyAds))
+		}
 		if r.removed.machine == nil && len(r.stores) > maxGrownMachines {
 			err = errors.Join(err, fmt.Errorf("phase %s: got %d machines, want at most %d", r.phase, len(r.stores), maxGrownMachines))
 		}
