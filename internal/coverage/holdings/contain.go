@@ -54,7 +54,8 @@ func (r *Replica) isEmptyHolder() bool {
 	if r.Role != admin.RoleHolder || r.Plain || r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0 {
 		return false
 	}
-	return r.Above == 0 && r.Top == 0 && r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
+	// Top is no sign of content, because it also covers the removals that the holder had applied beyond its checkpoint.
+	return r.Above == 0 && r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
 }
 
 // compareProgress compares the bodies and the tails.
