@@ -63,8 +63,9 @@ type Merge interface {
 // MergeResult is the outcome of a merge for one publisher.
 type MergeResult struct {
 	Publisher peer.ID
-	Ads       int // the number of advertisements that got an outcome
-	Kept      int // the number of records that may have been removed, and were kept because the source never had them
+	Addrs     []string // the publisher's addresses at the source
+	Ads       int      // the number of advertisements that got an outcome
+	Kept      int      // the number of records that may have been removed, and were kept because the source never had them
 	// Obstacle says why a difference remains although neither store has changed. Err is why the merge was abandoned.
 	Obstacle string
 	Err      error

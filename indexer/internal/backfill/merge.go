@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -269,7 +270,17 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		s.status.Stranded = s.status.Stranded || r.Obstacle == storeapi.OtherRange || r.Obstacle == storeapi.NoRoom
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
+			c.tryOtherAddrs(r.Publisher, r.Addrs)
 		}
 	}
 	return changed, err
+}
+
+// tryOtherAddrs syncs with a publisher at another member's addresses, if this indexer does not know them all. The publisher may have
+// moved while this indexer was down.
+func (c *Copier) tryOtherAddrs(publisher peer.ID, theirs []string) {
+	ours := c.cfg.Store.PublisherAddrs(publisher)
+	if slices.ContainsFunc(theirs, func(addr string) bool { return !slices.Contains(ours, addr) }) {
+		c.cfg.Liveness.Sync(peer.AddrInfo{ID: publisher, Addrs: httpath.Parse(theirs)})
+	}
 }

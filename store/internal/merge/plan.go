@@ -64,7 +64,7 @@ type plan struct {
 }
 
 func newPlan(source storeapi.Chain) *plan {
-	return &plan{source: source, result: storeapi.MergeResult{Publisher: source.Publisher, Obstacle: source.Obstacle}}
+	return &plan{source: source, result: storeapi.MergeResult{Publisher: source.Publisher, Addrs: source.Addrs, Obstacle: source.Obstacle}}
 }
 
 func (m *merge) makePlan(p *plan) error {
