@@ -44,7 +44,8 @@ func (g *growth) audit(ctx context.Context) (faulty int, _ error) {
 		if required && len(holders[i]) < growthReplicas || !allowed && len(holders[i]) > 0 {
 			faulty++
 			g.clients.wrongLogs.Do(func() {
-				log.Printf("audit: %s of %s is on the machines %v; removed: %v", w.Ads[n].CID, w.Publishers[publisher].ID, holders[i], !allowed)
+				log.Printf("audit: %s of %s is on the machines %v; removed: %v",
+					w.Ads[n].CID, w.Publishers[publisher].ID, holders[i], !allowed)
 			})
 		}
 	}

@@ -126,7 +126,8 @@ func (g *growth) costs(r growthResult) (c growthCosts) {
 	return c
 }
 
-// brokenPromises returns an error if an answer or a replica was wrong, lookups have needed a removed machine, or the pool has used too much.
+// brokenPromises returns an error if an answer or a replica was wrong, lookups have needed a removed machine, or the pool has used
+// too much.
 func (g *growth) brokenPromises() (err error) {
 	if wrong := merge(g.record.samples).Wrong; wrong > 0 {
 		err = fmt.Errorf("%d answers were wrong", wrong)

@@ -93,7 +93,8 @@ func (r *replica) copyOffChain(indexes ...int) {
 	for _, i := range indexes {
 		ad := r.chain[i]
 		ids, err := load.Add([]storeapi.LoadRecord{{
-			Publisher: publisher, Provider: publisher, ContextID: []byte{byte(ad.context)}, Metadata: []byte{byte(i)}, Multihashes: 1, Top: top,
+			Publisher: publisher, Provider: publisher, ContextID: []byte{byte(ad.context)}, Metadata: []byte{byte(i)},
+			Multihashes: 1, Top: top,
 		}})
 		r.must(err)
 		r.must(load.Put([]postings.Posting{{Hash: load.Hash(ad.cid.Hash()), ID: ids[0]}}, nil))
