@@ -21,6 +21,8 @@ OTHER   ?=
 FLAGS   ?=
 # The systems that side-by-side measures. Without reference, it does not build storetheindex and indexstar.
 SYSTEMS ?= serve,serve3,reference,floor
+# The number of records of the large provider in scale.
+RECORDS ?= 5000000
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= ccc7b2d7
 # The commit that upgrade starts from. The default does not repair replicas, so they still differ at the upgrade.
@@ -48,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal growth rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -129,7 +131,7 @@ PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- 
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
 # compile time. Version control stamps are off because git refuses to read another user's checkout.
-SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden
+SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden scale
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
@@ -256,6 +258,10 @@ rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a mach
 
 growth: ## ingest 1e8 entries on machines that each hold a third of them, then replace two; FLAGS='-entries 1e7' sets the size
 	@$(MAKE) rehearsal FLAGS='-growth -entries 1e8 -dir bin/growth $(FLAGS)'
+
+scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
+	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings
+	cd e2e && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
 
 # build-older builds bin/signpost-older from the commit in its argument.
 define build-older
