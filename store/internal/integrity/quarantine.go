@@ -174,6 +174,9 @@ func quarantinePostings(ctx context.Context, c engine.Config, q *Quarantined, fo
 		if _, err := c.FS.Stat(from); d.Part != "postings" || database.IsDamage(err) {
 			continue // there is no sstable to copy
 		}
+		if slices.Contains(q.Aside, to) {
+			continue // the file is damaged in several places
+		}
 		err := errors.Join(database.MakeDir(c.FS, c.FS.PathDir(to)), vfs.LinkOrCopy(c.FS, from, to))
 		if database.IsUnreadable(err) {
 			continue
