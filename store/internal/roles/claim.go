@@ -87,7 +87,7 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 		}
 		run.From, run.First = ad.Prev, ad.Pos
 		run.Ads++
-		if ad.IsDoneRemoval() {
+		if rows.IsDoneRemoval(ad) {
 			run.Removals++
 		}
 		return nil

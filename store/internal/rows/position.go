@@ -72,7 +72,8 @@ func DoneRemoval(ad AdRef) PendingAd {
 }
 
 // IsDoneRemoval reports whether a row under PrefixAbove is known to be that of a removal. Merges and older releases do not record that.
-func (w *PendingAd) IsDoneRemoval() bool { return w.Trouble.Reason == removalTag }
+// It is not a method, because PendingAd is part of the exported API.
+func IsDoneRemoval(w PendingAd) bool { return w.Trouble.Reason == removalTag }
 
 // DecodeAd decodes a row under PrefixAbove, PrefixPending or PrefixAgain.
 func DecodeAd(k, v []byte) (w PendingAd, err error) {
