@@ -136,7 +136,9 @@ func TestPacingAppliesToBackgroundWork(t *testing.T) {
 				_, _, err := x.AppendFrom(nil, hs[0], 1, func(uint64) bool { return true })
 				return err
 			}},
-			{"encoding pages", true, func() error { return (&pagesWriter{x: x, p: new(pageFile)}).encode(t.Context(), io.Discard, allPrefixes, nil) }},
+			{"encoding pages", true, func() error {
+				return (&pagesWriter{x: x, p: new(pageFile)}).encode(t.Context(), io.Discard, allPrefixes, nil)
+			}},
 			{"Find", false, func() error { _, err := x.Find(hs[0]); return err }},
 			{"FindBatch", false, func() error { _, err := x.FindBatch(hs, 0); return err }},
 		} {
