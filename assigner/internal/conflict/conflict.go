@@ -171,11 +171,13 @@ func (r replica) checkDiscard(replicas []replica) error {
 		m := other.member
 		sound := !m.Missing && !m.Facts.Plain && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0
 		if other != r && sound && !other.isDraining() && (other.Mark != "" || other.Above > 0) {
-			parts = append(parts, holdings.Part{Ranges: other.Ranges, LacksContent: len(other.LeansOn) > 0})
+			parts = append(parts, holdings.Part{
+				Ranges: other.Ranges, Spans: other.Spans, Borrowed: other.Borrowed, LacksContent: len(other.LeansOn) > 0,
+			})
 			offChain = append(offChain, other.OffChainParts...)
 		}
 	}
-	if holdings.OverlappingCopies(parts, r.Ranges, 0, 1) == 0 {
+	if holdings.OverlappingCopies(parts, slices.Concat(r.Ranges, r.Spans), 0, 1) == 0 {
 		return errors.New("the other indexers that work, and are not draining, have no replica from the start of the chain")
 	}
 	if r.OffChain && !holdings.OffChainCovered(r.OffChainParts, offChain) {

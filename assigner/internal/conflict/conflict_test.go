@@ -47,6 +47,12 @@ func rebuilt(_ *pool.Seen, r *admin.PublisherRole)  { r.Since = start.Add(time.S
 func closed(_ *pool.Seen, r *admin.PublisherRole)   { r.Role, r.Ranges[0].To = admin.RoleHolder, "2" }
 func skipped(_ *pool.Seen, r *admin.PublisherRole)  { r.Unsure, r.Above = true, 3 }
 
+func borrows(_ *pool.Seen, r *admin.PublisherRole) { r.Borrowed = []admin.Range{{From: "5", To: "9"}} }
+
+func lends(_ *pool.Seen, r *admin.PublisherRole) {
+	r.Role, r.Ranges, r.Spans = admin.RoleHolder, nil, []admin.Range{{From: "5", To: "9"}}
+}
+
 func twoReplicas(peer.ID) int { return 2 }
 
 func TestWatchChoosesAReplica(t *testing.T) {
@@ -104,6 +110,8 @@ func TestCheckDiscard(t *testing.T) {
 		"it has no replica":        {[]pool.Seen{owner("b", 5)}, admin.ErrNotFound},
 		"it has the only replica":  {[]pool.Seen{owner("a", 5)}, admin.ErrRefused},
 		"it has the only import":   {[]pool.Seen{owner("a", 5, imported), owner("b", 5)}, admin.ErrRefused},
+		"it has the only span":     {[]pool.Seen{owner("a", 9, lends), owner("b", 5, borrows)}, admin.ErrRefused},
+		"another has its span":     {[]pool.Seen{owner("a", 9, lends), owner("b", 5, borrows), owner("c", 9, lends)}, nil},
 		"the other is down":        {[]pool.Seen{owner("a", 5), owner("b", 5, down)}, admin.ErrRefused},
 		"the other is damaged":     {[]pool.Seen{owner("a", 5), owner("b", 5, damaged)}, admin.ErrRefused},
 		"the other is draining":    {[]pool.Seen{owner("a", 5), owner("b", 5, draining)}, admin.ErrRefused},
