@@ -13,17 +13,16 @@ import (
 // another would use up that zone's space twice as fast, and separating them later would store the same ranges a third time. It therefore
 // waits for room in another zone, while the other replica ingests. It does not wait for a zone that is lost.
 
-// fullDivisor distinguishes a freeze for lack of space, after which less than 1/fullDivisor of the capacity is free.
-const fullDivisor = 4
-
-func (e *entry) isFull() bool {
-	return e.Frozen && e.Room >= 0 && e.Room < (e.Room+e.Stored)/fullDivisor
+// SetFrozenBy records why an indexer has frozen. Its room does not show that, because a compaction can free much of it afterwards.
+// It is a function and not a field, because Indexer is part of the exported API.
+func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
+	ix.full = ix.Frozen && (cause == admin.FrozenByPercent || cause == admin.FrozenByFree || cause == admin.FrozenByQuota)
 }
 
 // keepsZonesApart reports whether the rule applies to publisher p.
 func (t *tally) keepsZonesApart(p peer.ID) bool {
 	return t.usesZones(p) && t.fillsRanges(p) && !t.pinned[p] &&
-		slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.isFull() })
+		slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
 }
 
 // takenDomains returns the domains in which one replica of publisher p must not store more content. member is an indexer of that replica,

@@ -145,6 +145,7 @@ type Indexer struct {
 	Lag int
 
 	branches branch.Known // see SetBranches
+	full     bool         // it has frozen for lack of space; see SetFrozenBy
 
 	// See SetFills.
 	fills        bool

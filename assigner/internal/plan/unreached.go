@@ -104,16 +104,25 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
 		return !t.canFill(e, p) || !t.hasRoomFor(e, p, u.Top) || slices.Contains(keepers, e) || slices.Contains(taken, e.domain)
 	})
-	if len(candidates) == 0 {
-		s.waiting = WaitsRoom
-		t.noteUnfilled(p, 1, taken)
-		return steps
-	}
+	hasRoom := len(candidates) > 0
 	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })
 	if len(candidates) == 0 {
+		// An owner may be unable to place the rest of a range that has not fitted elsewhere, whereas a new indexer always can.
+		if !hasRoom || slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.unfilledTo == u.Top }) {
+			s.waiting = WaitsRoom
+			t.noteUnfilled(p, 1, taken)
+		}
 		return steps
 	}
-	target := slices.MinFunc(candidates, mostRoomFirst)
+	// A successor of a keeper belongs to the replica that has the range already.
+	continuesKeeper := make(map[*entry]bool)
+	for i, c := range t.placements[p] {
+		earlier := predecessors(&t.placements[p][i], t.placements[p])
+		continuesKeeper[c.on] = slices.ContainsFunc(keepers, func(keeper *entry) bool { return earlier[keeper] })
+	}
+	target := slices.MinFunc(candidates, func(a, b *entry) int {
+		return cmp.Or(falseFirst(a.Standby, b.Standby), falseFirst(continuesKeeper[a], continuesKeeper[b]), mostRoomFirst(a, b))
+	})
 	target.promised += u.source.bytes()
 	s.stepped = true
 	request := &fill.Request{

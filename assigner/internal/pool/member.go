@@ -181,6 +181,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	if f.Resting(now, grace) {
 		ix.Frozen, ix.Reachable, ix.Resting = false, false, true
 	}
+	plan.SetFrozenBy(&ix, f.Node.FrozenBy)
 	ix.Crashing = n.crashes.Looping(now)
 	ix.Unwritable = n.up() && n.unwritable()
 	var refusedFills []peer.ID
