@@ -248,7 +248,8 @@ func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameB
 		if sufficient && departed.mappedReplicas > 1 {
 			needed = onlyRangesOfHolder(r)
 		}
-		if !replaces(others, departed, needed, requireSameBranch) || !sufficient && !hasCaughtUp(others, departed, r) {
+		mayHaveMore := !sufficient && (r.Role != admin.RoleHolder || !departed.Frozen)
+		if !replaces(others, departed, needed, requireSameBranch) || mayHaveMore && !hasCaughtUp(others, departed, r) {
 			missing := *r
 			// Frontends would otherwise do without a role that lists no content.
 			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasStarting(r)
