@@ -25,6 +25,7 @@ type relocations struct {
 
 	mu        sync.Mutex
 	surveying bool
+	surveyed  bool // a survey has ended during this cleanup
 	queue     []plan.Relocation
 	started   bool      // the first relocation of the queue is running
 	advanced  time.Time // when the cleanup last made progress
@@ -73,6 +74,7 @@ func (p *Planner) runSurveys(ctx context.Context) {
 			}
 			r.mu.Lock()
 			r.surveying, r.queue, r.advanced = false, slices.Clone(d.Relocations), time.Now()
+			r.surveyed = true
 			r.mu.Unlock()
 			p.Clean()
 			found <- d
@@ -101,6 +103,7 @@ func (p *Planner) advanceCleanup(v plan.View, steps []plan.Step, now time.Time) 
 	}
 	if len(steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
 		p.cleaning.Store(false)
+		r.surveyed = false
 	}
 }
 
@@ -135,6 +138,14 @@ func (r *relocations) running(v plan.View) plan.RelocationPlan {
 	return r.queue[0].Plan(v)
 }
 
+// awaitsFirstSurvey reports whether it is still unknown which publishers need a relocation. Later surveys hold nothing up, or an operator
+// who repeats the command would keep the cleanup from ending.
+func (r *relocations) awaitsFirstSurvey() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.surveying && !r.surveyed
+}
+
 // withCleanup returns the steps of a regular plan together with those of the cleanup, if one is in progress. It modifies steps.
 func (p *Planner) withCleanup(v plan.View, steps []plan.Step) []plan.Step {
 	if !p.cleaning.Load() {
@@ -150,10 +161,10 @@ func (p *Planner) withCleanup(v plan.View, steps []plan.Step) []plan.Step {
 	for _, s := range steps {
 		taken[s.Publisher] = true
 	}
-	remaining, running := p.Relocating()
-	if running && len(remaining) == 0 {
-		return steps // the survey has yet to show which publishers need a relocation
+	if p.relocations.awaitsFirstSurvey() {
+		return steps
 	}
+	remaining, _ := p.Relocating()
 	for _, r := range remaining {
 		for _, id := range r.Publishers {
 			taken[id] = true
