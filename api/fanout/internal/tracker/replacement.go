@@ -44,11 +44,18 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 			if !lags[key].stale {
 				continue
 			}
+			// The baseline can be older than the report. Two equal replicas would each be ahead of the other's baseline.
+			latest := needed.CoveredPublisher
+			for _, own := range supply[needed.Publisher] {
+				if own.backend == h.Backend {
+					latest = own.CoveredPublisher
+				}
+			}
 			r := &Replacement{stale: needed}
 			for _, other := range supply[needed.Publisher] {
 				// Two replicas can each miss removals that the other has. The one that has read further then counts as current.
 				isCurrent := !lags[replicaKey{other.backend, needed.Publisher}].stale ||
-					other.backend != h.Backend && holdings.MayMissRemovals(needed.CoveredPublisher, other.CoveredPublisher)
+					other.backend != h.Backend && holdings.MayMissRemovals(latest, other.CoveredPublisher)
 				if isCurrent && !other.incomplete {
 					r.current = append(r.current, other)
 				}

@@ -119,3 +119,25 @@ func TestStaleReplicaIsReplacedByAStaleOneThatHasReadFurther(t *testing.T) {
 		}
 	}
 }
+
+// The backends a and b keep reading new advertisements, but stay behind c, which lacks their content.
+func TestEqualStaleReplicasDoNotReplaceEachOther(t *testing.T) {
+	c, now := new(Coverage), time.Now()
+	for range 3 {
+		now = now.Add(holdings.StaleAfter)
+		all := []Holdings{replica("c", now, "p[8..]@9")}
+		all[0].Coverage.Publishers[0].Mark = "9"
+		for _, name := range []string{"a", "b"} {
+			h := replica(name, now, "p[..]@3")
+			h.Coverage.Publishers[0].Ahead = 1
+			all = append(all, h.withPrevious(replica(name, now, "p[..]@3").sharded()))
+		}
+		c = newCoverage(all, c, now)
+	}
+	if got := c.Stale(); len(got) != 2 {
+		t.Fatalf("got the stale backends %v, want a and b", got)
+	}
+	if c.ReplacementFor("a", "p", 1) != nil {
+		t.Error("a has a replacement, want none")
+	}
+}
