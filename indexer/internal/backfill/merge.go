@@ -28,7 +28,7 @@ import (
 const stalledAfter = 15 * time.Second
 
 // A broken publisher may keep advertising, so that its replica is never unchanged for that long. Such a replica is merged if its
-// checkpoint is stuck, and another member has a different one or knows of more. A new advertisement interrupts the merge, so the
+// checkpoint is stuck, and another member has a different one or knows of more. Such a difference can be permanent, so the
 // attempts back off.
 const maxStuckBackoff = time.Hour
 

@@ -138,8 +138,8 @@ func (m *merge) Results() (all []storeapi.MergeResult) {
 	return all
 }
 
-// update runs one transaction of an active plan. If the chain has changed since the previous one, it abandons the plan, and
-// returns nil.
+// update runs one transaction of an active plan. If the chain has changed since the previous one, other than by newer ads, it abandons
+// the plan, and returns nil.
 func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	publisher := p.source.Publisher
 	if m.active[publisher] == nil {
@@ -148,7 +148,10 @@ func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	var after storeapi.ChainSummary
 	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
 		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
-		if err != nil || now != p.expected || now.Takes != t.Takes(publisher) {
+		if err != nil || now.Takes != t.Takes(publisher) {
+			return cmp.Or(err, errChanged)
+		}
+		if isCurrent, err := p.isCurrent(t.Batch, now); !isCurrent {
 			return cmp.Or(err, errChanged)
 		}
 		if err := change(t); err != nil {

@@ -34,6 +34,7 @@ type plan struct {
 	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
 	before      *state.Publisher
 	expected    storeapi.ChainSummary
+	newer       newerRows
 	layout      layout
 	floor       rows.Position // of the target's checkpoint
 	incarnation uint64
@@ -87,6 +88,7 @@ func (m *merge) makePlan(p *plan) error {
 	}
 	p.placeTail(tail)
 	p.markBorrowed()
+	p.tolerateNewerAds()
 	for _, s := range p.tail {
 		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) && !s.borrowed {
 			p.wanted = append(p.wanted, s.Pos)

@@ -1,0 +1,93 @@
+package merge
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// A merge in a large store takes minutes, and a busy publisher advertises many times meanwhile. This file lets a merge continue if the
+// target has only ingested ads that follow all of those in the plan:
+//
+//	target   ✓ ✓ ? ? ? ✓ ✓|✓ ✓ · ·        The plan ends at the bar.
+//	source   ✓ ✓ ✓ ✓ ✓ ✓ ✓|
+//
+// Those ads have higher positions than anything that the merge writes, so they take precedence. They are also above the mark, so the
+// target remembers their removals.
+
+// newerRows counts the target's rows above an ad, as they are included in plan.expected.
+type newerRows struct {
+	after               rows.AdRef // its position is 0 if the plan tolerates no new ads
+	done, pending, gaps uint64
+}
+
+// countNewer counts the rows that follow an ad, which must be sorted. It returns the zero value if they include a fork, because a walk
+// along another branch can reach the ads of the plan.
+func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
+	n, previous := newerRows{after: after}, after.Ad
+	for _, row := range sorted {
+		switch {
+		case row.gap:
+			n.gaps++
+		case row.Prev != previous:
+			return newerRows{}
+		case row.done:
+			n.done++
+		default:
+			n.pending++
+		}
+		previous = row.Ad
+	}
+	return n
+}
+
+// tolerateNewerAds sets p.newer if the target has read the newest ad of the plan. All walks from newer ads then stop there.
+func (p *plan) tolerateNewerAds() {
+	var newest step
+	if p.checkpoint != nil {
+		newest = *p.checkpoint
+	}
+	for _, s := range p.tail {
+		if s.pos > newest.pos {
+			newest = s
+		}
+	}
+	if newest.own != 0 && newest.pos > p.layout.mark && len(p.moved) == 0 {
+		p.newer = countNewer(rows.AdRef{Ad: newest.Ad, Pos: newest.pos}, p.layout.above(newest.pos))
+	}
+}
+
+// isCurrent reports whether the plan is still valid for a target with the given summary. The caller must then update p.expected.
+func (p *plan) isCurrent(r engine.Reader, now storeapi.ChainSummary) (bool, error) {
+	if now == p.expected || p.newer.after.Pos == 0 || now.Mark != p.before.Progress.Mark.Ad {
+		return now == p.expected, nil
+	}
+	var sorted []tailRow
+	err := scanTail(r, p.source.Publisher, p.newer.after.Pos, func(row tailRow) error {
+		sorted = append(sorted, row)
+		return nil
+	})
+	slices.SortFunc(sorted, func(a, b tailRow) int { return cmp.Compare(a.Pos, b.Pos) })
+	newer := countNewer(p.newer.after, sorted)
+	if err != nil || newer.after.Pos == 0 || newer.removeFrom(now) != p.newer.removeFrom(p.expected) {
+		return false, err
+	}
+	// Done ads do not change, so the next call need not read them again.
+	for ; len(sorted) > 0 && sorted[0].done; sorted = sorted[1:] {
+		newer.after = sorted[0].AdRef
+		newer.done--
+	}
+	p.newer = newer
+	return true, nil
+}
+
+// removeFrom returns a summary that does not count the rows.
+func (n newerRows) removeFrom(s storeapi.ChainSummary) storeapi.ChainSummary {
+	s.Above -= n.done
+	s.Pending -= n.pending
+	s.Gaps -= n.gaps
+	return s
+}
