@@ -95,6 +95,9 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 	}
 	if len(walks) > 0 {
 		s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
+		if postponed, err := s.postponeBehindGap(walks[0]); postponed || err != nil {
+			return true, err
+		}
 		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, storeapi.ErrQuotaFull) {
 			return true, err
 		}
@@ -105,6 +108,21 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 		return false, err
 	}
 	return true, again.run(ctx, s)
+}
+
+// postponeBehindGap makes a walk that starts at the end of a copied range wait for the next newer gap, and reports whether there is one.
+// No walk has led to that range. The unread ads after it may remove the older content, or show that a previous owner has it already.
+func (s *session) postponeBehindGap(walk store.Scan) (postponed bool, err error) {
+	st := s.i.cfg.Store
+	if !storeapi.Of(st).Bulk.CopyEndsAt(s.publisher, uint64(walk.Pos)) {
+		return false, nil
+	}
+	scans, err := st.Scans(s.publisher)
+	i := slices.IndexFunc(scans, func(sc store.Scan) bool { return sc.Pos == walk.Pos })
+	if err != nil || i < 1 || !scans[i-1].Trouble.Next.After(time.Now()) {
+		return false, err
+	}
+	return true, st.SetScanTrouble(s.publisher, walk.Pos, scans[i-1].Trouble)
 }
 
 // waitForWork blocks the scanner while other goroutines apply the session's ads. It returns true if the scanner should

@@ -53,9 +53,13 @@ type Spans interface {
 	DropUnfinished(ctx context.Context, copies []UnfinishedCopy) error
 	// Borrows reports whether the store leaves the content of the advertisement at a position to a previous owner.
 	Borrows(publisher peer.ID, pos uint64) bool
-	// Claims reports whether the store has a divided chain, and whether its ranges and spans include all of the advertisements with the
-	// given ledger keys.
-	Claims(publisher peer.ID, keys [][]byte) (bool, error)
+	// CopyEndsAt reports whether a range that the store has copied, or is copying, ends at a position.
+	CopyEndsAt(publisher peer.ID, pos uint64) bool
+	// IsDivided reports whether the store shares its replica of a chain with others for lack of space, or is frozen and soon will.
+	IsDivided(publisher peer.ID) bool
+	// Claims reports whether another store should get the advertisements with the given ledger keys as ranges. That is the case if the
+	// chain is divided in either store, and this one reports ranges, spans or runs that include them all.
+	Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (bool, error)
 	// SameAd reports whether two CIDs name the same advertisement. Either may be the result of [AdOfKey].
 	SameAd(a, b cid.Cid) bool
 

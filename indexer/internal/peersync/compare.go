@@ -196,7 +196,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 	// A copy of an off-chain part needs room for the whole chain. If the chain is divided, the member gets those ranges instead, unless it
 	// has given up. Until then, its failures do not count as examined.
 	if len(keys) > 0 && list.GivenUp == "" {
-		claimed, err := storeapi.Of(r.cfg.Store).Bulk.Claims(publisher, keys)
+		claimed, err := storeapi.Of(r.cfg.Store).Bulk.Claims(publisher, keys, theirs.Divided)
 		if err != nil {
 			return previous, err
 		}

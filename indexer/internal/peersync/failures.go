@@ -79,6 +79,7 @@ func (f *failureFeed) update() error {
 		role, _ := f.store.Assignment(id)
 		one := failure{Publisher: id, GivenUp: tally.Digest(id), Retried: digestOf(retried), Extra: f.extraOf(role).digest}
 		one.Stuck = role.Role == store.RoleOwner && (len(retried) > 0 || f.hasLastingGap(id))
+		one.Divided = len(retried) > 0 && storeapi.Of(f.store).Bulk.IsDivided(id)
 		if one != (failure{Publisher: id}) {
 			all = append(all, one)
 		}
@@ -102,6 +103,9 @@ func (f *failureFeed) update() error {
 func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	if time.Since(f.started) < failingFor {
 		return nil, nil // the failures may be from before a long outage
+	}
+	if role, _ := f.store.Assignment(publisher); role.Role == store.RoleHolder {
+		return nil, nil // it would not store their content
 	}
 	down := f.isDown(publisher)
 	backlog, err := f.backlog(publisher)

@@ -85,6 +85,7 @@ type failure struct {
 	Retried   string `json:",omitempty"` // a digest of those that it still retries
 	Stuck     bool   `json:",omitempty"` // its checkpoint has been waiting for an advertisement for at least failingFor
 	Extra     string `json:",omitempty"` // see admin.PublisherRole.ExtraAds
+	Divided   bool   `json:",omitempty"` // it retries advertisements, and cannot copy the whole chain; see storeapi.Spans.IsDivided
 }
 
 func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher) }

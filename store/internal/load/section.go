@@ -232,13 +232,26 @@ func contentEnd(t *state.Tx, a rows.Assignment) (rows.Position, error) {
 	return end, nil
 }
 
+// IsDivided implements storeapi.Spans.
+func (c Store) IsDivided(publisher peer.ID) bool {
+	return hasPieces(c.s.Known(publisher).Assignment) || c.s.Frozen.Load()
+}
+
+// hasPieces reports whether an assignment describes more than one contiguous part of a chain.
+func hasPieces(a rows.Assignment) bool {
+	return len(a.Spans)+len(a.Loans) > 0 || len(a.Run()) < len(a.Ranges)
+}
+
 // Claims implements storeapi.Spans.
-func (c Store) Claims(publisher peer.ID, keys [][]byte) (claims bool, err error) {
+func (c Store) Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (claims bool, err error) {
 	a := c.s.Known(publisher).Assignment
 	wasFull := a.Role == rows.RoleHolder && c.s.Frozen.Load()
 	tookOver := a.Role == rows.RoleOwner && !a.Whole()
-	if len(a.Spans)+len(a.Loans) == 0 && len(a.Run()) == len(a.Ranges) && !wasFull && !tookOver {
+	if !otherIsDivided && !hasPieces(a) && !wasFull && !tookOver {
 		return false, nil
+	}
+	if a.Role == rows.RoleOwner && (otherIsDivided || hasPieces(a)) {
+		return true, nil // whatever an owner has applied beyond its ranges is in a run, and can also be merged
 	}
 	if err := c.s.Enter(); err != nil {
 		return false, err

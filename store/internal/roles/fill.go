@@ -172,5 +172,10 @@ func (c Fills) Borrows(publisher peer.ID, pos uint64) bool {
 	return c.s.Known(publisher).Assignment.Borrows(rows.Position(pos))
 }
 
+// CopyEndsAt implements storeapi.Spans.
+func (c Fills) CopyEndsAt(publisher peer.ID, pos uint64) bool {
+	return c.s.Known(publisher).CopyEndsAt(rows.Position(pos))
+}
+
 // SameAd implements storeapi.Spans.
 func (c Fills) SameAd(a, b cid.Cid) bool { return c.s.KeySecret.SameAd(a, b) }
