@@ -195,17 +195,12 @@ growth-histories: ## test HISTORIES histories in which a pool outgrows its machi
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .
 
-# Signpost may use its own implementation details, which are deprecated only for other programs. staticcheck has no setting for that, so
-# grep removes those reports. Any other output, including the use of any other deprecated name, is a failure.
-STATICCHECK = ! { '$(CURDIR)/bin/staticcheck' -fail all,-SA1019 ./... || echo 'staticcheck failed'; } | \
-	grep -vF 'is deprecated: this is an implementation detail of Signpost.'
-
 # staticcheck is a tool of the e2e module, so that importers of the root module do not inherit its requirements.
 lint: ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	cd e2e && $(GO) build -o ../bin/ honnef.co/go/tools/cmd/staticcheck
-	$(GO) vet ./... && $(STATICCHECK)
-	cd e2e && $(GO) vet ./... && $(STATICCHECK)
+	$(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
+	cd e2e && $(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
 
 # Prints a flag of go mod edit for each requirement of go.mod that has another version in e2e/go.mod.
 E2E_VERSIONS = awk '{ sub(/^require /, "") } $$2 !~ /^v[0-9]/ { next } NR == FNR { root[$$1] = $$2; next } \

@@ -36,8 +36,8 @@
 //
 // # Implementation details
 //
-// The other packages, and some names in the packages above, exist for Signpost's own components. They are marked as
-// deprecated. They keep working in later releases, but new programs should not use them.
+// The other packages, and some names in the packages above, exist for Signpost's own components. Their documentation
+// says so. They keep working in later releases, but new programs should not use them.
 //
 // [examples]: https://github.com/signpost-index/signpost/blob/main/doc/reference/go.md
 package signpost

@@ -2,7 +2,7 @@
 // libp2p transport). It depends on all of libp2p, so programs that do not need gossip should import package message
 // instead.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/announce/message] and
+// This is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/announce/message] and
 // [github.com/signpost-index/signpost/announce/gossip].
 package announce
 

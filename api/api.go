@@ -25,7 +25,7 @@ import (
 // Media types of IPNI responses. MediaJSON is the form used in Accept headers. JSON responses add a charset, as in the
 // reference implementation.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	MediaJSON   = "application/json"
 	MediaNDJSON = "application/x-ndjson"
@@ -40,7 +40,7 @@ var typeJSON = []string{contentTypeJSON}
 // disables content sniffing in browsers. If text is empty, the body is a single newline, as in the reference
 // implementation.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Error(w http.ResponseWriter, status int, text string) {
 	// This is a cheaper version of http.Error. The cost matters because most lookups are misses, and every miss is
 	// answered by this function.
@@ -63,7 +63,7 @@ var (
 // JSON writes v as the complete response. Like the reference implementation, it adds no trailing newline. If v cannot
 // be marshaled, JSON responds with 500 and sends no part of v.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func JSON(w http.ResponseWriter, status int, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
@@ -76,7 +76,7 @@ func JSON(w http.ResponseWriter, status int, v any) {
 // JSONBytes writes body, which is already encoded as JSON, as the complete response. With status 204, it omits the
 // body.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 	w.Header()["Content-Type"] = typeJSON
 	w.WriteHeader(status)
@@ -91,7 +91,7 @@ func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 // handler. A path that ends in a slash also matches everything below it. Both handlers usually have their own ServeMux,
 // so Below saves each lookup the cost of a second, outer ServeMux.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Below(path string, pathHandler, fallback http.Handler) http.Handler {
 	tree := strings.HasSuffix(path, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -109,7 +109,7 @@ func Below(path string, pathHandler, fallback http.Handler) http.Handler {
 // HEAD is allowed wherever GET is: the handler responds as it would to GET, and the server omits the body. A handler
 // that serves several methods must therefore test for the methods that modify state, not for GET.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 	method := r.Method
 	if method == http.MethodHead {
@@ -136,7 +136,7 @@ func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 //
 // If an element is not a media type, ParseAccept returns the error from package mime.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 	if values := r.Header["Accept"]; len(values) == 1 {
 		switch values[0] { // fast path for the values that nearly all clients send

@@ -50,19 +50,19 @@ func (p *CachePolicy) Set(hit, miss time.Duration) {
 
 // Hit returns the Cache-Control value for a response with results.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (p *CachePolicy) Hit() string { return p.current().hit }
 
 // HitOrStale is like Hit, but also lets a cache serve the expired response for up to a minute while it revalidates, and
 // for up to two minutes if revalidation fails. The Delegated Routing specification recommends both directives.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (p *CachePolicy) HitOrStale() string { return p.current().hitOrStale }
 
 // Miss returns the Cache-Control value for a response without results. It never allows stale responses, because a
 // cache must not report "not found" in place of an error.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (p *CachePolicy) Miss() string { return p.current().miss }
 
 func (p *CachePolicy) current() *cacheValues {

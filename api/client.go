@@ -28,7 +28,7 @@ func NewHTTPClient() *http.Client { return httpclients.Direct() }
 // ParseBaseURL parses a server address supplied by a user. It must be an http or https URL with a host, an optional
 // path prefix, and no query or fragment. The scheme defaults to http.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ParseBaseURL(s string) (*url.URL, error) {
 	u, err := url.Parse(userinput.URL(s))
 	if err != nil {
@@ -47,7 +47,7 @@ func ParseBaseURL(s string) (*url.URL, error) {
 
 // ReadBody reads all of r. It returns an error that matches ErrTooLarge if there are more than limit bytes.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReadBody(r io.Reader, limit int64) ([]byte, error) {
 	body, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err != nil {
@@ -82,7 +82,7 @@ func (e *StatusError) Error() string {
 
 // ReadStatusError returns the StatusError for resp. It reads up to 1 KiB of the body. The caller must close the body.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReadStatusError(resp *http.Response) *StatusError {
 	e := &StatusError{Status: resp.StatusCode}
 	if resp.Request != nil {
@@ -97,7 +97,7 @@ func ReadStatusError(resp *http.Response) *StatusError {
 // character is replaced by a space. Longer text is truncated to limit characters, the last of which is an ellipsis. A
 // limit of 0 means no limit.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func PlainText(s string, limit int) string {
 	s = strings.TrimSpace(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) || r == unicode.ReplacementChar {

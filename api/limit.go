@@ -48,7 +48,7 @@ type LimitConfig struct {
 
 // LimitClients is shorthand for NewLimit(cfg).Handler(h).
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 	return NewLimit(cfg).Handler(h)
 }
@@ -56,7 +56,7 @@ func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 // Limit is a per-client rate limiter that can be reconfigured while in use. It keeps one token bucket per client, and
 // each lookup consumes one token. It is safe for concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Limit struct {
 	current atomic.Pointer[clientLimit] // nil if there is no limit
 	refused prometheus.Counter
@@ -64,7 +64,7 @@ type Limit struct {
 
 // NewLimit returns a Limit and registers its metric with cfg.Registerer.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewLimit(cfg LimitConfig) *Limit {
 	l := &Limit{refused: promauto.With(cfg.Registerer).NewCounter(prometheus.CounterOpts{
 		Name: "signpost_client_refused_total",
@@ -138,7 +138,7 @@ func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Ha
 // has already consumed one. The total is capped at the burst size, so that every request can eventually succeed. If the
 // client has exceeded its limit, Charge responds with 429 and returns false. If no limit is set, it returns true.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Charge(w http.ResponseWriter, r *http.Request, n int) bool {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	return !limited || a.take(w, min(n, a.limit.burst)-1, 1)
@@ -148,7 +148,7 @@ func Charge(w http.ResponseWriter, r *http.Request, n int) bool {
 // response, because the work has already been done. Instead the client's token balance may become negative, and its
 // next requests are refused until the bucket has refilled enough.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ChargeBytes(r *http.Request, size int) {
 	a, limited := r.Context().Value(accountKey{}).(*account)
 	if !limited {

@@ -9,14 +9,14 @@ import (
 // Reloaded holds a value that is loaded from files and reloaded when one of them changes. It is safe for concurrent
 // use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Reloaded[T any] reload.Value[T]
 
 // Reload calls the load function and returns a Reloaded that holds its result. That function must read the given files,
 // and return an error if they are invalid. If a later reload fails, the error is logged and the previous value stays in
 // effect. The description identifies the files in log messages.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Reload[T any](description string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
 	v, err := reload.New(description, log, load, files...)
 	return (*Reloaded[T])(v), err

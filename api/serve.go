@@ -29,7 +29,7 @@ const (
 	// WriteTimeout is the time allowed for a response, measured from the end of the request header. A streaming handler
 	// extends it before each write with [http.ResponseController.SetWriteDeadline].
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	WriteTimeout    = 30 * time.Second
 	idleTimeout     = 2 * time.Minute
 	maxHeaderBytes  = 64 << 10
@@ -50,7 +50,7 @@ const (
 // handler closes only that handler's connection. Serve returns nil if it stopped because ctx was done, and the
 // listener's error otherwise.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	return ServeDraining(ctx, nil, ln, h, log)
 }
@@ -59,7 +59,7 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 // channel starts that phase. Requests are still served until ctx is done, but responses carry "Connection: close" and
 // [Draining] returns true for their contexts. If the channel is nil, the server never drains.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if shared, ok := ln.(mount.Listener); ok {
@@ -238,7 +238,7 @@ type drainKey struct{}
 // Draining reports whether the server is about to stop, so that clients should switch to another server. ctx must be a
 // request's context. Health checks use it.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Draining(ctx context.Context) bool {
 	draining, _ := ctx.Value(drainKey{}).(<-chan struct{})
 	return closed(draining)
@@ -250,7 +250,7 @@ type stopKey struct{}
 // then respond, or its connection is closed five seconds later. ctx must be a request's context. The channel is nil if
 // the request was not received by [Serve] or [ServeDraining].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Stopping(ctx context.Context) <-chan struct{} {
 	stopping, _ := ctx.Value(stopKey{}).(<-chan struct{})
 	return stopping
@@ -288,7 +288,7 @@ func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 //
 // GuardLocal is not authentication: it admits any local process.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {

@@ -152,7 +152,7 @@ type secure struct{ net.Listener }
 
 // IsTLS reports whether ln is a TLS listener returned by [TLS.Listen] or [TLS.ListenHTTP2].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func IsTLS(ln net.Listener) bool {
 	_, ok := ln.(secure)
 	return ok

@@ -9,7 +9,7 @@
 //	                    ▲                        │
 //	                    └──────── poll again ◀───┘
 //
-// Deprecated: this is an implementation detail of Signpost. Run "signpost assigner" or "signpost serve", and use the HTTP API.
+// This is an implementation detail of Signpost. Run "signpost assigner" or "signpost serve", and use the HTTP API.
 //
 // Each indexer stores its own roles, and the assigner reads them by polling. A restarted assigner therefore loses no
 // assignments. It only has to tell the owners to check their publishers for missed announces. On disk, the assigner

@@ -28,9 +28,9 @@ func packageComment(t *testing.T, dir string) string {
 }
 
 // TestPublicPackagesSayWhetherToUseThem checks that each package with a public API tells readers whether to use it. Either the root
-// package's comment lists the package, or the package's own comment says that it is deprecated.
+// package's comment lists the package, or the package's own comment says that it is an implementation detail.
 func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
-	const notice = "Deprecated: this is an implementation detail of Signpost."
+	const notice = "This is an implementation detail of Signpost."
 	root := packageComment(t, "..")
 	public := make(map[string]bool)
 	for _, m := range regexp.MustCompile(`(?m)^pkg (\S+),`).FindAllStringSubmatch(read(t, "surface/go.txt"), -1) {
@@ -41,8 +41,8 @@ func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
 	}
 	for name := range public {
 		listed := strings.Contains(root, "["+module+"/"+name+"]")
-		deprecated := strings.Contains(packageComment(t, filepath.Join("..", name)), notice)
-		if listed == deprecated {
+		isDetail := strings.Contains(packageComment(t, filepath.Join("..", name)), notice)
+		if listed == isDetail {
 			t.Errorf("package %s: either list it in the root doc.go, or add %q to its package comment", name, notice)
 		}
 	}

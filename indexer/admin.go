@@ -23,7 +23,7 @@ func (ix *Indexer) Admin() admin.Indexer { return ix.admin }
 
 // Roles returns the API through which the assigner assigns and withdraws publishers.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (ix *Indexer) Roles() admin.RoleKeeper { return ix.admin }
 
 // Node returns the API that reports the indexer's overall state, starts a maintenance hold, and unfreezes the indexer.

@@ -148,7 +148,7 @@ func Open(cfg Config) (*Indexer, error) { return OpenOn(host.Host{}, nil, hooks.
 
 // OpenOn is like Open, on the given host. The store uses storeFS, unless that is nil. OpenOn is internal to Signpost, and may change.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Open].
+// This is an implementation detail of Signpost. Use [Open].
 func OpenOn(h host.Host, storeFS vfs.FS, callbacks hooks.Indexer, cfg Config) (*Indexer, error) {
 	cfg.host, cfg.storeFS, cfg.hooks = h, storeFS, callbacks
 	if err := cfg.Validate(); err != nil {

@@ -1,6 +1,6 @@
 // Package ingest fetches the advertisement chains of publishers and applies their advertisements (ads) to the store.
 //
-// Deprecated: this is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
+// This is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
 //
 // # Pipeline
 //

@@ -2,7 +2,7 @@
 // providers and publishers, tracks how much of each publisher's chain is applied, and records which publishers
 // the indexer owns and whether it is frozen. It does no networking and does not decode advertisements (ads).
 //
-// Deprecated: this is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
+// This is an implementation detail of Signpost. To embed an index, use [github.com/signpost-index/signpost/indexer].
 //
 // # Finding a method
 //

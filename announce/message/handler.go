@@ -53,7 +53,7 @@ func NewHandler(fn func(ctx context.Context, a Announce) error) http.Handler {
 // handler calls the function probe after fn has accepted the announce. It responds with 200 and the probe's result as
 // JSON, or with 503 if the probe fails.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [NewHandler].
+// This is an implementation detail of Signpost. Use [NewHandler].
 func NewProbingHandler(
 	fn func(ctx context.Context, a Announce) error, probe func(ctx context.Context, a Announce) (any, error),
 ) http.Handler {

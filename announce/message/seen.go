@@ -11,18 +11,18 @@ import (
 
 // DefaultSeen is the default capacity of a [Seen]. For comparison, the reference implementation remembers 64 CIDs.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const DefaultSeen = 4096
 
 // Key identifies an announce by its publisher, head and addresses. The head alone is not sufficient: announces are
 // unsigned, so a forged announce with the same head could suppress the genuine one.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Key [sha256.Size]byte
 
 // KeyOf returns the key of an announce with the given publisher, addresses and head.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func KeyOf(publisher peer.AddrInfo, head cid.Cid) (k Key) {
 	h := sha256.New()
 	part := func(b []byte) {
@@ -40,18 +40,18 @@ func KeyOf(publisher peer.AddrInfo, head cid.Cid) (k Key) {
 
 // Key returns the announce's key.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (a Announce) Key() Key { return KeyOf(a.Publisher, a.Head) }
 
 // Seen is an LRU set of recent announces. Receivers use it so that an announce that arrives several times triggers only
 // one sync. It is safe for concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Seen struct{ keys *lru.Cache[Key, struct{}] }
 
 // NewSeen returns a Seen that holds up to n announces. If n is less than 1, it uses [DefaultSeen].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewSeen(n int) *Seen {
 	if n < 1 {
 		n = DefaultSeen

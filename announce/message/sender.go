@@ -82,7 +82,7 @@ func (s *Sender) Send(ctx context.Context, baseURL string, a Announce) error {
 // SendProbe is like [Sender.Send], but also asks the receiver to probe the publisher. It returns the probe result as
 // JSON, or nil if the receiver accepted the announce but does not support probing.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Sender.Send].
+// This is an implementation detail of Signpost. Use [Sender.Send].
 func (s *Sender) SendProbe(ctx context.Context, baseURL string, a Announce) ([]byte, error) {
 	return s.send(ctx, baseURL, a, true, cborType, (*Message).EncodeCBOR)
 }

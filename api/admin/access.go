@@ -18,10 +18,10 @@ import (
 
 // Right is the access level of a caller.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Right uint8
 
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	// MayLook is the right of a viewer. It allows GET, HEAD and OPTIONS requests, except for profiles under /debug/.
 	MayLook Right = 1 + iota
@@ -56,7 +56,7 @@ type Access struct {
 // If neither Token nor Callers is set, callers are not authenticated. Protect then accepts the callers that
 // [api.GuardLocal] admits, or all callers if Insecure is set.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Protect(h http.Handler, a Access) http.Handler {
 	return a.guard(http.MaxBytesHandler(h, maxRequestBody))
 }
@@ -112,7 +112,7 @@ type callerKey struct{}
 
 // RightOf returns the caller's right for a request that Protect has accepted.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func RightOf(r *http.Request) Right {
 	if c, ok := r.Context().Value(callerKey{}).(Caller); ok {
 		return c.Right
@@ -123,7 +123,7 @@ func RightOf(r *http.Request) Right {
 // NameOf returns the caller's name in the callers file, for a request that Protect has accepted. It is empty if the
 // caller used the daemon's single, unnamed token.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NameOf(r *http.Request) string {
 	if c, ok := r.Context().Value(callerKey{}).(Caller); ok && c.named {
 		return c.Name
@@ -163,7 +163,7 @@ func (a Access) caller(r *http.Request) (Caller, bool) {
 // authentication. It returns nil if hasAuth is true (callers need a token or certificate), or if insecure is true (the
 // operator accepts the risk). The error includes the remedy.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func CheckListen(addr string, hasAuth, insecure bool) error {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {

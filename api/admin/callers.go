@@ -17,7 +17,7 @@ import (
 
 // Caller is an accepted caller of an admin listener.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Caller struct {
 	Name  string // for the audit log
 	Right Right
@@ -88,7 +88,7 @@ func (c *Callers) Reload() error {
 
 // Operators returns how many operators the file names.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Callers) Operators() (n int) {
 	for _, caller := range c.current() {
 		if caller.named && caller.Right == MayAct {

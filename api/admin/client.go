@@ -251,7 +251,7 @@ func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n 
 
 // Roles implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Roles(ctx context.Context, version string) (*Roles, error) {
 	var roles *Roles
 	err := notFoundAsUnsupported(c.call(ctx, http.MethodGet, RolesPath, url.Values{"version": {version}}, nil, &roles))
@@ -260,63 +260,63 @@ func (c *Client) Roles(ctx context.Context, version string) (*Roles, error) {
 
 // RolesSince implements [DeltaReporter].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) RolesSince(ctx context.Context, cursor string) (Roles, error) {
 	return rolesReport.get(ctx, c, cursor, &c.unfinishedRoles)
 }
 
 // CoverageSince implements [DeltaReporter].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) CoverageSince(ctx context.Context, cursor string) (Coverage, error) {
 	return coverageReport.get(ctx, c, cursor, &c.unfinishedCoverage)
 }
 
 // Close implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Close(ctx context.Context, publishers []peer.ID) ([]Offer, error) {
 	return askBatch[Offer](ctx, c, closePath, publishers, len(publishers))
 }
 
 // TakeOver implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error) {
 	return askBatch[Outcome](ctx, c, takeOverPath, t, len(t.Offers))
 }
 
 // Open implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
 	return askBatch[Outcome](ctx, c, openPath, publishers, len(publishers))
 }
 
 // Backfill implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
 	return askBatch[Outcome](ctx, c, backfillPath, publishers, len(publishers))
 }
 
 // Release implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error) {
 	return askBatch[Outcome](ctx, c, releasePath, publishers, len(publishers))
 }
 
 // Coverage implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Coverage(ctx context.Context) (Coverage, error) {
 	return c.CoverageSince(ctx, "")
 }
 
 // PoolMap implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) PoolMap(ctx context.Context) (PoolMap, error) {
 	answer, err := getJSON[PoolMap](ctx, c, PoolMapPath)
 	return answer, notFoundAsUnsupported(err)
@@ -324,14 +324,14 @@ func (c *Client) PoolMap(ctx context.Context) (PoolMap, error) {
 
 // SetPoolMap implements [RoleKeeper].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) SetPoolMap(ctx context.Context, m PoolMap) error {
 	return notFoundAsUnsupported(c.sendCommand(ctx, http.MethodPut, PoolMapPath, m))
 }
 
 // PatchPoolMap implements [PoolMapPatcher].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) PatchPoolMap(ctx context.Context, base uint64, patch PoolMap) error {
 	query := url.Values{"base": {strconv.FormatUint(base, 10)}}
 	return notFoundAsUnsupported(c.call(ctx, http.MethodPut, poolMapPatchPath, query, patch, nil))

@@ -9,7 +9,7 @@ import (
 // Coverage is the response to GET /signpost/v1/coverage. It describes the parts of publishers' chains that an indexer
 // stored at the time given in AsOf.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Coverage struct {
 	ID      peer.ID
 	Version string // as in Roles
@@ -55,7 +55,7 @@ type Coverage struct {
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type CoveredPublisher struct {
 	Publisher peer.ID
 	Role      Role
@@ -125,7 +125,7 @@ type CoveredPublisher struct {
 
 // Lack lists ads whose content is stored on another indexer.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Lack struct {
 	Indexer peer.ID
 	Ads     []string

@@ -11,7 +11,7 @@ import (
 
 // HeaderError is the response header that names the kind of an error.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const HeaderError = "X-Signpost-Error"
 
 // Sentinel errors. Their texts match those of storetheindex where it has an equivalent.
@@ -83,7 +83,7 @@ var errorKinds = []struct {
 // sentinel's status and kind. An exceeded deadline gets 504. Any other error gets 500 without details, which belong in
 // the server's log. WriteError returns false only in that last case.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func WriteError(w http.ResponseWriter, err error) (known bool) {
 	for _, k := range errorKinds {
 		if errors.Is(err, k.err) {
@@ -120,7 +120,7 @@ func (e *remoteError) Unwrap() []error {
 // ReadError returns the error for an unsuccessful response. It wraps an *api.StatusError and the sentinel that the
 // response corresponds to, if any.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReadError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
 	name := resp.Header.Get(HeaderError)

@@ -33,7 +33,7 @@ const (
 
 // HandlerConfig configures a handler's access control and the optional interfaces that it serves.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type HandlerConfig struct {
 	// Token, Callers, Insecure and Audit have the same meaning as in Access.
 	Token    string
@@ -87,7 +87,7 @@ func newHandler(ix Indexer, cfg HandlerConfig) *handler {
 
 // NewHandler serves the admin API of ix.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	h := newHandler(ix, cfg)
 	mux := http.NewServeMux()

@@ -16,7 +16,7 @@ import (
 
 // Paths of the Node interface, which are Signpost extensions. Freezing uses storetheindex's path, /freeze.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	NodePath     = "/signpost/v1/node"
 	unfreezePath = "/signpost/v1/unfreeze"

@@ -3,7 +3,7 @@ package admin
 // Obstacles describes what keeps lookups at one indexer from finding a publisher's content, apart from the ads that are
 // pending. The zero value means that the indexer reports no obstacle.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Obstacles struct {
 	// Rejected is the number of rejected ads that may have content. Reason is the reason for one of the rejections.
 	// ByPolicy is true if the indexer's policy caused any of them.

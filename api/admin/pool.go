@@ -41,13 +41,13 @@ type PoolMember struct {
 // ReadPoolLines reads the pool file at path; see ParsePoolLines. A relative token-file is resolved against the
 // directory of the pool file.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReadPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, allAPIs) }
 
 // ReadFrontendPoolLines is like [ReadPoolLines], but a line needs only the address of the find API:
 // find=URL, or a name with find-port=N. Fields that a line omits are zero.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReadFrontendPoolLines(path string) ([]PoolLine, error) { return readPoolLines(path, findAPI) }
 
 // requiredAPIs specifies which API addresses a line of the pool file must contain.
@@ -124,7 +124,7 @@ const (
 // PoolLine is one line of a pool file. It describes either one member, or a DNS name that resolves to several members.
 // With a DNS name, the URLs are empty. The text encoding of a PoolLine is the line itself.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type PoolLine struct {
 	PoolMember
 	// DNS is a name with an A or AAAA record for each member. SRV is a name with an SRV record for each member. At most
@@ -174,7 +174,7 @@ func (l *PoolLine) UnmarshalText(text []byte) (err error) {
 
 // ParsePoolLine parses one line of a pool file. An empty line or a comment is an error.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ParsePoolLine(text string) (l PoolLine, err error) { return parsePoolLine(text, allAPIs) }
 
 func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
@@ -218,7 +218,7 @@ func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
 //
 // Errors give the line number and the expected syntax. If the file lists no indexer, the error matches ErrNotFound.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ParsePoolLines(r io.Reader) ([]PoolLine, error) { return parsePoolLines(r, allAPIs) }
 
 func parsePoolLines(r io.Reader, required requiredAPIs) ([]PoolLine, error) {

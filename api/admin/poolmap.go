@@ -10,7 +10,7 @@ import (
 // indexers. After a restart, the assigner uses the map to distinguish a new publisher from a publisher whose indexer is
 // down.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type PoolMap struct {
 	Version  uint64 // increases monotonically
 	Time     time.Time
@@ -29,7 +29,7 @@ type PoolMap struct {
 
 // MappedMember is one indexer of a PoolMap.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type MappedMember struct {
 	ID         peer.ID
 	Admin      string // base URL of its admin API
@@ -51,7 +51,7 @@ type MappedMember struct {
 
 // MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type MemberSummary struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  `json:",omitempty"`
@@ -60,7 +60,7 @@ type MemberSummary struct {
 
 // MappedPublisher records an indexer's role and ranges for one publisher.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type MappedPublisher struct {
 	Publisher peer.ID
 	Role      Role

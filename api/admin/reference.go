@@ -99,7 +99,7 @@ func (h *handler) reloadConfig(*http.Request) error {
 
 // Subsystem is the name of the only logging subsystem.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const Subsystem = "signpost"
 
 // routeLog registers the logging endpoints.

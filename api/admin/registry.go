@@ -11,7 +11,7 @@ import (
 
 // Paths of the Registry interface that are Signpost extensions.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	PolicyPath     = "/signpost/v1/policy"
 	PublishersPath = "/signpost/v1/publishers" // optionally followed by a slash and a peer ID

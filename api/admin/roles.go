@@ -12,10 +12,10 @@ import (
 
 // Role is an indexer's role for a publisher.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Role string
 
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	// RoleOwner ingests new ads. A frozen indexer keeps the role but ingests no content.
 	RoleOwner Role = "owner"
@@ -27,7 +27,7 @@ const (
 // MaxBatch is the maximum number of publishers in one RoleKeeper call. MaxOfferedAds is the maximum number of ads
 // listed in an Offer.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	MaxBatch      = 256
 	MaxOfferedAds = 1024
@@ -37,7 +37,7 @@ const (
 // strings. If From is empty, the range starts at the first ad of the chain. If To is empty, the range is open and grows
 // with the chain.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Range struct {
 	From string `json:",omitempty"`
 	To   string `json:",omitempty"`
@@ -45,7 +45,7 @@ type Range struct {
 
 // Layout supplements the ranges and spans of a role, so that replicas can be compared even if they are divided at different ads.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Layout struct {
 	// Runs lists the closed ranges that an owner has stored so far within its open range.
 	Runs []Range `json:",omitempty"`
@@ -64,7 +64,7 @@ type Layout struct {
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer
 // stores.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type PublisherRole struct {
 	Publisher peer.ID
 	Role      Role
@@ -174,7 +174,7 @@ type PublisherRole struct {
 
 // Roles is the response to GET /signpost/v1/roles.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Roles struct {
 	// Version changes whenever a role or a range changes. Progress alone does not change it.
 	Version    string
@@ -191,13 +191,13 @@ type Roles struct {
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const MaxUnassigned = 100
 
 // Unassigned describes content that an indexer serves in lookups, but that the pool cannot move to another indexer. An
 // indexer that reports such content never finishes draining, and cannot be removed from the pool while it runs.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Unassigned struct {
 	// Publishers lists publishers that have records in the store although the indexer has no role for them.
 	Publishers []peer.ID `json:",omitempty"`
@@ -209,7 +209,7 @@ type Unassigned struct {
 
 // Offer is the state that an indexer hands over when it gives up a publisher. It tells the next owner where to resume.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Offer struct {
 	Publisher peer.ID
 	Addrs     []string `json:",omitempty"` // the publisher's addresses
@@ -236,7 +236,7 @@ type Offer struct {
 
 // TakeOver tells an indexer to continue ingesting publishers from where another indexer, named in From, stopped.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type TakeOver struct {
 	From   peer.ID
 	Offers []Offer // at most MaxBatch
@@ -244,7 +244,7 @@ type TakeOver struct {
 
 // Outcome is the result for one publisher in a batch. Error is empty on success.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Outcome struct {
 	Publisher peer.ID
 	Error     string `json:",omitempty"`
@@ -256,7 +256,7 @@ type Outcome struct {
 // A batch has at most MaxBatch publishers, and its results are in the same order. A returned error applies to the whole
 // batch.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type RoleKeeper interface {
 	// Roles returns the indexer's roles. It returns nil if the given version is still current.
 	Roles(ctx context.Context, version string) (*Roles, error)
@@ -296,7 +296,7 @@ type rangeFiller interface {
 // old, or if the indexer runs an older release. The indexer may return only the first page of the result (see Coverage.More).
 // Client fetches all pages. If it fails, its next call with the same cursor continues where it stopped.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type DeltaReporter interface {
 	RolesSince(ctx context.Context, cursor string) (Roles, error)
 	CoverageSince(ctx context.Context, cursor string) (Coverage, error)
@@ -304,7 +304,7 @@ type DeltaReporter interface {
 
 // PoolMapPatcher is a RoleKeeper that can update its pool map without receiving all of it. Both the indexer and Client implement it.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type PoolMapPatcher interface {
 	// PatchPoolMap applies a patch to the map with the version base, and discards earlier patches. The map gets the Version, Time and
 	// Assigner of the patch. The patch's members, and the publishers that they list, replace those with the same IDs. It cannot add or
@@ -315,7 +315,7 @@ type PoolMapPatcher interface {
 // Paths of the RoleKeeper interface, which are Signpost extensions. An indexer also serves CoveragePath on its find
 // listener.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	RolesPath    = "/signpost/v1/roles"
 	CoveragePath = "/signpost/v1/coverage"
@@ -338,7 +338,7 @@ const (
 	maxTakeOver = 32 << 20
 	// MaxPoolMapBytes is the maximum size of a JSON-encoded PoolMap.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	MaxPoolMapBytes = 64 << 20
 	// maxVersionText limits the length of the version in a request.
 	maxVersionText = 256

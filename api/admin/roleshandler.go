@@ -10,7 +10,7 @@ import (
 // NewCoverageHandler serves CoveragePath without authentication. It logs failures to
 // the Logger of cfg.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
 	h := newHandler(nil, cfg)
 	return h.serve(methods{http.MethodGet: coverage(k)})

@@ -10,7 +10,7 @@ import (
 // SnapshotPath is the path for creating a Checkpoint, a point-in-time copy of the store. SnapshotPath/ID renews its
 // lease or deletes it. The path is a Signpost extension.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const SnapshotPath = "/signpost/v1/snapshot"
 
 // Snapshotter creates point-in-time copies of an indexer's store (see Checkpoint) for a process on the same machine.

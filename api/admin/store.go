@@ -11,7 +11,7 @@ import (
 
 // Paths of the Operator interface. All but /removeprovider/ are Signpost extensions.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const (
 	StorePath      = "/signpost/v1/store"
 	StoreJobPath   = "/signpost/v1/store/" // followed by the JobKind

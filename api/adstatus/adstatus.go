@@ -2,7 +2,7 @@
 // indexed. Curio calls it at the base URL of the find API, so frontends, indexers and the assigner all serve it. The
 // package also renders the status page for providers.
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // [NewHandler] serves a [Source], which is either an indexer's own store or a [Pool] that merges the responses of all
 // indexers.

@@ -6,7 +6,7 @@
 //	Find(mh) ──┼─► backend b ─┼─► streamed results ─► *find.PartialError
 //	           └─► backend c ─┘                       if a backend did not respond
 //
-// Deprecated: this is an implementation detail of Signpost. To serve lookups for a pool, use
+// This is an implementation detail of Signpost. To serve lookups for a pool, use
 // [github.com/signpost-index/signpost/api/frontend].
 //
 // It guarantees the following:

@@ -2,7 +2,7 @@
 // only the indexers that may have a result. The sets hold 64-bit fingerprints of multihashes. Identifiers and the
 // protocol call a fingerprint a "key", and an indexer a "node".
 //
-// Deprecated: this is an implementation detail of Signpost. To serve lookups for a pool, use
+// This is an implementation detail of Signpost. To serve lookups for a pool, use
 // [github.com/signpost-index/signpost/api/frontend].
 //
 // A frontend that has the pool's index secret subscribes to an indexer, and is then called a follower. It downloads the

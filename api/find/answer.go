@@ -170,7 +170,7 @@ const maxAnswerBytes = answer.MaxBytes
 // Budget limits the total size of the results in a response. The zero value is an unused budget. It is safe for
 // concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Budget struct{ used atomic.Int64 }
 
 // Take charges r to the budget and reports whether it fits. Once Take has returned false, all later calls return false.

@@ -161,7 +161,7 @@ func keySet(keys []multihash.Multihash) map[string]bool {
 // A denial of the key itself is always reported. A denial of a provider or context is reported only if found[i] is
 // empty and open[i] is false.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewBatch(keys []multihash.Multihash, found [][]ProviderResult, open []bool, denied []*DeniedError, missing []string) Batch {
 	b := Batch{}
 	for n, mh := range keys {

@@ -23,7 +23,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 
 // SelectBatch is like FindBatch, but sends a query that applies to each key.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Client.FindBatch].
+// This is an implementation detail of Signpost. Use [Client.FindBatch].
 func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
 	if c.noBatches.Load() {
 		return selectIndividually(ctx, c, keys, q)

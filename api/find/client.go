@@ -82,7 +82,7 @@ func (c *Client) Close() error {
 // because they need headers. The predicate is called with the context of each lookup. Call LeaveLine before the first
 // lookup.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) LeaveLine(when func(context.Context) bool) { c.byHTTP = when }
 
 // String returns the base URL with any password redacted.
@@ -107,7 +107,7 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 
 // Select is like Find, but sends a query and reports what the server omitted.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Client.Find].
+// This is an implementation detail of Signpost. Use [Client.Find].
 func (c *Client) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
 ) (selection.Omitted, error) {
@@ -129,7 +129,7 @@ func toSelectResult(omitted selection.Omitted, err error) (selection.Omitted, er
 
 // Selects reports whether the argument is this Client itself, as opposed to a wrapper that embeds it.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) Selects(f any) bool { return f == any(c) }
 
 // errTooLong reports that an NDJSON response exceeds maxFindBytes.

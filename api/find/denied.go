@@ -49,7 +49,7 @@ func (e *DeniedError) Whole() bool { return e.Kind != DenyProvider && e.Kind != 
 
 // Answer writes the 410 response for e. It may be cached for a minute, unless the caller has set Cache-Control.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (e *DeniedError) Answer(w http.ResponseWriter) {
 	header := w.Header()
 	if e.Kind != "" {
@@ -62,7 +62,7 @@ func (e *DeniedError) Answer(w http.ResponseWriter) {
 
 // Trailer returns the value of the HeaderDenied trailer: the kind and the reason, in printable ASCII.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (e *DeniedError) Trailer() string {
 	return strings.TrimSpace(printable(string(cmp.Or(e.Kind, DenyMultihash)) + " " + e.Reason))
 }

@@ -52,7 +52,7 @@ func (e *PartialError) Error() string {
 
 // Header returns the value for HeaderPartial: the comma-separated names of the missing backends, in printable ASCII.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (e *PartialError) Header() string {
 	names := printable(strings.Join(e.Missing, ", "))
 	if names == "" {

@@ -53,7 +53,7 @@ type Config struct {
 	// LineToken is the bearer token that frontends must send to open a multiplexed connection. It is keyset.Token of
 	// the pool's index secret. If it is empty, no token is accepted.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	LineToken string
 	// AllowAnonymousLines reports whether clients without LineToken may use multiplexed connections, which serve the
 	// same results as HTTP. If it is nil, the token is required.
@@ -61,7 +61,7 @@ type Config struct {
 	// Lookups on a multiplexed connection bypass HTTP middleware, so the function must return false while a rate limit
 	// is in force. When it returns false, each open anonymous connection is closed at its next request.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	AllowAnonymousLines func() bool
 	// Version is shown by /health and on the search page.
 	Version string

@@ -37,7 +37,7 @@ var errLineRefused = errors.New("the server refused a multiplexed connection")
 // or allows anonymous connections. The token may be empty. Lookups that fail or have large results are retried over
 // HTTP. A connection that is unresponsive for two seconds is replaced. Call UseLine before the first lookup.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c *Client) UseLine(token string) { c.line = &lineKeeper{c: c, token: token} }
 
 // lineKeeper maintains the multiplexed connection to one server, and redials it when necessary.

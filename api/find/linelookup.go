@@ -13,7 +13,7 @@ import (
 
 // Start queues a lookup on the multiplexed connection without blocking. It returns nil if the lookup must use HTTP.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Client.Find].
+// This is an implementation detail of Signpost. Use [Client.Find].
 func (c *Client) Start(ctx context.Context, mh multihash.Multihash) pending.Lookup[ProviderResult] {
 	if p := c.start(ctx, mh, time.Now()); p != nil {
 		return p

@@ -43,7 +43,7 @@ func Merge(results []ProviderResult) []ProviderResult {
 // returns the first list unchanged. It modifies neither list. Combining several lists with UnionAddrs gives the same
 // result in any order.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	if slices.EqualFunc(a, b, multiaddr.Multiaddr.Equal) {
 		return a
@@ -61,7 +61,7 @@ func UnionAddrs(a, b []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 //
 // Unite reorders the given slice and reuses its storage. It does not modify the providers that the results point to.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Merge].
+// This is an implementation detail of Signpost. Use [Merge].
 func Unite(results []ProviderResult) []ProviderResult {
 	slices.SortStableFunc(results, func(a, b ProviderResult) int {
 		return cmp.Or(
@@ -96,7 +96,7 @@ func Unite(results []ProviderResult) []ProviderResult {
 // Newest tracks the greatest height seen for each provider, context ID and chain in a streamed response. It is not safe
 // for concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Newest map[string]uint64
 
 // Outdated reports whether a newer version of the result r has been seen. If not, it records the height of r.

@@ -37,7 +37,7 @@ type ProviderResult struct {
 
 // Item returns the properties of r by which Signpost's servers select and order results.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (r *ProviderResult) Item() selection.Item {
 	return selection.Item{
 		Provider:    r.Provider,

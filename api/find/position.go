@@ -13,7 +13,7 @@ import (
 // HeaderPosition is a request header that asks the server to include the Position of each result. Any non-empty value
 // enables it. Clients of the reference implementation do not send it.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const HeaderPosition = "X-Signpost-Position"
 
 // Position identifies the version of a result. It is the location of an advertisement in its publisher's chain,

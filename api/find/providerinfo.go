@@ -43,7 +43,7 @@ type ProviderInfo struct {
 	// ingests the publisher, if other members of its pool may keep the publisher too. It is a Signpost extension, and is
 	// absent from the answers of frontends and assigners.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	Replica *ReplicaProgress `json:",omitempty"`
 	// ReadHeight is the number of the chain's advertisements whose removals the responding indexer has applied. It is set
 	// like Replica, but by an indexer that no longer stores the publisher's new content.

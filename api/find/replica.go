@@ -11,7 +11,7 @@ import (
 // combine the progress of all replicas to choose the LastAdvertisement that the pool reports. They choose an
 // advertisement that stays indexed if any one indexer crashes.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type ReplicaProgress struct {
 	Indexer peer.ID
 	Zone    string `json:",omitempty"` // the indexer's zone
@@ -29,7 +29,7 @@ type ReplicaProgress struct {
 
 // Checkpoint is an advertisement that an indexer has applied, together with all older ones.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Checkpoint struct {
 	Ad cid.Cid
 	// Height is the number of advertisements in the chain up to and including Ad.

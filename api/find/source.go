@@ -13,7 +13,7 @@ import (
 // Queries are passed only to Signpost's own Finders. Any other Finder, including a wrapper that embeds one of them, is
 // called through Find and, if it is a [Batcher], through FindBatch.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func SourceOf(f Finder) selection.Source[ProviderResult, Batch] {
 	s := &source{}
 	s.batcher, _ = f.(Batcher)

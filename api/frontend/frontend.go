@@ -72,7 +72,7 @@ type Config struct {
 	// Local may be nil. Lookups prefer it to other replicas, and read it directly. That bypasses the indexer's denylist, so
 	// Denylist must include it.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	Local *LocalIndexer
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
@@ -203,7 +203,7 @@ func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 
 // OpenOn is like Open, on the given host. It is internal to Signpost, and may change.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Open].
+// This is an implementation detail of Signpost. Use [Open].
 func OpenOn(ctx context.Context, h host.Host, callbacks hooks.Frontend, cfg Config) (*Frontend, error) {
 	cfg.host, cfg.hooks = h, callbacks
 	if cfg.Listener == nil {

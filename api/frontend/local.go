@@ -13,7 +13,7 @@ import (
 
 // LocalIndexer is an indexer that runs in the frontend's process.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type LocalIndexer struct {
 	Finder find.Finder
 	// URL returns the base URL under which the pool lists the indexer's find API.

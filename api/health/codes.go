@@ -93,7 +93,7 @@ const (
 
 // Definition describes a code.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Definition struct {
 	Code     Code
 	Severity Severity
@@ -214,12 +214,12 @@ var definitions = []Definition{
 
 // Definitions returns all codes.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Definitions() []Definition { return slices.Clone(definitions) }
 
 // Of returns the definition of a code.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Of(code Code) (Definition, bool) {
 	n := slices.IndexFunc(definitions, func(d Definition) bool { return d.Code == code })
 	if n < 0 {

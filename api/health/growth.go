@@ -11,7 +11,7 @@ import (
 // Growth measures the recent increase of a set of counters. It is meant for a single Check, and is not safe for
 // concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Growth struct {
 	Within   time.Duration // the measurement resets after this long without an increase
 	Counters []prometheus.Collector
@@ -41,7 +41,7 @@ func (g *Growth) Lately(now time.Time) float64 {
 
 // Sum adds up the counters and gauges of a collector.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Sum(c prometheus.Collector) float64 {
 	ch := make(chan prometheus.Metric)
 	go func() {

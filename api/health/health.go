@@ -45,7 +45,7 @@ const (
 // Check evaluates one condition. Look returns the details, such as the affected publisher, or "" if the condition is
 // not present. Look must not do I/O, and is never called concurrently.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Check struct {
 	Code Code
 	Look func(now time.Time) string
@@ -68,7 +68,7 @@ type Condition struct {
 
 // Since returns a Condition with the code c and the start time t.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (c Code) Since(t time.Time) Condition {
 	d, _ := Of(c)
 	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
@@ -90,7 +90,7 @@ type Report struct {
 
 // Config configures a Board. Logger and Registerer may be nil.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Config struct {
 	Checks []Check
 	// Served, if not nil, returns the Report that the HTTP handler sends instead of the Board's own Report.
@@ -103,7 +103,7 @@ type Config struct {
 
 // Board tracks the current conditions of a daemon. It is safe for concurrent use.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Board struct {
 	cfg      Config
 	setup    advice.Setup
@@ -117,13 +117,13 @@ type Board struct {
 
 // New returns a Board. It panics if a check has an undefined or duplicate code.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func New(cfg Config) *Board { return NewOn(advice.Setup{}, nil, cfg) }
 
 // NewOn is like New, for a daemon with the given setup. While a condition is present, its function in remedies is called after each
 // check, and a result other than "" replaces the remedy of the code. NewOn is internal to Signpost, and may change.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewOn(setup advice.Setup, remedies map[Code]func() string, cfg Config) *Board {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	b := &Board{cfg: cfg, setup: setup, remedies: remedies, now: time.Now, present: make(map[Code]Condition)}
@@ -160,7 +160,7 @@ func (b *Board) Report() Report {
 
 // ReportOf sorts conditions in place, the most severe first, and returns them as a Report.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ReportOf(conditions []Condition) Report {
 	slices.SortStableFunc(conditions, worseFirst)
 	r := Report{Conditions: conditions}
@@ -301,7 +301,7 @@ func (b *Board) Collect(ch chan<- prometheus.Metric) {
 
 // Alone returns the detail of the GossipAlone condition, or "" if any gossip peer is connected.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Alone(peers int) string {
 	if peers > 0 {
 		return ""

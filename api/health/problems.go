@@ -13,7 +13,7 @@ import (
 // Problem is a group of conditions that have the same root cause. The pool page, the signpost health command and the
 // dashboard count problems instead of individual conditions.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Problem struct {
 	// Condition is the root cause. Its Severity is the highest in the group, and its Since is the earliest.
 	Condition
@@ -65,7 +65,7 @@ func (p Problem) includes(c Condition) bool {
 
 // Problems groups the conditions of any number of daemons by cause, and returns the worst problem first.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Problems(conditions []Condition) (all []Problem) {
 	conditions = ReportOf(slices.Clone(conditions)).Conditions
 	slices.SortStableFunc(conditions, func(x, y Condition) int { return depth(x.Code) - depth(y.Code) })
@@ -123,7 +123,7 @@ func (p Problem) combinedRemedy() string {
 // Tally formats the number of problems of each severity, as in "1 critical, 2 warnings". It returns "" if no problem
 // needs action.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func Tally(problems map[Severity]int) string {
 	said := []string{fmt.Sprintf("%d critical", problems[Critical]), text.Count(problems[Warning], "warning")}
 	return strings.Join(slices.DeleteFunc(said, func(s string) bool { return s[0] == '0' }), ", ")

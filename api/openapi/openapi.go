@@ -2,7 +2,7 @@
 // and the APIs used by operators and between the components of a pool. One document covers all roles. The tags of an
 // operation identify the listeners that serve it.
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // The tests in e2e/openapi check the document against the code: it must contain every path that a handler registers,
 // each operation must be served by the listeners in its tags, and its schemas must match the Go types. Run

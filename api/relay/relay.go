@@ -6,7 +6,7 @@
 //	PUT    /ipni/v0/relay/ingest/{provider}/{context ID}
 //	DELETE /ipni/v0/relay/ingest/{provider}/{context ID}
 //
-// Deprecated: this is an implementation detail of Signpost. Set Config.Relay in [github.com/signpost-index/signpost/indexer].
+// This is an implementation detail of Signpost. Set Config.Relay in [github.com/signpost-index/signpost/indexer].
 //
 // Requests are idempotent. A PUT adds multihashes and replaces the metadata. Status 202 means that the change is
 // durable. An error response is a JSON object with the field "error".

@@ -4,7 +4,7 @@
 //	GET /routing/v1/providers/{cid}
 //	GET /routing/v1/peers/{peer ID}
 //
-// Deprecated: this is an implementation detail of Signpost. To serve lookups for a pool, use
+// This is an implementation detail of Signpost. To serve lookups for a pool, use
 // [github.com/signpost-index/signpost/api/frontend].
 //
 // It is a thin layer over a [find.Finder]. A Finder returns one result per provider and context ID, which this

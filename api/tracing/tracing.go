@@ -1,7 +1,7 @@
 // Package tracing creates OpenTelemetry spans for incoming and outgoing HTTP requests, and exports them with OTLP over
 // HTTP.
 //
-// Deprecated: this is an implementation detail of Signpost. Set a daemon's Config.Tracers to any OpenTelemetry provider.
+// This is an implementation detail of Signpost. Set a daemon's Config.Tracers to any OpenTelemetry provider.
 //
 // Tracing is disabled unless the operator configures a collector. Traces are propagated in the traceparent header. A
 // frontend ignores that header in incoming requests and starts a new trace for each, because public clients must not

@@ -5,7 +5,7 @@
 //	Config.Publisher, Find ──────┼─▶ templates ─▶ GET /            the page
 //	Config.Events ───────────────┘           └──▶ GET /?part=live  its dynamic part
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // The page works without JavaScript, by reloading itself. With JavaScript, it fetches the dynamic part every two
 // seconds and replaces the elements that have changed. It loads no external resources, and its security policy permits

@@ -5,7 +5,7 @@
 //	                 ▲                  │
 //	                 └────── steps ─────┘
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // Time is virtual and advances in ticks. In each tick, the nodes ingest what their publishers have published, and
 // each assigner makes a plan and executes it. An assigner plans from the state that it saw in the previous tick, so

@@ -84,12 +84,18 @@ func (s *goSource) readDoc(n ast.Node) bool {
 
 // TestGoAPIStays checks the Go API that other modules can use against doc/surface/go.txt.
 func TestGoAPIStays(t *testing.T) {
-	surfacetest.Check(t, "go.txt", goPromises(loadGo(t), surfacetest.Read(t, "go.txt")))
+	src, recorded := loadGo(t), surfacetest.Read(t, "go.txt")
+	if lines := newDetails(src, recorded, libraryPage(t)); len(lines) > 0 {
+		t.Fatalf("these new exports are not part of the library; move them below internal/:\n\t%s", strings.Join(lines, "\n\t"))
+	}
+	surfacetest.Check(t, "go.txt", goPromises(src, recorded))
 }
 
 // goPromises lists the exported names of all public packages. The list argument holds the lines of the recorded API. A type that appears in
 // those lines keeps its recorded name, regardless of where it is declared now.
-func goPromises(src *goSource, list []string) []surfacetest.Promise {
+func goPromises(src *goSource, list []string) []surfacetest.Promise { return surfaceOf(src, list).now }
+
+func surfaceOf(src *goSource, list []string) *goSurface {
 	s := &goSurface{goSource: src, names: make(map[string]typeName)}
 	s.nameTypes(list)
 	for _, p := range src.pkgs {
@@ -103,7 +109,7 @@ func goPromises(src *goSource, list []string) []surfacetest.Promise {
 			}
 		}
 	}
-	return s.now
+	return s
 }
 
 // typeName identifies a type by its package path, relative to the module, and its name.
@@ -111,9 +117,10 @@ type typeName struct{ pkg, name string }
 
 type goSurface struct {
 	*goSource
-	names map[string]typeName // keyed by the result of keyOf
-	pkg   string              // the package that is being listed
-	now   []surfacetest.Promise
+	names     map[string]typeName // keyed by the result of keyOf
+	pkg       string              // the package that is being listed
+	now       []surfacetest.Promise
+	positions []token.Pos // the declaration of each element of now
 }
 
 func (s *goSource) ours(p *types.Package) bool {
@@ -188,6 +195,7 @@ func (s *goSurface) add(pos token.Pos, format string, args ...any) {
 		p.Deprecated, p.Text = true, "Deprecated"+text
 	}
 	s.now = append(s.now, p)
+	s.positions = append(s.positions, pos)
 }
 
 func (s *goSurface) object(obj types.Object) {

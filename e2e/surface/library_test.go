@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/parser"
+	"go/token"
 	"go/types"
 	"io/fs"
 	"os"
@@ -17,18 +18,46 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
 	"golang.org/x/tools/go/packages"
+
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestLibraryIsTheDocumentedOne checks that the API which is not deprecated is the one that doc/reference/go.md describes, and that a
-// program can use all of it without a deprecated or internal type.
+// TestLibraryIsTheDocumentedOne checks that the API without an exclusion is the one that doc/reference/go.md describes, and that a
+// program can use all of it without an excluded or internal type.
 func TestLibraryIsTheDocumentedOne(t *testing.T) {
+	for _, problem := range newLibrary(loadGo(t)).compare(libraryPage(t)) {
+		t.Error(problem)
+	}
+}
+
+func libraryPage(t *testing.T) string {
+	t.Helper()
 	page, err := os.ReadFile("../../doc/reference/go.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, problem := range newLibrary(loadGo(t)).compare(string(page)) {
-		t.Error(problem)
+	return string(page)
+}
+
+// newDetails returns the exports that are neither in the recorded API nor part of the library that a page describes.
+func newDetails(src *goSource, recorded []string, page string) (lines []string) {
+	lib := newLibrary(src)
+	lib.compare(page)
+	inLibrary := make(map[token.Pos]bool)
+	for obj := range lib.reached {
+		inLibrary[obj.Pos()] = true
 	}
+	for _, obj := range lib.names {
+		inLibrary[obj.Pos()] = true
+	}
+	s := surfaceOf(src, recorded)
+	for i, p := range s.now {
+		isRecorded := func(line string) bool { return strings.TrimSuffix(line, surfacetest.DeprecatedMark) == p.Line }
+		if !inLibrary[s.positions[i]] && !slices.ContainsFunc(recorded, isRecorded) {
+			lines = append(lines, p.Line)
+		}
+	}
+	return lines
 }
 
 // TestExamplesUseOnlyTheLibrary checks the examples of all supported packages.
@@ -72,7 +101,7 @@ func TestLibraryCheckReportsEachMismatch(t *testing.T) {
 -- go.mod --
 module example.com/m
 -- old/old.go --
-// Deprecated: use p.
+// This is an implementation detail of Signpost.
 package old
 type Aliased int
 type Hidden int
@@ -103,18 +132,22 @@ func (*Client) Each(func(Former)) {}
 		t.Fatal(err)
 	}
 	want := []string{
-		"go.md lists p.Former, which is missing or deprecated",
-		"p.Each needs the deprecated or internal type p.Former",
-		"p.Hidden needs the deprecated or internal type old.Hidden",
-		"p.Unlisted is not deprecated, and no entry point in go.md leads to it",
-		"p.Unreachable is not deprecated, and no entry point in go.md leads to it",
+		"go.md lists p.Former, which is missing or excluded",
+		"p.Each needs the excluded or internal type p.Former",
+		"p.Hidden needs the excluded or internal type old.Hidden",
+		"p.Unlisted is not excluded, and no entry point in go.md leads to it",
+		"p.Unreachable is not excluded, and no entry point in go.md leads to it",
 	}
 	if diff := cmp.Diff(want, newLibrary(src).compare("| `p` | test | `Open`, `Former` |")); diff != "" {
 		t.Errorf("problems (-want +got):\n%s", diff)
 	}
+	recorded := []string{"pkg p, type Client struct, Former Former //deprecated", "pkg p, type Former int"}
+	if diff := cmp.Diff([]string{"pkg old, type Hidden int"}, newDetails(src, recorded, "| `p` | test | `Open` |")); diff != "" {
+		t.Errorf("new exports outside the library (-want +got):\n%s", diff)
+	}
 }
 
-// library is the public API of a module, without the deprecated packages and names.
+// library is the public API of a module, without the packages and names that are deprecated or are implementation details.
 type library struct {
 	*goSource
 	supported map[*types.Package]bool
@@ -134,7 +167,7 @@ func newLibrary(src *goSource) *library {
 		reached:   make(map[types.Object]bool),
 	}
 	for _, p := range src.pkgs {
-		if !src.public(p.Types) || slices.ContainsFunc(p.Syntax, func(f *ast.File) bool { return isDeprecation(f.Doc.Text()) }) {
+		if !src.public(p.Types) || slices.ContainsFunc(p.Syntax, func(f *ast.File) bool { return isExclusion(f.Doc.Text()) }) {
 			continue
 		}
 		lib.supported[p.Types] = true
@@ -148,7 +181,10 @@ func newLibrary(src *goSource) *library {
 	return lib
 }
 
-func isDeprecation(doc string) bool { return strings.Contains("\n"+doc, "\nDeprecated: ") }
+// isExclusion reports whether a doc comment excludes its subject from the library.
+func isExclusion(doc string) bool {
+	return strings.Contains("\n"+doc, "\nDeprecated: ") || strings.Contains(doc, surfacetest.DetailNotice)
+}
 
 // definitionOf returns the defined type that an alias denotes. For other objects, it returns obj itself.
 func definitionOf(obj types.Object) types.Object {
@@ -159,9 +195,9 @@ func definitionOf(obj types.Object) types.Object {
 	return obj
 }
 
-// offers reports whether a name is exported, and has no deprecation notice of its own.
+// offers reports whether a name is exported, and has no exclusion of its own.
 func (lib *library) offers(obj types.Object) bool {
-	return obj.Exported() && !isDeprecation(lib.docs[obj.Pos()])
+	return obj.Exported() && !isExclusion(lib.docs[obj.Pos()])
 }
 
 func (lib *library) label(obj types.Object) string { return lib.relative(obj.Pkg()) + "." + obj.Name() }
@@ -182,7 +218,7 @@ func (lib *library) compare(page string) []string {
 			if obj := lib.names[row[1]+"."+name]; obj != nil {
 				lib.visit(obj)
 			} else {
-				lib.report("go.md lists %s.%s, which is missing or deprecated", row[1], name)
+				lib.report("go.md lists %s.%s, which is missing or excluded", row[1], name)
 			}
 		}
 	}
@@ -196,7 +232,7 @@ func (lib *library) compare(page string) []string {
 	}
 	for label, obj := range lib.names {
 		if !lib.reached[definitionOf(obj)] {
-			lib.report("%s is not deprecated, and no entry point in go.md leads to it", label)
+			lib.report("%s is not excluded, and no entry point in go.md leads to it", label)
 		}
 	}
 	slices.Sort(lib.problems)
@@ -230,7 +266,7 @@ func (lib *library) visitType(user types.Object, t types.Type) {
 		if lib.nameable[t.Obj()] {
 			lib.visit(t.Obj())
 		} else if lib.ours(t.Obj().Pkg()) {
-			lib.report("%s needs the deprecated or internal type %s", lib.label(user), lib.label(t.Obj()))
+			lib.report("%s needs the excluded or internal type %s", lib.label(user), lib.label(t.Obj()))
 		}
 	case *types.Struct:
 		for field := range t.Fields() {

@@ -1,7 +1,7 @@
 // Package ipnisync re-exports its subpackages ipnihttp (the publisher protocol over HTTP) and streams (its libp2p
 // transport). It depends on all of libp2p, so programs that do not need streams should import package ipnihttp instead.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp] and
+// This is an implementation detail of Signpost. Use [github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp] and
 // [github.com/signpost-index/signpost/ingest/ipnisync/streams].
 package ipnisync
 

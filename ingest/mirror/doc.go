@@ -14,7 +14,7 @@
 //	                             Ad(ad CID)      only the first block
 //	                             Entries(ad CID) the remaining blocks, in order
 //
-// Deprecated: this is an implementation detail of Signpost. Set Config.MirrorTo or Config.MirrorFrom in
+// This is an implementation detail of Signpost. Set Config.MirrorTo or Config.MirrorFrom in
 // [github.com/signpost-index/signpost/indexer].
 //
 // The layout is compatible in both directions with the reference implementation (carstore and filestore in

@@ -214,5 +214,5 @@ func (s *state) byName(name string) (*content, error) {
 
 // ContextText formats a context ID as base64. This form is shown to users and accepted by [Publisher.Remove].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func ContextText(contextID []byte) string { return base64.StdEncoding.EncodeToString(contextID) }

@@ -1,7 +1,7 @@
 // Package keyset implements compact approximate sets of keys. A frontend can keep the set of an indexer's keys. It then
 // need not query that indexer for multihashes that the indexer does not have.
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // A key is a fingerprint: the first 64 bits of the keyed hash of a multihash.
 //

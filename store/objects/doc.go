@@ -3,7 +3,7 @@
 //
 //	Parse(url) ──► Place ──► Open ──► Files: Put, Get, List, Remove …
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // Writes are atomic: a file is either visible in full or not at all, even if the process crashes.
 //

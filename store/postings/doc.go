@@ -2,7 +2,7 @@
 // keyed hash of a multihash and a record ID. The index stores postings in close to the minimum possible space, and
 // answers most lookups with a single read.
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // # Guarantees
 //

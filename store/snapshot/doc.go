@@ -4,7 +4,7 @@
 //	store.Checkpoint ──► directory of links ──Take──► place ──Restore──► data directory
 //	 (in the node)        (point in time)                                 (of a new node)
 //
-// Deprecated: this is an implementation detail of Signpost. Use the command "signpost snapshot".
+// This is an implementation detail of Signpost. Use the command "signpost snapshot".
 //
 // A place holds content-addressed files and one manifest per snapshot:
 //

@@ -3,7 +3,7 @@
 // contents are stored elsewhere. The caller defines what frames mean, and must ensure that only one Log uses a
 // directory at a time.
 //
-// Deprecated: this is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
+// This is an implementation detail of Signpost. See [github.com/signpost-index/signpost] for the library.
 //
 // # Guarantees
 //

@@ -245,7 +245,7 @@ func (l *List) logOnce(err error) {
 
 // Digest returns the SHA-256 of the file that is in effect, in hexadecimal. It returns "" if l is nil.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (l *List) Digest() string {
 	if l == nil {
 		return ""
@@ -256,7 +256,7 @@ func (l *List) Digest() string {
 // DeniesProvider reports whether the list denies all content of a provider. It neither counts nor logs a denial. It
 // returns false if l is nil.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (l *List) DeniesProvider(id peer.ID) bool {
 	return l != nil && l.now.Load().matchProvider(id) != nil
 }

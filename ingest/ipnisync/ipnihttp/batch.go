@@ -17,7 +17,7 @@ import (
 // For each CID, the response contains a uvarint, which is the block's length plus one, followed by the block. A zero
 // uvarint means that the publisher does not have the block or that the block is larger than 16 KiB.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const BlocksPath = "/signpost/v1/blocks/"
 
 // blocksHeader is the header that a publisher sets on block responses to signal that it supports BlocksPath.
@@ -26,7 +26,7 @@ const blocksHeader = "X-Signpost-Blocks"
 const (
 	// MaxBlocks is the maximum number of blocks in one batch request. At this limit the URL is about 6 KB long.
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	MaxBlocks     = 100
 	maxBatched    = 16 << 10
 	maxBatchBytes = MaxBlocks * (maxBatched + binary.MaxVarintLen16)
@@ -34,7 +34,7 @@ const (
 
 // ServesBlocks reports whether the publisher is known to support batch requests (see [BlocksPath]).
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (p *Publisher) ServesBlocks(Hint) bool {
 	return p.peer.manyServed.Load() && !p.peer.manyRefused.Load()
 }
@@ -46,7 +46,7 @@ func (p *Publisher) ServesBlocks(Hint) bool {
 // The budget may be nil. Memory reserved from it is released before Blocks returns. As with Fetch, the blocks are not
 // verified against their CIDs.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Publisher.Block].
+// This is an implementation detail of Signpost. Use [Publisher.Block].
 func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budget *Budget) [][]byte {
 	e := p.current()
 	if len(cids) > MaxBlocks || !p.ServesBlocks(hint) || e.root == nil {

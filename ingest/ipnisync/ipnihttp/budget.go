@@ -35,7 +35,7 @@ const freeBytes = 64 << 10
 // some blocks while it waits for another block that it must process first. This is safe only if the caller knows that
 // none of the kept blocks occupies the slot.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Budget struct {
 	*budgetState // a pointer, because Budget must stay comparable
 }
@@ -56,7 +56,7 @@ const usualStep = 1 << 20
 // fetch at a time can always complete (see [Budget]). All fetches share the rest. If nothing is left to share, only one
 // body at a time can grow beyond its first 64 KiB, which are not counted.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewBudget(bytes int64) *Budget {
 	common := max(bytes-schema.MaxBlockBytes, 0)
 	return &Budget{&budgetState{common: common, free: common}}

@@ -32,7 +32,7 @@ var (
 // IsPublic reports whether ip is an ordinary unicast address on the public Internet. An IPv4-mapped IPv6 address is
 // treated as IPv4.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func IsPublic(ip netip.Addr) bool {
 	ip = ip.Unmap()
 	if slices.ContainsFunc(special, func(block netip.Prefix) bool { return block.Contains(ip) }) {

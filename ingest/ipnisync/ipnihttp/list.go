@@ -20,12 +20,12 @@ import (
 // ListPath is the path prefix of the list endpoint. GET ListPath{publisher}?before={cid} returns the CIDs of the
 // advertisements that precede the given one in the publisher's chain, newest first, one per line.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const ListPath = "/signpost/v1/chain/"
 
 // MaxListed is the maximum number of advertisements in one list.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const MaxListed = 1000
 
 // maxListedText is the maximum length of a CID in a list, in bytes.
@@ -37,7 +37,7 @@ const maxListedText = 128
 // Most publishers do not support lists. For such a publisher, the error matches [ErrNotFound] or describes the
 // unexpected response.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func (p *Publisher) List(ctx context.Context, before cid.Cid) ([]cid.Cid, error) {
 	e := p.current()
 	if e.root == nil {
@@ -58,12 +58,12 @@ func (p *Publisher) List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
 
 // MaxListBytes is the maximum size of a list response.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 const MaxListBytes = MaxListed * maxListedText
 
 // DecodeList decodes the body of a response from [ListPath].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func DecodeList(body []byte) ([]cid.Cid, error) {
 	list := make([]cid.Cid, 0, MaxListed)
 	for line := range strings.Lines(string(body)) {

@@ -142,7 +142,7 @@ func (p *Publisher) Block(ctx context.Context, c cid.Cid, hint Hint) ([]byte, er
 
 // Block is a fetched block and the memory reserved for it.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type Block struct {
 	Bytes  []byte
 	memory *reservation
@@ -167,7 +167,7 @@ func (b Block) Recycle() {
 // If the budget is exhausted, Fetch waits until memory is available or ctx is done. That wait does not count toward the
 // publisher's timeouts.
 //
-// Deprecated: this is an implementation detail of Signpost. Use [Publisher.Block].
+// This is an implementation detail of Signpost. Use [Publisher.Block].
 func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Budget) (Block, error) {
 	if !c.Defined() {
 		return Block{}, errors.New("fetch block: undefined CID")

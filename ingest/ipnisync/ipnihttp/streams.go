@@ -22,7 +22,7 @@ const (
 	// StreamProtocol is the libp2p protocol ID for HTTP/1.1 over a stream
 	// (https://github.com/libp2p/specs/tree/master/http).
 	//
-	// Deprecated: this is an implementation detail of Signpost.
+	// This is an implementation detail of Signpost.
 	StreamProtocol = "/http/1.1"
 	// maxProtocolsBytes is the maximum size of a protocol discovery response.
 	maxProtocolsBytes = 8 << 10
@@ -45,12 +45,12 @@ type streamFuncs struct {
 // DialStream opens a [StreamProtocol] stream to a peer, and returns the stream and the address at which the peer was
 // reached. For failures that the provider can fix, it returns a [DialError].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at multiaddr.Multiaddr, err error)
 
 // NewStreams returns a Streams from a function that opens streams and a function that implements its Close method.
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 func NewStreams(dial DialStream, close func() error) *Streams {
 	return &Streams{&streamFuncs{dial, close}}
 }
@@ -61,7 +61,7 @@ func (s *Streams) Close() error { return s.close() }
 // DialError explains why a stream to a publisher could not be opened. Problem is [ProblemUnknownHost],
 // [ProblemOtherKey] or [ProblemNoStreamHTTP].
 //
-// Deprecated: this is an implementation detail of Signpost.
+// This is an implementation detail of Signpost.
 type DialError struct {
 	Problem Problem
 	Peer    peer.ID // the peer that responded instead; set only for ProblemOtherKey

@@ -20,19 +20,20 @@ import (
 )
 
 const (
-	docDir         = "../../doc"
-	deprecatedMark = " //deprecated"
+	docDir = "../../doc"
+	// DeprecatedMark ends the line of a deprecated item.
+	DeprecatedMark = " //deprecated"
 	// OptionalMark ends the line of a field that a response may omit.
 	OptionalMark = " optional"
-	// DetailNotice deprecates a Go name that Signpost itself still uses. It needs no replacement.
-	DetailNotice = "Deprecated: this is an implementation detail of Signpost."
+	// DetailNotice marks a released Go name or package that is not meant for other programs.
+	DetailNotice = "This is an implementation detail of Signpost."
 )
 
 // Promise is one thing that programs may rely on. It is one line of a file in doc/surface.
 type Promise struct {
 	Line       string
 	Deprecated bool
-	Text       string // the description that users read; if Deprecated is true, it names the replacement or starts with DetailNotice
+	Text       string // the description that users read; if Deprecated is true, it names the replacement
 	Name       string // the name that the docs use; empty if it is too short to search for
 }
 
@@ -57,13 +58,13 @@ func Merge(list []string, now []Promise) (merged, lost []string) {
 	all := make(map[string]string)
 	offered := make(map[string]bool)
 	for _, line := range list {
-		all[strings.TrimSuffix(line, deprecatedMark)] = line
+		all[strings.TrimSuffix(line, DeprecatedMark)] = line
 	}
 	for _, p := range now {
 		offered[p.Line] = true
 		all[p.Line] = p.Line
 		if p.Deprecated {
-			all[p.Line] += deprecatedMark
+			all[p.Line] += DeprecatedMark
 		}
 	}
 	for _, line := range slices.Sorted(maps.Keys(all)) {
@@ -159,7 +160,7 @@ var replacement = regexp.MustCompile(`Deprecated: use \[?([^\s\]]*[^\s\].,;:])`)
 
 // misleading returns a message for each place that mentions a deprecated name without its replacement.
 func misleading(p Promise, pages map[string]string) (problems []string) {
-	if !p.Deprecated || strings.HasPrefix(p.Text, DetailNotice) {
+	if !p.Deprecated {
 		return nil
 	}
 	instead := replacement.FindStringSubmatch(p.Text)
