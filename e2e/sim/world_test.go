@@ -46,7 +46,7 @@ type world struct {
 
 	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
 	// held while virtual time passes.
-	mu         sync.Mutex
+	mu         wait.Mutex
 	machines   []*machine
 	publishers []*publisher
 	records    []*record
