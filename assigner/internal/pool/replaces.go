@@ -69,6 +69,10 @@ func withoutInheritedCheckpoint(role *admin.PublisherRole) *admin.PublisherRole 
 // hasCaughtUp reports whether the other members have applied all advertisements that they know. The departed indexer may have
 // ingested any of those after its last poll.
 func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool {
+	isStuckThere := func(m Seen) bool { return m.Up && m.Facts != nil && isStuckLike(m.Facts.Role(role.Publisher), role) }
+	if slices.ContainsFunc(others, isStuckThere) {
+		return true
+	}
 	had := *withoutInheritedCheckpoint(role) // ignore the advertisements that only the departed indexer knew, and had not fetched
 	had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 	readings := Readings(others, role.Publisher)
@@ -77,4 +81,16 @@ func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool
 	}
 	readings = append(readings, judge.Reading{Indexer: departed.ID, Silent: true, Plain: departed.Plain, PublisherRole: had})
 	return judge.Coverage(readings, Unread(others)).State.Found()
+}
+
+// isStuckLike reports whether an owner fails at the same advertisements as a departed one did, and has applied all others. It may never
+// catch up, because the publisher has lost their entries.
+func isStuckLike(owner, departed *admin.PublisherRole) bool {
+	isStuck := func(r *admin.PublisherRole) bool {
+		return r != nil && r.Role == admin.RoleOwner && r.LastError != "" && r.Layout != nil && r.Layout.Merged
+	}
+	if !isStuck(owner) || !isStuck(departed) || owner.Mark != departed.Mark || owner.Above < departed.Above {
+		return false
+	}
+	return owner.Pending <= departed.Pending && owner.Gaps <= departed.Gaps
 }
