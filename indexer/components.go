@@ -38,9 +38,16 @@ func (ix *Indexer) openPoolMap() *poolmap.Keeper {
 	return poolmap.Open(poolmap.Config{
 		Self:    ix.id,
 		DataDir: ix.cfg.DataDir,
-		Changed: func() { ix.copier.Wake() },
+		Changed: ix.poolMapChanged,
 		Log:     ix.log,
 	})
+}
+
+func (ix *Indexer) poolMapChanged() {
+	ix.copier.Wake()
+	for publisher := range ix.poolMap.View().Boundaries() {
+		storeapi.Of(ix.store).Changes.Note(publisher) // the layout of its role may have changed
+	}
 }
 
 func (ix *Indexer) newCatalog() catalog.View {

@@ -42,6 +42,8 @@ type Spans interface {
 	Landmarks(publisher peer.ID) ([]cid.Cid, error)
 	// OrderOf compares an advertisement with the landmarks of another store.
 	OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (Order, error)
+	// Divide returns the sections into which some advertisements divide the spans that the store has ingested itself.
+	Divide(publisher peer.ID, at []cid.Cid) ([]Section, error)
 	// FillOf returns the publisher's unfinished request, without its Height.
 	FillOf(publisher peer.ID) (request FillRequest, ok bool)
 	// FillWalked records that the walk with the given Revisit.Number has queued all requested advertisements. The oldest one has the
@@ -131,3 +133,6 @@ type Counter struct {
 	Has       func(first, last uint64) bool // see ChainPart.Has
 	Entries   *int64
 }
+
+// Section is the part of a span from one advertisement (exclusive) to another (inclusive).
+type Section struct{ From, To cid.Cid }

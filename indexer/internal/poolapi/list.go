@@ -81,6 +81,7 @@ func (k *Keeper) updateRoles() error {
 // roleOf sets all fields of a role except Compared.
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
+	k.divideSpans(st, role.Layout)
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
 	}

@@ -3,6 +3,7 @@ package poolmap
 import (
 	"slices"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -15,6 +16,7 @@ type View struct {
 	find       map[peer.ID]string    // base URL of each other member's find API
 	urls       []string              // the same URLs, and those of storetheindex members
 	publishers map[peer.ID][]peer.ID // the other members to which each publisher is assigned
+	boundaries map[peer.ID][]cid.Cid // see Boundaries
 	summary    bool                  // the map does not list publishers, so any member may have any of them
 	alone      bool                  // this indexer is the only member
 }
@@ -30,6 +32,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		replicas:   poolMap.Replicas,
 		find:       make(map[peer.ID]string),
 		publishers: make(map[peer.ID][]peer.ID),
+		boundaries: make(map[peer.ID][]cid.Cid),
 		summary:    poolMap.Summary != nil,
 		alone:      len(mapped) == 1,
 	}
@@ -44,10 +47,29 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		v.find[member.ID] = member.Find
 		for _, p := range member.Publishers {
 			v.publishers[p.Publisher] = append(v.publishers[p.Publisher], member.ID)
+			v.addBoundaries(p)
 		}
 	}
 	return v
 }
+
+// maxBoundaries limits the boundaries of one publisher, each of which costs a read when its role is reported.
+const maxBoundaries = 64
+
+func (v *View) addBoundaries(p admin.MappedPublisher) {
+	for _, span := range p.Spans {
+		for _, text := range []string{span.From, span.To} {
+			known := v.boundaries[p.Publisher]
+			if ad, err := cid.Decode(text); err == nil && len(known) < maxBoundaries && !slices.Contains(known, ad) {
+				v.boundaries[p.Publisher] = append(known, ad)
+			}
+		}
+	}
+}
+
+// Boundaries returns, by publisher, the advertisements at which the spans of the other members start or end. The caller must not modify
+// the result.
+func (v *View) Boundaries() map[peer.ID][]cid.Cid { return v.boundaries }
 
 // Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
 func (v *View) Members() map[peer.ID]string { return v.find }

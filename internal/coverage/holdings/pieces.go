@@ -143,7 +143,8 @@ func (c *comparison) countGrowing() (n int) {
 // countInformedChains counts the replicas without a hole whose owners can learn no further removal from needed, up to the limit. Such an
 // owner has read as much, or has merged all that it can of a chain that it cannot follow through the spans of its predecessors.
 func (c *comparison) countInformedChains(limit int) int {
-	hasSpans := len(c.needed.body.spans) > 0 || slices.ContainsFunc(c.others, func(r extent) bool { return len(r.body.spans) > 0 })
+	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
+	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
 	var parts []Part
 	for i := range c.others {
 		if r := &c.others[i]; c.objection(r) == None && !r.foreign {
