@@ -252,6 +252,11 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	checks = append(checks,
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
+	for i, check := range checks {
+		if check.Harmless == nil {
+			checks[i].Harmless = func() bool { return a.monitor.IsHarmless(check.Code) }
+		}
+	}
 	a.board = health.NewOn(cfg.host.Advice, a.remedies(replicas), health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.monitor.Health(now) },
@@ -259,7 +264,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	a.monitor = monitor.New(monitor.Config{
 		ID: a.id, Controller: a.controller, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
 		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
-		Follows: follow.PublicURLs(cfg.Follow),
+		Follows: follow.PublicURLs(cfg.Follow), FollowsAll: len(cfg.Follow) > 0 && len(cfg.FollowOnly) == 0,
 	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.monitor, certexpiry.Collector{})

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
@@ -113,7 +115,7 @@ func (a *Assigner) openOperating() error {
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
 		Setup: a.cfg.host.Advice, AdvertiseURL: a.cfg.AdvertiseURL,
-		Settings: a.cfg.settings(), Frontends: &a.frontends,
+		Settings: a.cfg.settings(), PoolSettings: a.cfg.host.PoolSettings, Frontends: &a.frontends,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication, WantedReplicas: a.cfg.host.WantedReplicas,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
@@ -268,9 +270,10 @@ func (a *Assigner) openAnnounces() (err error) {
 			return all
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
-		Heard:   func(publisher peer.ID) { a.follower.NoteAnnounce(publisher) },
-		Allowed: func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
-		Journal: journal, CallTimeout: a.cfg.CallTimeout,
+		Heard:         func(publisher peer.ID) { a.follower.NoteAnnounce(publisher) },
+		Allowed:       func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
+		IngestStopped: func() bool { return monitor.IngestStopped(a.pool.Registry.Members(time.Now())) },
+		Journal:       journal, CallTimeout: a.cfg.CallTimeout,
 		Links:  delivery.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.cfg.Logger, Metrics: a.announceMetrics,
 	})

@@ -78,6 +78,6 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())
 	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
 	shows("health", `^1 critical; the pool would not survive `, `assigner-no-room`, `under-replicated`)
-	shows("page", `^ 1 critical The pool would not survive .* 3 indexers`,
+	shows("page", `^ New content is waiting for room; lookups work The pool would not survive .* 3 indexers`,
 		`Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
 }

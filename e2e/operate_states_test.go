@@ -61,11 +61,11 @@ func TestStatesOfAFollowingPool(t *testing.T) {
 	p.frontend = spawn(t, p.dir, "frontend with assigner", "frontend", "--assigner", p.announce, "--listen", anyPort).ready().HTTP
 	commandOK(t, "pool", "deny", denied.String(), "--admin", p.admin)
 
-	const excluded = "policy excludes it. Clients find none of its content."
+	const excluded = "policy excludes it. This index itself serves none of its content."
 	p.awaitState(t, healthy.id, "indexed", "Clients find all of its content.")
 	p.awaitState(t, agent.id, "excluded", excluded)
 	p.awaitState(t, denied, "excluded", excluded)
-	p.awaitState(t, dead.id, "unreachable", "is unreachable. Clients find none of its content.")
+	p.awaitState(t, dead.id, "unreachable", "is unreachable. This index itself serves none of its content.")
 	p.awaitState(t, chainless, "no-publisher", "names no publisher")
 	eventually(t, "the follower agrees", func() error {
 		return containsText(p.command(t, "list").stdout,
@@ -90,7 +90,7 @@ func TestRejectionsMoveWithTheirPublisher(t *testing.T) {
 	agent.add("own", multihashes("own", 1))
 	agent.addFor(customer, "last")
 	agent.announce(p.announce)
-	p.awaitState(t, agent.id, "partial", "Clients find some of its content.")
+	p.awaitState(t, agent.id, "partial", "This index itself serves some of its content.")
 	old := p.owner(t, agent.id)
 	commandOK(t, "pool", "drain", old.ID, "--admin", p.admin)
 	eventually(t, "the drain ends", func() error { return containsText(p.command(t, "list").stdout, " drained ") })

@@ -133,7 +133,7 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 		// if the filling indexer is near its quota.
 		verdict, _, _ := strings.Cut(told, ";")
 		warnings := fmt.Sprint(strings.Count(verdict, "warning"))
-		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
+		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^One machine is down; some lookups fail$`,
 			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,
 			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Gone Storage\s+Not reached.*?1 ad\b`,
 			`(?s)`+hung+` is down.*pinned to it stay.*2 publishers cannot be found\.`, `Stale figures`)

@@ -136,6 +136,8 @@ type Config struct {
 	Fallback string
 	// FallbackRate limits the requests per second to Fallback. It defaults to 500.
 	FallbackRate int
+	// FallbackMerge also sends the lookups that have results to Fallback, and adds its results.
+	FallbackMerge bool
 	// ClientLimit limits the lookups of each client. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's

@@ -72,7 +72,7 @@ func (ix *Indexer) openFallback() error {
 		ix.fallback.Close()
 		return nil
 	})
-	return ix.fallback.SetURL(ix.cfg.Fallback)
+	return ix.fallback.SetTarget(fallback.Target{URL: ix.cfg.Fallback, Merge: ix.cfg.FallbackMerge})
 }
 
 // withFallback adds the fallback index to local, if there is one.

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/certexpiry"
@@ -25,7 +27,7 @@ const (
 
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
-	checks := append(ix.disk.Checks(ix.isRelieved), []health.Check{
+	checks := append(ix.disk.Checks(func() bool { return ix.isRelieved() || ix.isFullAsPlanned() }), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
@@ -38,7 +40,12 @@ func (ix *Indexer) newBoard() *health.Board {
 		health.Check{Code: health.PublishersUnreachable, Look: ix.liveness.CheckReachable},
 		health.Check{Code: health.PublisherUnfetched, Look: ix.unfetched})
 	if len(ix.cfg.Follow) > 0 {
-		checks = append(checks, ix.follower.Checks()...)
+		for _, check := range ix.follower.Checks() {
+			if check.Code == health.FollowBehind {
+				check.Harmless = ix.isFullAsPlanned
+			}
+			checks = append(checks, check)
+		}
 	}
 	if ix.fallback != nil {
 		checks = append(checks, ix.fallback.Check())
@@ -89,7 +96,20 @@ func (ix *Indexer) isRelieved() bool {
 	return ix.cfg.AssignedOnly && !slices.ContainsFunc(ix.store.Assignments(), isOwner)
 }
 
+// isFullAsPlanned reports whether a standalone indexer has used up its quota, and leaves only content of a followed index to a working
+// fallback.
+func (ix *Indexer) isFullAsPlanned() bool {
+	followsAll := len(ix.cfg.Follow) > 0 && len(ix.cfg.FollowOnly) == 0
+	if ix.fallback == nil || !followsAll || ix.disk.Frozen().By != admin.FrozenByQuota || ix.fallback.Failure(time.Now()) != "" {
+		return false
+	}
+	return !slices.ContainsFunc(ix.store.Publishers(), func(id peer.ID) bool { return !ix.follower.Admission(id).Listed })
+}
+
 func (ix *Indexer) frozenRemedy() string {
+	if ix.isFullAsPlanned() {
+		return "no action is needed, because the fallback has what does not fit into --disk-quota; optionally, " + ix.disk.FrozenRemedy()
+	}
 	if ix.isRelieved() {
 		return "no action is needed, because no publisher waits for this indexer; optionally, " + ix.disk.FrozenRemedy()
 	}

@@ -31,7 +31,7 @@ func TestRelaxedPolicyAppliesAfterARestart(t *testing.T) {
 	n.stop()
 
 	n = start(false)
-	nodes{n}.awaitText(p.info.ID, "find none of")
+	nodes{n}.awaitText(p.info.ID, "serves none of")
 	n.stop()
 
 	n = start(true)
@@ -79,7 +79,7 @@ func TestRelaxedPolicyWaitsForTheEndOfAFreeze(t *testing.T) {
 		left, _ := n.ix.store.Reapplying()
 		return state.Verdict == store.SkippedFrozen && left == 0
 	})
-	s.awaitText(p.info.ID, "find none of")
+	s.awaitText(p.info.ID, "serves none of")
 	succeed(t, n.ix.Node().Unfreeze(t.Context()))
 	n.eventually("all content is found", func() bool { return s.finds("before") && s.finds("during") })
 }

@@ -207,8 +207,8 @@ func (c *modelChain) disagreement(s nodes, visible func(provider peer.ID) bool) 
 	}
 	said := s.says(c.info.ID)
 	agrees := strings.Contains(said, "find all of") && missing == 0 ||
-		strings.Contains(said, "find some of") && found > 0 && missing+unusable > 0 ||
-		strings.Contains(said, "find none of") && found == 0
+		strings.Contains(said, "serves some of") && found > 0 && missing+unusable > 0 ||
+		strings.Contains(said, "serves none of") && found == 0
 	unreachable := strings.Contains(said, "is unreachable")
 	if !agrees || strings.Contains(said, "being indexed") || unreachable != c.away.Load() {
 		return fmt.Sprintf("the status is %q, but lookups find %d and miss %d; down: %t; chain of %v: %v",
@@ -318,16 +318,16 @@ func TestStatusOfAProviderCoversOnlyItsOwnContent(t *testing.T) {
 	p.add(modelAd{provider: refused, content: "refused"})
 	p.add(modelAd{provider: accepted, content: "accepted"})
 	p.index(s...)
-	s.awaitText(p.info.ID, "find some of")
+	s.awaitText(p.info.ID, "serves some of")
 	s.awaitText(accepted, "find all of")
-	s.awaitText(refused, "find none of")
+	s.awaitText(refused, "serves none of")
 	s.awaitText(mhsText("accepted"), "Clients find it.")
 	s.awaitText(mhsText("refused"), "No provider is known")
 
 	stranger := newPeer(t)
 	s.setPolicy(admin.Policy{Allow: true, AllowExcept: []peer.ID{accepted, stranger}})
-	s.awaitText(accepted, "policy excludes it. Clients find none of")
-	s.awaitText(stranger, "policy excludes it. Clients find none of")
+	s.awaitText(accepted, "policy excludes it. This index itself serves none of")
+	s.awaitText(stranger, "policy excludes it. This index itself serves none of")
 	s.awaitText(p.head, "may not find its content")
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/webui"
 )
@@ -104,15 +105,16 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var out bytes.Buffer
 	_ = pageTemplate.Execute(&out, struct {
 		Report
-		Query  string
-		Waits  bool
-		Mood   mood
-		Tried  *attempt
-		Chart  template.HTML
-		Top    template.HTML
-		Script template.JS
+		Query      string
+		Forwarding string
+		Waits      bool
+		Mood       mood
+		Tried      *attempt
+		Chart      template.HTML
+		Top        template.HTML
+		Script     template.JS
 	}{
-		report, query, waits, report.mood, tried, drawIndexTimes(report.indexTimes, time.Now()),
+		report, query, selection.ForwardingNotice(p.finder), waits, report.mood, tried, drawIndexTimes(report.indexTimes, time.Now()),
 		webui.Top(PagePath, webui.Frontend...), webui.CopyJS,
 	}) // cannot fail: the output is a buffer, and all fields exist
 	webui.SetHeaders(w.Header(), webui.CopyJS)

@@ -169,7 +169,7 @@ func (h *handler) sendBatch(w http.ResponseWriter, req *http.Request, b Batch, t
 	var source string
 	var fromFallback []multihash.Multihash
 	for n, r := range b.Results {
-		if from := r.ProviderResults[0].Source; from != "" {
+		if from := h.answers.SourceOf(r.ProviderResults); from != "" {
 			source = from
 			fromFallback = append(fromFallback, r.Multihash)
 		}

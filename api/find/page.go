@@ -56,6 +56,7 @@ type searchPage struct {
 	Size           *pageSize     // nil if unknown
 	Multihashes    string        // the size of the index without replicas; empty if unknown
 	Incomplete     string        // why the index lacks content; empty if no reason is known
+	Forwarding     string        // see selection.Forwarder
 	Overview       template.HTML // describes a complete index; empty if there is a query
 	Browsing       bool          // the visitor has sorted or paged the overview, so the search box must not take the focus
 	CID, Multihash string        // used in the examples; taken from the query if it is a CID
@@ -93,6 +94,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 		Top: webui.Top("/"), Script: webui.CopyJS + template.JS(checkJS), CID: exampleCID,
 		Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
 	}
+	p.Forwarding = selection.ForwardingNotice(h.finder)
 	if r.TLS != nil {
 		p.URL = "https://" + r.Host
 	}

@@ -16,7 +16,7 @@ func (f *Frontend) openFallback() error {
 		Rate: f.cfg.FallbackRate, Allows: f.allows, AllowPrivate: f.cfg.AllowPrivate, Denylist: f.cfg.Denylist,
 		Logger: f.log, Registerer: f.registry,
 	})
-	return f.fallback.SetURL(f.fallbackURL())
+	return f.fallback.SetTarget(f.fallbackTarget())
 }
 
 // allows reports whether neither the pool nor the indexer on this machine blocks a provider.
@@ -27,19 +27,21 @@ func (f *Frontend) allows(provider peer.ID) bool {
 	return !f.policy.Current().Bans(provider)
 }
 
-// fallbackURL returns the frontend's own fallback, or else that of the pool.
-func (f *Frontend) fallbackURL() string {
-	if f.cfg.Fallback == "" && f.cfg.hooks.Fallback != nil {
-		return f.cfg.hooks.Fallback()
+// fallbackTarget returns the frontend's own fallback, or else that of the pool.
+func (f *Frontend) fallbackTarget() fallback.Target {
+	target := fallback.Target{URL: f.cfg.Fallback}
+	if target.URL == "" && f.cfg.hooks.Fallback != nil {
+		target.URL, target.Merge = f.cfg.hooks.Fallback()
 	}
-	return f.cfg.Fallback
+	target.Merge = target.Merge || f.cfg.FallbackMerge
+	return target
 }
 
 // followFallback applies changes of the pool's fallback until ctx ends.
 func (f *Frontend) followFallback(ctx context.Context) error {
 	var failures wait.Streak
 	for range wait.Ticks(ctx, time.Second) {
-		err := f.fallback.SetURL(f.fallbackURL())
+		err := f.fallback.SetTarget(f.fallbackTarget())
 		if level := failures.Level(err, slog.LevelError); err != nil {
 			f.log.Log(ctx, level, "cannot use the pool's --fallback", "err", err)
 		}

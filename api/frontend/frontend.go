@@ -102,6 +102,8 @@ type Config struct {
 	Fallback string
 	// FallbackRate limits the requests per second to Fallback. It defaults to 500.
 	FallbackRate int
+	// FallbackMerge also sends the lookups that have results to Fallback, and adds its results.
+	FallbackMerge bool
 	// ClientLimit is the rate limit on each client's lookups. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
 	// AllowPrivate allows the provider checks of the search page to connect to private and loopback addresses. It also

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -148,6 +149,9 @@ func (f *Frontend) report() checkin.Report {
 	r.Denylist = checkin.DenylistID(f.cfg.Denylist.Digest())
 	r.FailedShare, r.PartialShare = f.currentQuality().failureRates()
 	r.LocalHits, r.FallbackHits = f.fallback.RecentHits()
+	if f.fallback.IsOn() {
+		r.Fallback = cmp.Or(f.fallback.Failure(time.Now()), checkin.FallbackOK)
+	}
 	if rate := f.lookups.Look(time.Now()); rate != nil {
 		r.PerSecond, r.Seconds99 = rate.PerSecond, rate.Seconds99
 	}

@@ -34,8 +34,12 @@ var possibleCauses = map[Code][]Code{
 	UnderReplicated:  {Frozen, PoolNodeSilent, AssignerNoRoom},
 	ReplicaBehind:    {PoolNodeSilent, PublishersUnreachable},
 	ZoneAtRisk:       {Frozen, PoolNodeSilent},
+	FollowBehind:     {AssignerNoRoom},
 	DrainStuck:       {AssignerNoRoom},
 }
+
+// sharesMachine lists the codes to which an assigner gives the severity Info if their daemon runs on the machine of a silent indexer.
+var sharesMachine = []Code{FrontendDown, AssignerDown, AssignerSilent}
 
 // depth returns the length of the longest chain of causes that leads to code.
 func depth(code Code) int {
@@ -52,8 +56,11 @@ func (p Problem) includes(c Condition) bool {
 	if p.Code == c.Code {
 		return c.Code != PoolNodeSilent || advice.Shape(p.Remedy) == advice.Shape(c.Remedy) // a different remedy implies a different cause
 	}
-	if p.Severity == Info {
+	if p.Severity == Info && c.Severity != Info {
 		return false
+	}
+	if c.Severity == Info && slices.Contains(sharesMachine, c.Code) {
+		return p.Code == PoolNodeSilent
 	}
 	return slices.ContainsFunc(p.At, func(cause Condition) bool {
 		if c.Code == NoSpace && c.From != cause.From { // the two conditions concern different indexers

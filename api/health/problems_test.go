@@ -14,6 +14,8 @@ func TestProblemsAreGroupedByCause(t *testing.T) {
 	starting.Severity, starting.Remedy, refusing.Remedy = Info, "wait", "give it a token"
 	otherDisk := of(NoSpace)
 	otherDisk.From = "another indexer"
+	sameMachine := of(FrontendDown)
+	sameMachine.Severity = Info
 	for _, c := range []struct {
 		conditions   []Condition
 		tally, codes string
@@ -27,6 +29,7 @@ func TestProblemsAreGroupedByCause(t *testing.T) {
 		{[]Condition{of(BackendDown), of(NoQuorum), of(PoolNodeSilent)}, "1 critical", "pool-node-silent"},
 		{[]Condition{of(BackendDown), of(NoQuorum)}, "1 critical", "no-quorum"},
 		{[]Condition{of(BackendDown), starting}, "1 warning", "backend-down pool-node-silent"},
+		{[]Condition{sameMachine, of(PoolNodeSilent)}, "1 warning", "pool-node-silent"},
 		{[]Condition{of(PoolNodeSilent), refusing}, "2 warnings", "pool-node-silent pool-node-silent"},
 	} {
 		count, told := make(map[Severity]int), 0

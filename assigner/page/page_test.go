@@ -359,11 +359,14 @@ func TestFiguresAreUnknownIfNotReported(t *testing.T) {
 // within hours.
 func TestGreenNeedsEvidence(t *testing.T) {
 	node := []Node{{ID: newID(t), Name: "a:3002", State: "active"}}
+	down, silent := []Node{{State: "down"}}, []Problem{{Severity: "warning", Code: "pool-node-silent"}}
 	for want, p := range map[string]*Pool{
 		"All is well": {Nodes: node}, "No indexers yet": {}, "2 publishers not findable yet": {Nodes: node, Lagging: 2},
-		"An indexer will be full in 86 min": {Nodes: node, Vitals: Vitals{FirstFullIn: 86 * time.Minute}},
-		"Waiting for 1 indexer":             {Nodes: node, Unread: 1, Problems: []Problem{{Severity: "info", Text: "a:3002 has not answered yet", Places: []Trouble{{Name: "a:3002", Text: "connection refused"}}}}},
-		"1 critical, 2 warnings":            {Nodes: node, Problems: []Problem{{Severity: "critical"}, {Severity: "warning"}, {Severity: "warning"}}},
+		"An indexer will be full in 86 min":      {Nodes: node, Vitals: Vitals{FirstFullIn: 86 * time.Minute}},
+		"Waiting for 1 indexer":                  {Nodes: node, Unread: 1, Problems: []Problem{{Severity: "info", Text: "a:3002 has not answered yet", Places: []Trouble{{Name: "a:3002", Text: "connection refused"}}}}},
+		"One machine is down; lookups work":      {Nodes: down, Problems: silent},
+		"One machine is down; some lookups fail": {Nodes: down, Problems: silent, Vitals: Vitals{FailedShare: 0.1}},
+		"1 critical, 2 warnings":                 {Nodes: node, Problems: []Problem{{Severity: "critical"}, {Severity: "warning"}, {Severity: "warning"}}},
 	} {
 		body := textOf(t, get(t, ReadOnly, p, nil, "part=live"))
 		if _, h1, _ := strings.Cut(body, "<h1>"); !strings.Contains(h1[:min(len(h1), 100)], want) || strings.Contains(body, "All is well") != (want == "All is well") {
@@ -471,11 +474,11 @@ func TestPageHasOneHeadline(t *testing.T) {
 	one, two := []Node{{Name: "a"}}, []Node{{Name: "a"}, {Name: "b"}}
 	atRisk := Vitals{Survival: "the pool would not survive"}
 	for want, p := range map[string]*Pool{
-		"1 critical The pool would not survive.":          {Nodes: two, Vitals: atRisk, Problems: []Problem{{Severity: "critical"}}},
-		"Not fully redundant The pool would not survive.": {Nodes: two, Vitals: atRisk},
-		"All is well The pool would survive.":             {Nodes: two, Vitals: Vitals{Survives: true, Survival: "the pool would survive"}},
-		"All is well The index is on one machine":         {Nodes: one, Vitals: Vitals{Survival: judge.OneReplica}},
-		"All is well The pool is set to keep one replica": {Nodes: two, Vitals: Vitals{Survival: judge.OneReplica}},
+		"1 critical; lookups may be affected The pool would not survive.": {Nodes: two, Vitals: atRisk, Problems: []Problem{{Severity: "critical"}}},
+		"Not fully redundant The pool would not survive.":                 {Nodes: two, Vitals: atRisk},
+		"All is well The pool would survive.":                             {Nodes: two, Vitals: Vitals{Survives: true, Survival: "the pool would survive"}},
+		"All is well The index is on one machine":                         {Nodes: one, Vitals: Vitals{Survival: judge.OneReplica}},
+		"All is well The pool is set to keep one replica":                 {Nodes: two, Vitals: Vitals{Survival: judge.OneReplica}},
 	} {
 		if got := visibleText(t, p); !strings.HasPrefix(got, want) {
 			t.Errorf("got %.100q, want it to start with %q", got, want)

@@ -140,21 +140,6 @@ func (p *Pool) Severities() map[health.Severity]int {
 	return count
 }
 
-// headline returns the headline of the page.
-func headline(p *Pool) severityStyle {
-	if said := health.Tally(p.Severities()); said != "" {
-		return severityStyle{severities[p.Problems[0].Severity].Class, said}
-	}
-	if said := p.Doubt(); said != "" {
-		return severityStyle{"warn", said}
-	}
-	zoned := slices.ContainsFunc(p.Nodes, func(n Node) bool { return n.Zone != "" })
-	if p.Survival != "" && p.Survival != judge.OneReplica && (!p.Survives || zoned && !p.SurvivesZone) {
-		return severityStyle{"warn", "Not fully redundant"}
-	}
-	return severityStyle{"ok", "All is well"}
-}
-
 // redundancy returns the sentence below the headline, which says what the loss of an indexer would mean.
 func redundancy(p *Pool) string {
 	switch {

@@ -187,10 +187,7 @@ func runAssigner(s *service) error {
 // roles, it only forwards announces until one of them is lost.
 func runJoinedAssigner(s *service, cfg assigner.Config) error {
 	public := s.listen(flagListen)
-	member, err := s.join(membership.Config{Assigner: true}, node.Settings{
-		Follow: cfg.Follow, FollowOnly: cfg.FollowOnly, FollowInterval: cfg.FollowInterval,
-		Replication: cfg.Replication, Grace: cfg.Grace, Moves: cfg.Moves, AllowPrivate: cfg.AllowPrivate,
-	})
+	member, err := s.join(membership.Config{Assigner: true})
 	if err != nil {
 		return err
 	}

@@ -13,13 +13,14 @@ import (
 
 	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/serve/node"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 const bannerWidth = 80
 
 // printBanner tells the operator of signpost serve what has started, and how to use it. quota is 0 if there is none.
-func printBanner(c *cli.Context, member *membership.Member, public net.Listener, quota int64, follows []string, fallback string) {
+func printBanner(c *cli.Context, member *membership.Member, public net.Listener, quota int64, n *node.Node) {
 	dir, d := c.String(flagData), member.Directory()
 	alone := len(d.Machines) == 1
 	title := "an index on one machine"
@@ -35,15 +36,22 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 	fmt.Fprintf(&b, "signpost serve: %s, data in %s\n", title, dir)
 	fmt.Fprintf(&b, "  lookups and announces  %s\n", describeListener(public, member.Address()))
 	fmt.Fprintf(&b, "  pool port              %s\n", member.Address())
-	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(follows), ", "), "no other index"))
-	if fallback != "" {
-		fmt.Fprintf(&b, "  falls back to          %s\n", strings.Join(follow.PublicURLs([]string{fallback}), ""))
+	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(n.Follows()), ", "), "no other index"))
+	fallback, merge := n.Fallback()
+	fallback = strings.Join(follow.PublicURLs([]string{fallback}), "")
+	switch {
+	case fallback != "" && merge:
+		fmt.Fprintf(&b, "  falls back to          %s, for all lookups\n", fallback)
+	case fallback != "":
+		fmt.Fprintf(&b, "  falls back to          %s\n", fallback)
+	case merge:
+		fmt.Fprintf(&b, "  falls back to          no other index, so --%s has no effect\n", flagFallbackMerge)
 	}
 	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
 	fmt.Fprintf(&b, "  state                  %s\n", member.Host().Advice.Complete(advice.PoolList.With()))
 	if alone {
 		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", filepath.Join(dir, membership.TokenFile))
-		fmt.Fprintf(&b, "  %s\n", advice.Join.With("DIR", member.Address()))
+		fmt.Fprintf(&b, "  %s\n", advice.JoinCommand("DIR", member.Address(), quota))
 	}
 	rule := strings.Repeat("=", bannerWidth)
 	fmt.Fprintf(c.App.ErrWriter, "\n%s\n%s%s\n\n", rule, &b, rule) // a single write, so that no log line interrupts it

@@ -93,6 +93,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	cfg.Fallback, cfg.FallbackRate, errs[8] = fallbackConfig(c)
+	cfg.FallbackMerge = c.Bool(flagFallbackMerge)
 	cfg.Zone, errs[6] = zone(c)
 	cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory)
 	if cfg.FilterMemory == 0 {
@@ -155,7 +156,7 @@ func runFrontend(s *service) error {
 
 // runJoinedFrontend runs a frontend that gets its assigners and the index secret from the pool that it joins.
 func runJoinedFrontend(s *service, cfg frontend.Config) error {
-	member, err := s.join(membership.Config{}, node.Settings{})
+	member, err := s.join(membership.Config{})
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,8 @@ var commandGroups = []helpGroup{
 
 var flagGroups = []helpGroup{
 	{"MAIN OPTIONS", []string{
-		flagData, flagFollow, flagFollowOnly, flagFallback, flagJoin, flagTokenFile, flagDiskQuota, flagAssignedOnly, flagAllowPrivate,
+		flagData, flagFollow, flagFollowOnly, flagFallback, flagFallbackMerge,
+		flagJoin, flagTokenFile, flagDiskQuota, flagAssignedOnly, flagAllowPrivate,
 		flagPool, flagAssigner, flagReplication,
 		flagIndexers, flagDemo, flagExit, flagAnnounce, flagFind, flagWait, flagWaitLimit, flagRemove, flagList,
 	}},

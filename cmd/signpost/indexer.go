@@ -153,6 +153,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	followed, errs[5] = followConfig(c)
 	cfg.Follow, cfg.FollowOnly, cfg.FollowInterval = followed.urls, followed.only, followed.interval
 	cfg.Fallback, cfg.FallbackRate, errs[9] = fallbackConfig(c)
+	cfg.FallbackMerge = c.Bool(flagFallbackMerge)
 	cfg.Zone, errs[6] = zone(c)
 	cfg.CachePolicy, errs[7] = cachePolicy(c)
 	err = errors.Join(errs[:]...)
@@ -284,7 +285,7 @@ func runIndexer(s *service) error {
 
 // runJoinedIndexer runs an indexer that serves only its pool port.
 func runJoinedIndexer(s *service, cfg indexer.Config) error {
-	member, err := s.join(membership.Config{Indexer: true}, node.Settings{AllowPrivate: cfg.AllowPrivate, AnyPublisher: cfg.AnyPublisher})
+	member, err := s.join(membership.Config{Indexer: true})
 	if err != nil {
 		return err
 	}

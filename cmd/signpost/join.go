@@ -128,7 +128,7 @@ func joinAddresses(c *cli.Context) (addresses []string, err error) {
 }
 
 // join creates or joins a pool, or resumes the membership. cfg says which daemons the machine runs, and join fills in the rest.
-func (s *service) join(cfg membership.Config, shared node.Settings) (_ *membership.Member, err error) {
+func (s *service) join(cfg membership.Config) (_ *membership.Member, err error) {
 	c := s.c
 	if s.err != nil {
 		return nil, s.err
@@ -141,7 +141,7 @@ func (s *service) join(cfg membership.Config, shared node.Settings) (_ *membersh
 		if err := cmp.Or(checkDataDir(c), checkListen(c, flagListenPool)); err != nil {
 			return nil, err
 		}
-		cfg.Dir, cfg.Advertise, cfg.Settings = c.String(flagData), c.String(flagAdvertise), shared.Given(s.settings.IsChosen)
+		cfg.Dir, cfg.Advertise, cfg.Settings = c.String(flagData), c.String(flagAdvertise), poolSettings(c).Given(s.settings.IsChosen)
 		cfg.SecretFile = cmp.Or(c.String(flagIndexSecret), filepath.Join(cfg.Dir, secretfile.IndexSecretName))
 		if cfg.Listener, err = net.Listen("tcp", c.String(flagListenPool)); err != nil {
 			return nil, fmt.Errorf("--%s: %w; choose another port", flagListenPool, err)
@@ -189,4 +189,17 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 		s.caughtUp = n.CaughtUp()
 		return s.serve(ready, started(n))
 	}))
+}
+
+// poolSettings reads the flags that apply to the whole pool, for any daemon. The errors are ignored, because the daemon has validated the
+// flags that it has, and publishes no others.
+func poolSettings(c *cli.Context) node.Settings {
+	s := node.Settings{
+		AllowPrivate: c.Bool(flagAllowPrivate), AnyPublisher: c.Bool(flagAnyPublisher), FallbackMerge: c.Bool(flagFallbackMerge),
+	}
+	followed, _ := followConfig(c)
+	s.Follow, s.FollowOnly, s.FollowInterval = followed.urls, followed.only, followed.interval
+	s.Fallback, _, _ = fallbackConfig(c)
+	s.Replication, s.Grace, s.Moves, _ = placementValues(c)
+	return s
 }

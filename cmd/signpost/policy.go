@@ -89,7 +89,9 @@ func showPolicy(c *cli.Context, own admin.Policy, page assigner.IntentsPage, nam
 	if namesIndexer {
 		answer = own
 	}
-	return show(c, answer, func(s screen.Layout) string { return policyText(s, effective) + providerRuleLines(page) })
+	return show(c, answer, func(s screen.Layout) string {
+		return policyText(s, effective) + providerRuleLines(page) + otherRuleLines(page)
+	})
 }
 
 func policyText(s screen.Layout, p admin.Policy) string {

@@ -58,7 +58,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			problems = slices.DeleteFunc(health.Problems(r.Conditions),
 				func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
 		}
-		return memberTable(s, l.Pool, verdict) + settingLines(l.Wishes.Settings) +
+		return memberTable(s, l.Pool, verdict) + settingLines(l.Wishes.Settings, l.Wishes.Origins) +
 			intentLines(l.Wishes, time.Now()) + problemLines(s, problems)
 	})
 }

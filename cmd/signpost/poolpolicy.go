@@ -165,17 +165,44 @@ func providerRuleLines(page assigner.IntentsPage) string {
 	return t.String()
 }
 
-// settingLines formats the settings that are in effect for the whole pool.
-func settingLines(settings map[string]string) string {
+// settingLines formats the settings that are in effect for the whole pool, grouped by their origin.
+func settingLines(settings, origins map[string]string) string {
+	const perLine = 3
+	byOrigin := make(map[string][]string)
+	for _, flag := range slices.Sorted(maps.Keys(settings)) {
+		byOrigin[origins[flag]] = append(byOrigin[origins[flag]], flag+" "+settings[flag])
+	}
 	var t screen.Text
 	label := "settings"
-	for flags := range slices.Chunk(slices.Sorted(maps.Keys(settings)), 3) {
-		var values []string
-		for _, flag := range flags {
-			values = append(values, flag+" "+settings[flag])
+	for _, origin := range slices.Backward(slices.Sorted(maps.Keys(byOrigin))) {
+		for values := range slices.Chunk(byOrigin[origin], perLine) {
+			line := strings.Join(values, ", ")
+			if origin != "" {
+				line += " (" + origin + ")"
+			}
+			t.Line("%-10s %s", label, line)
+			label = ""
 		}
-		t.Line("%-10s %s", label, strings.Join(values, ", "))
-		label = ""
+	}
+	return t.String()
+}
+
+// otherRuleLines formats the rules of a pool that are not set with signpost policy.
+func otherRuleLines(page assigner.IntentsPage) string {
+	var t screen.Text
+	exception := "denied     publisher %s, by pool deny"
+	if page.Intents.Policy.Deny {
+		t.Line("denied     all publishers, by pool deny")
+		exception = "allowed    publisher %s, by pool allow"
+	}
+	for _, id := range page.Intents.Policy.Except {
+		t.Line(exception, id)
+	}
+	if only := cmp.Or(page.Settings[flagFollowOnly], none); only != none {
+		t.Line("followed   only %s, by --%s", only, flagFollowOnly)
+	}
+	if list := cmp.Or(page.Settings[flagDenylist], none); !strings.HasPrefix(list, none) {
+		t.Line("denylist   the file of --%s, whose SHA-256 starts with %s", flagDenylist, list)
 	}
 	return t.String()
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -27,9 +28,7 @@ func serveCommand() *cli.Command {
 			"The first command starts an index, and the second adds a further machine to it. Each machine\n" +
 			"serves lookups and accepts announces at --listen. With two or more, all content has two replicas.\n" +
 			"For a pool, it is best to give all machines the same --join list; see signpost pool new-token.\n\n" +
-			"These flags apply to the whole pool, whichever machine has them: --follow, --follow-only,\n" +
-			"--follow-interval, --fallback, --replication, --grace, --rebalance-moves, --allow-private and\n" +
-			"--any-publisher. doc/manual/install.md has the details.",
+			"These flags apply to the whole pool, whichever machine has them (doc/manual/install.md):" + listPoolFlags(),
 		Flags: slices.Concat([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` to listen on for lookups, announces and the public pages"),
 		}, shared, placementFlags(node.DefaultReplication), []cli.Flag{cacheFlag(), gossipFlags(none)[0]}),
@@ -37,24 +36,27 @@ func serveCommand() *cli.Command {
 	}
 }
 
+// listPoolFlags returns the flags that apply to the whole pool, as indented lines.
+func listPoolFlags() (lines string) {
+	const perLine = 5
+	for flags := range slices.Chunk(node.SettingFlags(), perLine) {
+		lines += "\n  --" + strings.Join(flags, " --")
+	}
+	return lines
+}
+
 // serveConfig holds the configuration of the three daemons of signpost serve.
 type serveConfig struct {
 	indexer  indexer.Config
 	frontend frontend.Config
-	settings node.Settings
 }
 
 // serveValues parses and validates the flags without side effects. Its error lists every invalid flag.
 func serveValues(c *cli.Context) (cfg serveConfig, err error) {
-	var errs [4]error
+	var errs [3]error
 	cfg.indexer, errs[0] = indexerValues(c)
-	ix := &cfg.indexer
 	cfg.frontend.CacheFor, errs[1] = cacheFor(c)
-	cfg.settings = node.Settings{
-		Follow: ix.Follow, FollowOnly: ix.FollowOnly, FollowInterval: ix.FollowInterval,
-		AllowPrivate: ix.AllowPrivate, AnyPublisher: ix.AnyPublisher, Fallback: ix.Fallback,
-	}
-	cfg.settings.Replication, cfg.settings.Grace, cfg.settings.Moves, errs[2] = placementValues(c)
+	_, _, _, errs[2] = placementValues(c)
 	return cfg, errors.Join(errs[:]...)
 }
 
@@ -65,7 +67,7 @@ func runServe(s *service) error {
 		return err
 	}
 	public := s.listen(flagListen)
-	member, err := s.join(membership.Config{Indexer: true, Assigner: true, PublicURL: baseURL(public)}, cfg.settings)
+	member, err := s.join(membership.Config{Indexer: true, Assigner: true, PublicURL: baseURL(public)})
 	if err != nil {
 		return err
 	}
@@ -82,7 +84,7 @@ func runServe(s *service) error {
 		daemons.Gossip.Key = member.Key()
 	}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
-		printBanner(c, member, public, cfg.indexer.DiskQuotaBytes, n.Follows(), n.FallbackURL())
+		printBanner(c, member, public, cfg.indexer.DiskQuotaBytes, n)
 		live := frontendLive(n.Frontend, *daemons.Frontend)
 		live[flagFreezeAt] = func(c *cli.Context) { n.SetFreezePercent(c.Float64(flagFreezeAt)) }
 		return live

@@ -31,7 +31,7 @@ groups:
           summary: "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left"
           remedy: "free disk space, raise the limit, or add an indexer; for the exact command, run signpost health"
       - alert: SignpostFrozen
-        expr: signpost_health_condition{code="frozen"} == 1 unless on (code) signpost_assigner_room_elsewhere == 1
+        expr: signpost_health_condition{code="frozen"} == 1 unless signpost_health_condition{severity="info"} unless on (code) signpost_assigner_room_elsewhere == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -206,7 +206,7 @@ groups:
           summary: "an index given in --follow is down, empty or invalid, or lacks an ID in --follow-only"
           remedy: "check --follow, --follow-only and the network; indexed content is kept, and the daemon retries automatically"
       - alert: SignpostFollowBehind
-        expr: signpost_health_condition{code="follow-behind"} == 1
+        expr: signpost_health_condition{code="follow-behind"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -305,7 +305,7 @@ groups:
           summary: "the assigner cannot use some indexers"
           remedy: "do what the condition's detail says for each indexer, or restart it; if it is permanently gone, remove it; for the exact command, run signpost health"
       - alert: SignpostAssignerDown
-        expr: signpost_health_condition{code="assigner-down"} == 1
+        expr: signpost_health_condition{code="assigner-down"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -314,7 +314,7 @@ groups:
           summary: "the pool's other assigner is down, so there is no standby"
           remedy: "restart the other assigner, or check its network; if this assigner fails too, announces and repairs stop"
       - alert: SignpostFrontendDown
-        expr: signpost_health_condition{code="frontend-down"} == 1
+        expr: signpost_health_condition{code="frontend-down"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -332,7 +332,7 @@ groups:
           summary: "the pool file has an error, so the previous member list is still in effect"
           remedy: "correct the line that the detail names; the file is reloaded automatically"
       - alert: SignpostAssignerNoRoom
-        expr: signpost_health_condition{code="assigner-no-room"} == 1
+        expr: signpost_health_condition{code="assigner-no-room"} == 1 unless signpost_health_condition{severity="info"}
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -341,7 +341,7 @@ groups:
           summary: "no indexer can ingest the new content of some publishers"
           remedy: "add an indexer, or unpin publishers that are pinned to an unavailable one; for the exact command, run signpost health"
       - alert: SignpostUnderReplicated
-        expr: signpost_health_condition{code="under-replicated"} == 1
+        expr: signpost_health_condition{code="under-replicated"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -359,7 +359,7 @@ groups:
           summary: "some replicas are behind another one, and are not catching up"
           remedy: "check that the indexer reaches the publisher and the other indexers; if the replicas cannot be merged, discard one; for the exact command, run signpost health"
       - alert: SignpostZoneAtRisk
-        expr: signpost_health_condition{code="zone-at-risk"} == 1
+        expr: signpost_health_condition{code="zone-at-risk"} == 1 unless signpost_health_condition{severity="info"}
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -87,9 +87,21 @@ func TestKuboFetchesThroughAnEmptyIndex(t *testing.T) {
 	needKubo(t)
 	ref := startReference(t)
 	empty := startServe(t, filepath.Join(workDir(t), "data"), "--fallback", ref.Find)
-	holder := startKubo(t, empty.HTTP)
-	file, want := filepath.Join(workDir(t), "file"), randomBytes(700_000)
-	if err := os.WriteFile(file, want, 0o600); err != nil {
+	root, want := ref.advertiseKuboFile(startKubo(t, empty.HTTP))
+
+	if got := startKubo(t, empty.HTTP).output("cat", root.String()); !bytes.Equal(got, want) {
+		t.Errorf("got %d bytes that differ from the %d of the file", len(got), len(want))
+	}
+	if status, _ := ask(t, http.MethodGet, empty.HTTP+"/cid/"+root.String()+"?fallback=false", nil); status != http.StatusNotFound {
+		t.Errorf("got status %d without the fallback, want 404", status)
+	}
+}
+
+// advertiseKuboFile adds a file to a Kubo node, and advertises it to storetheindex.
+func (r *reference) advertiseKuboFile(holder *kubo) (cid.Cid, []byte) {
+	t := r.t
+	file, data := filepath.Join(workDir(t), "file"), randomBytes(700_000)
+	if err := os.WriteFile(file, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	root := cid.MustParse(holder.run("add", "--quieter", file)[0])
@@ -100,15 +112,9 @@ func TestKuboFetchesThroughAnEmptyIndex(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.tell(ref.ready, ad)
-	ref.awaitFound(root.Hash())
-
-	if got := startKubo(t, empty.HTTP).output("cat", root.String()); !bytes.Equal(got, want) {
-		t.Errorf("got %d bytes that differ from the %d of the file", len(got), len(want))
-	}
-	if status, _ := ask(t, http.MethodGet, empty.HTTP+"/cid/"+root.String()+"?fallback=false", nil); status != http.StatusNotFound {
-		t.Errorf("got status %d without the fallback, want 404", status)
-	}
+	c.tell(r.ready, ad)
+	r.awaitFound(root.Hash())
+	return root, data
 }
 
 // awaitFound waits until storetheindex finds mh.

@@ -102,7 +102,7 @@ func TestDeletionIsNotLiftedWhileAnIndexerHasTheContent(t *testing.T) {
 		w.do("publish p1 2; wait 20s; die p1; crash i2; at a1 delete p1; at a1 block p1; wait 10s")
 		p, f := w.publisher("p1"), w.machine("f1")
 		w.must(f.hides(p.live()...))
-		w.must(f.shows(findPort, "/provider/"+p.id.String(), "Clients find none of its content"))
+		w.must(f.shows(findPort, "/provider/"+p.id.String(), "This index itself serves none of its content"))
 		_, err := w.primary().operator().ChangeProvider(w.ctx, p.id, "allow", nil, assigner.Wish{})
 		w.must(expect(errors.Is(err, admin.ErrRefused), "got %v, want a refusal", err))
 		w.do("settle")

@@ -56,6 +56,7 @@ var (
 	PublisherStatus = define(owners, "status --publisher PUBLISHER")
 
 	Join                 = define(noDaemon, "serve --data NEW_DIR --join MEMBER --token-file join-token")
+	JoinWithQuota        = define(noDaemon, "serve --data NEW_DIR --join MEMBER --token-file join-token --disk-quota SIZE")
 	Quarantine           = define(noDaemon, "check DIR --quarantine")
 	QuarantineWithSecret = define(noDaemon, "check DIR --quarantine --index-secret FILE")
 	RotateToken          = define(noDaemon, "pool rotate-token --data DIR")

@@ -1,6 +1,8 @@
 package advice
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,24 +12,42 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// AddIndexer says how to add an indexer to the pool. member is the pool port of any machine, if the pool has one. withToken reports
-// whether the lines of the pool file name token files.
-func (s Setup) AddIndexer(member string, withToken bool) string {
-	return s.AddIndexers(1, 0, nil, member, withToken)
+// Entrance describes what a new indexer needs to become a member of a pool.
+type Entrance struct {
+	Member     string // the pool port of any machine, if the pool has one
+	WithToken  bool   // the lines of the pool file name token files
+	QuotaBytes int64  // the largest quota of the members, or 0
 }
 
-// AddIndexers is like AddIndexer, for the indexers that Machines describes.
-func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, member string, withToken bool) string {
+// JoinCommand returns the command that adds a machine. It includes the quota unless that is 0, because the machine would otherwise fetch
+// all of a followed index.
+func JoinCommand(dir, member string, quotaBytes int64) string {
+	if quotaBytes <= 0 {
+		return Join.With(dir, member)
+	}
+	const maxNumber = 100 << 10 // beyond it, rounding up to the next unit adds at most 1 %
+	size, units := quotaBytes, []string{"B", "KiB", "MiB", "GiB", "TiB"}
+	for len(units) > 1 && (size%1024 == 0 || size > maxNumber) {
+		size, units = (size+1023)/1024, units[1:]
+	}
+	return JoinWithQuota.With(dir, member, fmt.Sprint(size, units[0]))
+}
+
+// AddIndexers says how to add the indexers that Machines describes.
+func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to Entrance) string {
+	if to.QuotaBytes > 0 {
+		to.QuotaBytes = cmp.Or(bytesEach, to.QuotaBytes)
+	}
 	if s.Joined() {
 		target := "it"
 		if n > 1 {
 			target = "each"
 		}
 		return "add " + Machines("machine", n, bytesEach, zones) + ": copy join-token from a member's data directory to " + target +
-			", and there run " + Join.With("NEW_DIR", member)
+			", and there run " + JoinCommand("NEW_DIR", to.Member, to.QuotaBytes)
 	}
 	command := PoolAdd
-	if withToken {
+	if to.WithToken {
 		command = PoolAddWithToken
 	}
 	return "add " + Machines("indexer", n, bytesEach, zones) + ": run " + command.With()

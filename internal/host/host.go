@@ -31,6 +31,14 @@ type Host struct {
 	// WantedReplicas is set for an assigner whose number of replicas is limited to the number of machines. It is the number that
 	// applies once the pool has enough machines.
 	WantedReplicas int
+	// PoolSettings returns the settings that the machines of a joined pool share, by the names of their flags. It may be nil.
+	PoolSettings func() map[string]PoolSetting
+}
+
+// PoolSetting describes a setting to an operator.
+type PoolSetting struct {
+	Value  string
+	Origin string // "default", or a phrase that names the machine
 }
 
 // Network returns the machine's network.

@@ -53,6 +53,14 @@ type Query struct {
 	Fresh bool
 	// LocalOnly restricts the answer to the content of the index itself, without the results of its fallback.
 	LocalOnly bool
+	// Stream is set if the client can receive results before the lookup has ended.
+	Stream Flusher
+}
+
+// Flusher is a response that can be streamed.
+type Flusher interface {
+	// Flush sends the results that have been yielded so far. A Source calls it before it waits for further ones.
+	Flush()
 }
 
 // Narrows reports whether q has a filter, or a limit below the default.

@@ -41,6 +41,20 @@ type PeerSelector interface {
 	SelectPeer(ctx context.Context, id peer.ID, q Query) (info *peer.AddrInfo, source string, err error)
 }
 
+// Forwarder is implemented by a Finder that can send lookups to another index.
+type Forwarder interface {
+	// ForwardingNotice returns sentences that tell visitors which lookups go to which index, or "" if none do.
+	ForwardingNotice() string
+}
+
+// ForwardingNotice returns the notice of a Finder, or "" if it is no Forwarder.
+func ForwardingNotice(finder any) string {
+	if f, ok := finder.(Forwarder); ok {
+		return f.ForwardingNotice()
+	}
+	return ""
+}
+
 // FallbackBackend is listed in find.PartialError.Missing if the fallback index did not respond.
 const FallbackBackend = "fallback"
 

@@ -29,7 +29,7 @@ const (
 	LeftUncounted = "uncounted"
 )
 
-// HeaderSource has the URL of the fallback index, if results in the response come from there.
+// HeaderSource has the URL of the fallback index, if all results of a key come from there.
 const HeaderSource = "X-Signpost-Source"
 
 // ErrUnavailable is re-exported as find.ErrUnavailable.

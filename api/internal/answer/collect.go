@@ -101,7 +101,7 @@ type Found[R any] struct {
 	// Others holds results that the protocol filter excluded, one for each further protocol of the providers in Results.
 	Others  []R
 	Omitted selection.Omitted
-	// Source is the URL of the fallback index if the results come from there.
+	// Source is the URL of the fallback index if all results come from there.
 	Source string
 	// Err is the Finder's error. Results are valid only if it is nil or a *find.PartialError.
 	Err error
@@ -164,7 +164,7 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 		if err == nil && evidence.Outcome() == selection.Inconclusive {
 			err = c.server.Inconclusive
 		}
-		return Found[R]{Results: chosen, Omitted: omitted, Source: c.server.origin(chosen), Err: err}
+		return Found[R]{Results: chosen, Omitted: omitted, Source: c.server.SourceOf(chosen), Err: err}
 	}
 }
 

@@ -70,12 +70,14 @@ func (s *Server[R, P]) KeepsOrder(q *selection.Query, n int) bool {
 	return s.Merge == nil && q.Limit == 0 && n <= smallResults
 }
 
-// origin returns the source of the chosen results of one key. They are either all local, or all from the fallback index.
-func (s *Server[R, P]) origin(chosen []R) string {
-	if len(chosen) == 0 {
-		return ""
+// SourceOf returns the value of HeaderSource for the results of one key. It is empty if any of them is local.
+func (s *Server[R, P]) SourceOf(chosen []R) (source string) {
+	for i := range chosen {
+		if source = s.Origin(&chosen[i]); source == "" {
+			break
+		}
 	}
-	return s.Origin(&chosen[0])
+	return source
 }
 
 // Collect looks up mh and returns the results that q selects. It neither shares work nor uses the cache.
@@ -119,6 +121,7 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	if req.Stream {
 		c.stream = &stream[R, P]{collector: c, w: w, r: r, format: req.Format, limit: req.Query.Max()}
 		defer c.stream.stop()
+		c.query.Stream = c.stream
 	}
 	started := time.Now()
 	found := c.run(req.Multihash)

@@ -48,7 +48,13 @@ func (s *stream[R, P]) watch() {
 
 // tick is the timer's callback. If no result has arrived since the previous tick, it sends the results collected so
 // far.
-func (s *stream[R, P]) tick() {
+func (s *stream[R, P]) tick() { s.send(false) }
+
+// Flush implements selection.Flusher.
+func (s *stream[R, P]) Flush() { s.send(true) }
+
+// send sends the results collected so far. Unless immediately is true, it does so only if the Finder has paused.
+func (s *stream[R, P]) send(immediately bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stopped {
@@ -56,9 +62,11 @@ func (s *stream[R, P]) tick() {
 	}
 	c := s.collector
 	c.mu.Lock()
-	s.timer.Reset(streamAfter / 2)
+	if !immediately {
+		s.timer.Reset(streamAfter / 2)
+	}
 	var results []R
-	if c.read == s.lastRead && c.read != s.sentRead && !c.busy {
+	if (immediately || c.read == s.lastRead) && c.read != s.sentRead && !c.busy {
 		results = slices.Clone(c.results)
 		s.sentRead = c.read
 	}
@@ -72,7 +80,7 @@ func (s *stream[R, P]) tick() {
 	if len(results) == 0 {
 		return
 	}
-	s.begin(c.server.origin(results))
+	s.begin(c.server.SourceOf(results))
 	var lines []byte
 	for i := range results {
 		it := P(&results[i]).Item()

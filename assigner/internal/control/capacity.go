@@ -119,8 +119,7 @@ func (ctl *Controller) AddIndexers(needed *health.Machines) string {
 	if needed == nil {
 		return ctl.AddIndexer()
 	}
-	member, withToken := ctl.joinArguments()
-	return ctl.Setup.AddIndexers(needed.Machines, needed.BytesEach, needed.Zones, member, withToken)
+	return ctl.Setup.AddIndexers(needed.Machines, needed.BytesEach, needed.Zones, ctl.entrance())
 }
 
 // addNeededIndexers says how to add the machines that the pool needs now, or one if it has enough.

@@ -60,6 +60,7 @@ import (
 	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -77,6 +78,8 @@ type Config struct {
 	Frontends *checkin.Reports
 	// Settings has the assigner's part of IntentsPage.Settings.
 	Settings map[string]string
+	// PoolSettings adds to them; see host.Host. It may be nil.
+	PoolSettings func() map[string]host.PoolSetting
 	// Active reports whether this assigner is active, as opposed to a passive standby.
 	Active func() bool
 	// Shared reports whether the pool is known to have another assigner.
@@ -338,19 +341,28 @@ type IntentsPage struct {
 	// Settings has the values that are in effect for the whole pool, by the names of their flags. A denylist is given as the start of
 	// its SHA-256. If the indexers differ, their values are joined by " or ". Older releases omit the field.
 	Settings map[string]string `json:",omitempty"`
+	// Origins says which machine has set each of them, if the pool's machines have joined with a token.
+	Origins map[string]string `json:",omitempty"`
 }
 
 func (ctl *Controller) getIntents(r *http.Request) (any, error) {
 	ctl.catchUp(r.Context())
 	current := ctl.Requests.Policy()
-	return IntentsPage{
+	page := IntentsPage{
 		Kept:        ctl.Requests.Kept(),
 		Intents:     ctl.Requests.Current().Intents,
 		Blocked:     current.Blocked(),
 		Deleted:     current.Deleted(),
 		Delegations: current.Delegations(),
 		Settings:    ctl.effectiveSettings(),
-	}, nil
+	}
+	if ctl.PoolSettings != nil {
+		page.Origins = make(map[string]string)
+		for flag, s := range ctl.PoolSettings() {
+			page.Settings[flag], page.Origins[flag] = cmp.Or(page.Settings[flag], s.Value), s.Origin
+		}
+	}
+	return page, nil
 }
 
 // EventPage is the response to GET /signpost/v1/events. Events are ordered oldest first. Newest is the sequence number

@@ -59,7 +59,7 @@ func (ctl *Controller) noRoom(now time.Time) string {
 	states := text.Tally(members, func(s pool.Seen) string { return string(s.State) })
 	summary := []string{fmt.Sprintf("%s, such as %s", text.Count(last.Unplaced, "publisher"), last.Homeless[0])}
 	summary = append(summary, "indexers: "+cmp.Or(states, "none"))
-	for _, id := range last.Homeless {
+	for _, id := range last.HomelessExamples() {
 		pins := ctl.Requests.Current().PinnedTo(id)
 		var pinned []string
 		for _, s := range members {

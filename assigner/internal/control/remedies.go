@@ -27,22 +27,27 @@ func (ctl *Controller) Remedies() map[health.Code]func() string {
 }
 
 // AddIndexer says how to add an indexer to this pool.
-func (ctl *Controller) AddIndexer() string { return ctl.Setup.AddIndexer(ctl.joinArguments()) }
+func (ctl *Controller) AddIndexer() string { return ctl.Setup.AddIndexers(1, 0, nil, ctl.entrance()) }
 
-// joinArguments returns the arguments of advice.Setup.AddIndexer for this pool.
-func (ctl *Controller) joinArguments() (member string, withToken bool) {
-	member = "MEMBER"
+func (ctl *Controller) entrance() advice.Entrance {
+	e := advice.Entrance{Member: "MEMBER"}
 	if u, err := url.Parse(ctl.AdvertiseURL); err == nil && u.Host != "" {
-		member = u.Host
+		e.Member = u.Host
 	}
-	return member, slices.ContainsFunc(ctl.Roster.Lines(), func(l admin.PoolLine) bool { return l.TokenFile != "" })
+	e.WithToken = slices.ContainsFunc(ctl.Roster.Lines(), func(l admin.PoolLine) bool { return l.TokenFile != "" })
+	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
+		if m.Facts != nil {
+			e.QuotaBytes = max(e.QuotaBytes, m.Facts.Node.QuotaBytes)
+		}
+	}
+	return e
 }
 
 // noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.
 func (ctl *Controller) noRoomRemedy() string {
 	var remedies []string
 	members := ctl.Pool.Registry.Members(time.Now())
-	for _, id := range ctl.Pool.Planner.Outcome().Homeless {
+	for _, id := range ctl.Pool.Planner.Outcome().HomelessExamples() {
 		remedy := cmp.Or(ctl.unpinRemedy(id, members), ctl.addNeededIndexers())
 		if !slices.Contains(remedies, remedy) {
 			remedies = append(remedies, remedy)

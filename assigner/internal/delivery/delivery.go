@@ -65,6 +65,8 @@ type Config struct {
 	Having func(publisher peer.ID) []Indexer
 	// Heard is called for each announce before Allowed. It may be nil.
 	Heard func(publisher peer.ID)
+	// IngestStopped reports whether no indexer can store new content. It may be nil.
+	IngestStopped func() bool
 	// Allowed returns false if the operator denies the publisher.
 	Allowed     func(publisher peer.ID) bool
 	Standby     *Standby

@@ -57,6 +57,8 @@ func (t *Table) awaitOwner(ctx context.Context, publisher peer.ID) (string, erro
 		case url != "":
 			return "", errors.New("the indexer that has this publisher is down: " +
 				"try again when it is back, or when another indexer has taken over")
+		case t.cfg.IngestStopped != nil && t.cfg.IngestStopped():
+			return "", errors.New("the index is full or frozen, and accepts no new content until its operator adds space")
 		case !wait.For(ctx, ownerCheckInterval):
 			return "", errors.New("the publisher is not assigned to an indexer yet: try again in a minute, or ask the operator of the pool")
 		}

@@ -32,8 +32,8 @@ var (
 		"1 if only dead and broken publishers cause the pool's health condition with this code, and otherwise 0. "+
 			"The alert for the code then stays silent.", []string{"code"}, nil)
 	hasRoom = prometheus.NewDesc("signpost_assigner_room_elsewhere",
-		"1 if the pool's health condition with this code (frozen or disk-filling) needs no action, because other indexers have room, "+
-			"and otherwise 0. The alert for the code then stays silent.", []string{"code"}, nil)
+		"1 if the pool's health condition with this code (frozen or disk-filling) needs no action, because other indexers have room "+
+			"or a fallback has the remaining content, and otherwise 0. The alert for the code then stays silent.", []string{"code"}, nil)
 	machinesNeeded = prometheus.NewDesc("signpost_assigner_machines_needed",
 		"Machines to add so that all replicas of new and stored content have room. signpost health gives their size and zones.", nil, nil)
 	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",

@@ -30,14 +30,15 @@ import (
 type Config struct {
 	ID peer.ID // the assigner's ID, if it has one
 	*control.Controller
-	Charts    *charts.Day
-	Frontends *checkin.Reports
-	Assigners func() []discovery.Assigner // returns this assigner, followed by the others
-	Board     *health.Board
-	Replicas  *ReplicaWatch
-	Announces *delivery.Table
-	Following func() []admin.Followed // may be nil
-	Follows   []string                // see PoolPage.Follows
+	Charts     *charts.Day
+	Frontends  *checkin.Reports
+	Assigners  func() []discovery.Assigner // returns this assigner, followed by the others
+	Board      *health.Board
+	Replicas   *ReplicaWatch
+	Announces  *delivery.Table
+	Following  func() []admin.Followed // may be nil
+	Follows    []string                // see PoolPage.Follows
+	FollowsAll bool                    // the pool follows another index, and not only some of its providers
 }
 
 // Monitor builds and caches the data for the pool page. It is safe for concurrent use.

@@ -62,7 +62,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
 	summary := mon.publishers.summary(state, mon.Admission)
 	p.Vitals = vitals(p.Nodes, summary)
-	p.Needed = mon.Needed(known)
+	p.Needed = mon.neededMachines(known)
 	p.UnderReplicated = mon.Replicas.current().publishers
 	survival := mon.Replicas.survival()
 	p.Survives, p.SurvivesZone, p.Survival = survival.survives, survival.survivesZone, survival.text
@@ -72,6 +72,9 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	mon.addDaemons(p, known)
 	p.Worst, p.Standings, p.Lagging, p.Failing = summary.Worst, summary.Publishers, summary.Lagging, summary.Publishers[judge.Failing]
 	p.Broken = summary.Broken
+	if mon.partialIndexOf(known).isFullAsPlanned() { // clients find that content through the fallback
+		p.Lagging, p.UnderReplicated, p.AtRisk = p.Lagging-min(p.Standings[judge.Waiting], p.Lagging), 0, 0
+	}
 	happened, _ := mon.Events.Find(events.Query{Limit: EventsShown})
 	slices.Reverse(happened)
 	for _, e := range happened {

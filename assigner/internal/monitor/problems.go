@@ -58,6 +58,9 @@ type card struct {
 func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(mon.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
 	room := mon.roomOf(known, all)
+	for i := range all {
+		room.partial.rate(&all[i])
+	}
 	urgent := false
 	if operator {
 		var reported []health.Condition
@@ -66,6 +69,7 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 	} else {
 		all = slices.DeleteFunc(all, func(c health.Condition) bool { return c.Code == health.FrontendDown })
 	}
+	mon.rateDaemonsOfDownMachines(all)
 	cards = make(map[health.Condition]card)
 	mon.networks.keepOnly(known)
 	backlogs := mon.progress.observe(known)
@@ -158,7 +162,7 @@ func (mon *Monitor) Health(now time.Time) health.Report {
 	members := mon.Pool.Registry.Members(now)
 	all, _ := mon.conditions(now, members, true)
 	r := health.ReportOf(all)
-	r.Needed = mon.Needed(members)
+	r.Needed = mon.neededMachines(members)
 	r.Doubt = mon.Page(false).Doubt()
 	r.Survival = mon.Replicas.survival().text
 	return r

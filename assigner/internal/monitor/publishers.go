@@ -80,9 +80,11 @@ func summarize(members []pool.Seen, judged map[peer.ID]*judgedPublisher) publish
 	for id, j := range judged {
 		p := j.Publisher
 		s.Publishers[p.Standing.State]++
-		if isBroken(p) {
+		switch {
+		case p.Standing.State == judge.Excluded: // the operator's choice is neither a fault nor a delay
+		case isBroken(p):
 			s.Broken++
-		} else {
+		default:
 			s.addWorking(p)
 		}
 		for i := 0; p.Standing.State == judge.Silent && i < len(members); i++ {

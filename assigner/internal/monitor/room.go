@@ -21,11 +21,13 @@ type roomStatus struct {
 	forGrowth *health.Machines // what the pool needs once the filling indexers are frozen
 	// lacksReplicas is true if some publishers have too few owners or replicas.
 	lacksReplicas bool
+	partial       partialIndex
 }
 
 // roomOf returns the status of a pool with the given members. conditions are those of the assigner itself.
 func (mon *Monitor) roomOf(members []pool.Seen, conditions []health.Condition) roomStatus {
 	return roomStatus{
+		partial:   mon.partialIndexOf(members),
 		needed:    mon.Needed(members),
 		forGrowth: mon.NeededForGrowth(members),
 		lacksReplicas: slices.ContainsFunc(conditions, func(c health.Condition) bool {
@@ -37,6 +39,8 @@ func (mon *Monitor) roomOf(members []pool.Seen, conditions []health.Condition) r
 // rateFilling sets the severity and the remedy of a member's condition health.DiskFilling.
 func (mon *Monitor) rateFilling(c *health.Condition, room roomStatus) {
 	switch {
+	case room.partial.isCovered:
+		c.Severity, c.Remedy = health.Info, fallbackRemedy
 	case room.needed != nil:
 		c.Remedy += "; or " + mon.AddIndexers(room.needed)
 	case room.forGrowth != nil:
@@ -57,6 +61,8 @@ func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) 
 		}
 	}
 	switch {
+	case room.partial.isCovered:
+		return health.Info, fallbackRemedy + "; optionally, " + resume
 	case room.needed != nil:
 		return health.Warning, resume + "; or " + mon.AddIndexers(room.needed)
 	case room.lacksReplicas && k.Facts.Owned() > 0: // its publishers cannot move, for example because they are pinned

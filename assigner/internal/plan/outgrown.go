@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // This file keeps the replicas of a chain in separate zones once it has outgrown an indexer. A replica that continued in the zone of
@@ -16,7 +17,7 @@ import (
 // SetFrozenBy records why an indexer has frozen. Its room does not show that, because a compaction can free much of it afterwards.
 // It is a function and not a field, because Indexer is part of the exported API.
 func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
-	ix.full = ix.Frozen && (cause == admin.FrozenByPercent || cause == admin.FrozenByFree || cause == admin.FrozenByQuota)
+	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
 // keepsZonesApart reports whether the rule applies to publisher p.

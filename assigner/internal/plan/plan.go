@@ -327,7 +327,7 @@ type Decision struct {
 	Publishers int // number of publishers that are assigned to at least one indexer
 	// Unplaced is the number of wanted publishers that have no active owner, even after Steps.
 	Unplaced int
-	// Homeless lists the first few of the unplaced publishers.
+	// Homeless lists the unplaced publishers.
 	Homeless []peer.ID
 	// Stuck counts, for each draining indexer, the publishers that cannot be moved to another indexer.
 	Stuck map[peer.ID]int
@@ -339,8 +339,11 @@ type Decision struct {
 	TakenZones [][]string
 }
 
-// maxHomeless is the maximum length of Decision.Homeless.
-const maxHomeless = 3
+// HomelessExamples returns the first few of the unplaced publishers.
+func (d Decision) HomelessExamples() []peer.ID {
+	const examples = 3
+	return d.Homeless[:min(len(d.Homeless), examples)]
+}
 
 // Decide is like Plan, but also reports the problems that the plan cannot solve.
 func Decide(v View) Decision {
@@ -358,9 +361,7 @@ func Decide(v View) Decision {
 		d.Steps = t.assign(&short[i], d.Steps)
 		if short[i].owned == 0 {
 			d.Unplaced++
-			if len(d.Homeless) < maxHomeless {
-				d.Homeless = append(d.Homeless, short[i].publisher)
-			}
+			d.Homeless = append(d.Homeless, short[i].publisher)
 		}
 	}
 	for i := range short {

@@ -202,6 +202,9 @@ func (e entry) fill(f *Frontend, byHash map[string]string) {
 	for _, code := range e.Codes {
 		c := code.Since(e.since[code])
 		c.From = "frontend " + f.Address
+		if code == health.FallbackFailing && e.machine != "" && e.Fallback != FallbackOK {
+			c.Detail = e.Fallback
+		}
 		if c.Severity == health.Critical {
 			c.Severity = health.Warning
 		}
@@ -226,6 +229,23 @@ func (rs *Reports) Denylists(now time.Time) map[string][]string {
 		}
 	}
 	return addresses
+}
+
+// Fallback reports whether there are running frontends and all have a fallback, and whether it works at all of them.
+func (rs *Reports) Fallback(now time.Time) (exists, works bool) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	fails := false
+	for _, e := range rs.known {
+		if e.state(now) != Up {
+			continue
+		}
+		if e.Fallback == "" {
+			return false, false
+		}
+		exists, fails = true, fails || e.Fallback != FallbackOK
+	}
+	return exists, exists && !fails
 }
 
 // Check returns the check for health.FrontendDown.

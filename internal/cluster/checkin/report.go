@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"hash/fnv"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
 )
 
@@ -24,9 +26,10 @@ import (
 //	stopped                       the announcement of a clean shutdown
 //	failed=0.3/0.01               the shares of failed and of partial lookups
 //	hits=970/30                   with a fallback: the recent hits of the pool itself, and those of the fallback
+//	fallback=ok                   it has a fallback; while that fails, the value is the URL-encoded reason
 //	ix=1c291ca3/9.5/0.002/0/ok    one indexer: the hash of its find URL, lookups per second, p99, failed share, state
 //
-// The report contains no free text, because any client can send one.
+// Any client can send a report, so an assigner keeps the only free text, that reason, only from a member of its pool.
 const Header = "X-Signpost-Frontend"
 
 const (
@@ -34,6 +37,7 @@ const (
 	maxIndexers = 150
 	maxWords    = maxIndexers + 32
 	maxID       = 64
+	maxFallback = 250
 )
 
 // States of an indexer as one frontend sees it.
@@ -78,8 +82,12 @@ type Report struct {
 	PerSecond, Seconds99      float64
 	FailedShare, PartialShare float64
 	LocalHits, FallbackHits   uint64
+	Fallback                  string    // FallbackOK, the reason why the fallback fails, or "" if there is none
 	Indexers                  []Indexer // in a parsed report, Find is the hash of the URL
 }
+
+// FallbackOK is the value of Report.Fallback if no failure is known.
+const FallbackOK = "ok"
 
 // NoDenylist is the DenylistID of a daemon without a denylist.
 const NoDenylist = "none"
@@ -127,6 +135,9 @@ func (r Report) String() string {
 	if r.LocalHits+r.FallbackHits > 0 {
 		words = append(words, fmt.Sprintf("hits=%d/%d", r.LocalHits, r.FallbackHits))
 	}
+	if r.Fallback != "" {
+		words = append(words, "fallback="+url.QueryEscape(r.Fallback[:min(len(r.Fallback), maxFallback)]))
+	}
 	worst := slices.SortedStableFunc(slices.Values(r.Indexers), CompareIndexers)
 	for _, ix := range worst[:min(len(worst), maxIndexers)] {
 		words = append(words, fmt.Sprintf("ix=%s/%.3g/%.3g/%.3g/%s", hashOf(ix.Find), ix.PerSecond, ix.Seconds99, ix.FailedShare, ix.State))
@@ -170,6 +181,9 @@ func (r *Report) parseWord(word string) {
 		if n := parseNumbers(parts, maxHits, maxHits); n != nil {
 			r.LocalHits, r.FallbackHits = uint64(n[0]), uint64(n[1])
 		}
+	case "fallback":
+		reason, _ := url.QueryUnescape(value) // empty if it is invalid
+		r.Fallback = strings.Clone(api.PlainText(reason, maxFallback))
 	case "id":
 		r.ID = strings.Clone(value[:min(len(value), maxID)])
 	case "age":

@@ -32,8 +32,8 @@ type Frontend struct {
 	ShareMetrics ShareMetrics
 	// Members is called about every second. Lookups query the indexers that it returns, even if no assigner lists them.
 	Members func() []admin.PoolMember
-	// Fallback is called about every second. It returns the URL of the pool's fallback index, or "".
-	Fallback func() string
+	// Fallback is called about every second. It returns the URL of the pool's fallback index, or "", and its --fallback-merge.
+	Fallback func() (url string, merge bool)
 	// Allows reports whether the indexer in the same process allows a provider. It applies to the results of the fallback index.
 	Allows func(peer.ID) bool
 	// Ready makes /health fail with the given reason while it returns false. Lookups are still answered. Its argument is

@@ -78,7 +78,7 @@ func (s State) Shade() string { return s.wording().cssClass }
 func (j Judgement) Sentence() string {
 	sentences := []string{j.explanation()}
 	if !j.State.Found() && (j.Finds == Some || j.Finds == None) {
-		sentences = append(sentences, "Clients find "+j.Finds+" of its content.")
+		sentences = append(sentences, "This index itself serves "+j.Finds+" of its content.") // a fallback may have more
 	}
 	if j.Unreachable && j.State != Unreachable {
 		sentences = append(sentences, unreachable)

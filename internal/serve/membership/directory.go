@@ -58,6 +58,7 @@ type Directory struct {
 	// of a removed machine still apply.
 	Settings map[string]json.RawMessage
 
+	setBy    map[string]string // the machine whose value is in Settings
 	entries  poolstate.Set
 	digest   string
 	token    token
@@ -65,6 +66,18 @@ type Directory struct {
 	removed  map[peer.ID]bool
 	backedUp map[string]backedUp // see backup.go
 	replaced chan struct{}
+}
+
+// OriginOf says where the value of a setting comes from.
+func (d *Directory) OriginOf(setting string) string {
+	machine, isSet := d.setBy[setting]
+	if !isSet {
+		return "default"
+	}
+	if i := slices.IndexFunc(d.Machines, func(m Machine) bool { return m.ID.String() == machine }); i >= 0 {
+		return "set on " + d.Machines[i].Address
+	}
+	return "set on a former machine; to change it, give the flag to a current one"
 }
 
 // parseDirectory validates and interprets the entries of a directory.
@@ -76,8 +89,8 @@ func parseDirectory(entries poolstate.Set) (*Directory, error) {
 		return nil, err
 	}
 	d := &Directory{
-		Settings: make(map[string]json.RawMessage),
-		entries:  maps.Clone(entries), removed: make(map[peer.ID]bool), replaced: make(chan struct{}),
+		Settings: make(map[string]json.RawMessage), setBy: make(map[string]string),
+		entries: maps.Clone(entries), removed: make(map[peer.ID]bool), replaced: make(chan struct{}),
 	}
 	oldestFirst := slices.SortedFunc(maps.Keys(entries), func(a, b string) int {
 		return cmp.Or(cmp.Compare(entries[a].Stamp, entries[b].Stamp), cmp.Compare(a, b))
@@ -121,8 +134,8 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 	case kind+" " == awaitedPrefix:
 		err = d.parseBackedUp(subject, value)
 	case kind+" " == settingPrefix:
-		name, _, _ := strings.Cut(subject, " ")
-		d.Settings[name] = json.RawMessage(value)
+		name, machine, _ := strings.Cut(subject, " ")
+		d.Settings[name], d.setBy[name] = json.RawMessage(value), machine
 	case kind+" " == machinePrefix:
 		var m Machine
 		if m.ID, err = peer.Decode(subject); err != nil {

@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -174,9 +175,10 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	}
 	list := &memberList{member: r.member, applied: cfg.Members}
 	cfg.Operating.Directory = list
-	host := r.member.Host()
-	host.WantedReplicas = current.settings.wantedReplicas
-	if list.assigner, err = assigner.OpenOn(host, cfg); err != nil {
+	machine := r.member.Host()
+	machine.WantedReplicas = current.settings.wantedReplicas
+	machine.PoolSettings = func() map[string]host.PoolSetting { return describeSettings(r.member.Directory()) }
+	if list.assigner, err = assigner.OpenOn(machine, cfg); err != nil {
 		return err
 	}
 

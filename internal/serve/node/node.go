@@ -217,7 +217,7 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 	}
 	callbacks := hooks.Frontend{Members: func() []admin.PoolMember { return n.cfg.Member.Directory().Indexers() }}
 	callbacks.ShareMetrics = n.shareFrontendMetrics
-	callbacks.Fallback = n.FallbackURL
+	callbacks.Fallback = n.Fallback
 	if n.cfg.Indexer != nil {
 		callbacks.Ready = n.ready
 		callbacks.Allows = func(provider peer.ID) bool { return (*n.allows.Load())(provider) }

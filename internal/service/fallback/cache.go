@@ -60,29 +60,55 @@ func sizeOf(r *find.ProviderResult) int {
 
 // call is a request to the other index, which all lookups of its key share.
 type call struct {
-	done     chan struct{} // closed when the reply is final
-	deadline time.Time     // when lookups stop waiting
-	expires  time.Time     // guarded by cache.mu
+	done    chan struct{} // closed when the reply is final
+	started time.Time
+	expires time.Time // guarded by cache.mu
 
 	mu    sync.Mutex
 	reply reply
 }
 
-// wait returns the final reply. At the deadline, or when ctx ends, it returns an error together with the results so far.
-func (c *call) wait(ctx context.Context) reply {
-	ctx, cancel := context.WithDeadlineCause(ctx, c.deadline, errSlow)
+// earlyInterval is how often a streamed lookup gets the results of an unfinished call.
+const earlyInterval = 100 * time.Millisecond
+
+// wait returns the final reply. At the deadline, or when ctx ends, it returns an error together with the results so far. For a streamed
+// lookup, it regularly passes all results so far to early.
+func (c *call) wait(ctx context.Context, d demand, early func([]find.ProviderResult)) reply {
+	patience := maxWait
+	if d.isHit && d.stream == nil {
+		patience = mergeWait
+	}
+	ctx, cancel := context.WithDeadlineCause(ctx, c.started.Add(patience), errSlow)
 	defer cancel()
+	for !c.isDone() {
+		if ctx.Err() != nil {
+			r := c.load()
+			r.err = context.Cause(ctx)
+			return r
+		}
+		var tick <-chan time.Time
+		if d.stream != nil {
+			d.stream.Flush()
+			tick = time.After(earlyInterval)
+		}
+		select {
+		case <-c.done:
+		case <-ctx.Done():
+		case <-tick:
+			if r := c.load(); r.bytes <= smallReplyBytes { // the first results of a large reply may be the least useful ones
+				early(r.results)
+			}
+		}
+	}
+	return c.load()
+}
+
+func (c *call) isDone() bool {
 	select {
 	case <-c.done:
-	case <-ctx.Done():
-	}
-	select {
-	case <-c.done: // takes precedence, because a cached call is past its deadline
-		return c.load()
+		return true
 	default:
-		r := c.load()
-		r.err = context.Cause(ctx)
-		return r
+		return false
 	}
 }
 
@@ -113,8 +139,9 @@ func newCache() *cache {
 	return c
 }
 
-// join returns the call for a key. If isNew is true, the caller must send the request and then call finish.
-func (c *cache) join(k key) (shared *call, isNew bool) {
+// join returns the call for a key. If isNew is true, the caller must send the request and then call finish. It returns nil if a
+// new call is needed, and mayStart returns false.
+func (c *cache) join(k key, mayStart func() bool) (shared *call, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if shared, ok := c.finished.Get(k); ok && time.Now().Before(shared.expires) {
@@ -123,8 +150,11 @@ func (c *cache) join(k key) (shared *call, isNew bool) {
 	if shared, ok := c.running[k]; ok {
 		return shared, false
 	}
+	if !mayStart() {
+		return nil, false
+	}
 	c.finished.Remove(k)
-	c.running[k] = &call{done: make(chan struct{}), deadline: time.Now().Add(maxWait)}
+	c.running[k] = &call{done: make(chan struct{}), started: time.Now()}
 	return c.running[k], true
 }
 

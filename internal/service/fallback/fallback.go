@@ -1,12 +1,12 @@
-// Package fallback asks another IPNI index when the local index has no result for a lookup.
+// Package fallback asks another IPNI index when the local index has no result for a lookup, and optionally also when it has some.
 //
 // It guarantees that:
 //
-//  1. A local hit never waits for the other index, and is not revealed to it. Neither is a lookup that a denylist blocks.
-//  2. Results of the other index pass the local policy, denylist and address filter, name their source, and are kept only in memory.
-//  3. A lookup is a miss only if both indexes report a miss. It waits for the other index for at most maxWait.
+//  1. Without Target.Merge, a local hit never waits for the other index, and is not revealed to it. A denied key never is.
+//  2. Results of the other index pass the local policy, denylist and address filter, and are kept only in memory.
+//  3. A lookup is a miss only if both indexes report a miss, and the other one is known to work (probe.go). It waits for at most maxWait.
 //  4. A lookup is forwarded at most once, so indexes that name each other do not loop (loop.go).
-//  5. Requests contain only the key. Their rate, their concurrency and the size of their responses are bounded (upstream.go).
+//  5. Requests contain only the key. Their rate, their duration and the size of their responses are bounded (upstream.go).
 package fallback
 
 import (
@@ -20,9 +20,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // DefaultRate is the default of Config.Rate.
@@ -41,7 +41,14 @@ type Config struct {
 	Registerer   prometheus.Registerer // may be nil
 }
 
-// Fallback connects the local index to another one. It is off until SetURL is called. It is safe for concurrent use.
+// Target describes the other index. The zero value turns the fallback off.
+type Target struct {
+	URL string
+	// Merge adds the results of the other index to local hits.
+	Merge bool
+}
+
+// Fallback connects the local index to another one. It is off until SetTarget is called. It is safe for concurrent use.
 type Fallback struct {
 	cfg       Config
 	newClient func() *http.Client
@@ -55,7 +62,7 @@ func New(cfg Config) *Fallback {
 	return &Fallback{cfg: cfg, newClient: httpclients.Outside, stats: newStats(cfg.Registerer)}
 }
 
-// Validate checks an argument of SetURL and a value of Config.Rate.
+// Validate checks the values of Target.URL and Config.Rate.
 func Validate(baseURL string, rate int) error {
 	if rate < 0 {
 		return errors.New("the rate is negative")
@@ -63,28 +70,31 @@ func Validate(baseURL string, rate int) error {
 	if baseURL == "" {
 		return nil
 	}
-	_, err := api.ParseBaseURL(baseURL)
+	_, err := follow.ParseURL(baseURL)
 	return err
 }
 
-// SetURL sets the base URL of the other index, and does nothing if that is unchanged. An empty or invalid URL turns the fallback off.
-// Calls must not overlap.
-func (f *Fallback) SetURL(baseURL string) error {
-	if current := f.upstream.Load(); current != nil && current.baseURL == baseURL {
+// SetTarget sets the other index, and does nothing if that is unchanged. An empty or invalid URL turns the fallback off. Calls must not
+// overlap.
+func (f *Fallback) SetTarget(target Target) error {
+	if current := f.upstream.Load(); current != nil && current.target == target {
 		return nil
 	}
-	if baseURL == "" {
+	if target.URL == "" {
 		f.Close()
 		return nil
 	}
-	next, err := newUpstream(baseURL, f.newClient(), f.cfg, f.stats)
+	next, err := newUpstream(target, f.newClient(), f.cfg, f.stats)
 	f.replace(next)
 	if err != nil {
 		return fmt.Errorf("fallback: %w", err)
 	}
-	f.cfg.Logger.Info("lookups without a local result are sent to another index", "fallback", next.name)
+	f.cfg.Logger.Info("lookups without a local result are sent to another index", "fallback", next.name, "merge", target.Merge)
 	return nil
 }
+
+// IsOn reports whether there is another index.
+func (f *Fallback) IsOn() bool { return f.upstream.Load() != nil }
 
 // Close turns the fallback off, and cancels its requests.
 func (f *Fallback) Close() { f.replace(nil) }

@@ -23,14 +23,29 @@ type finder struct {
 	find.Finder
 	fallback *Fallback
 	local    selection.Source[find.ProviderResult, find.Batch]
-	remote   selection.Selector[find.ProviderResult]
+	// forMisses and forHits ask the other index.
+	forMisses, forHits selection.Selector[find.ProviderResult]
 }
 
-// Finder returns a Finder that asks the other index if local has no result. local must already apply the policy and the denylist. The
-// methods Providers, Provider and Stats describe only the local index.
+// Finder returns a Finder that adds the results of the other index. local must already apply the policy and the denylist. The methods
+// Providers, Provider and Stats describe only the local index.
 func (f *Fallback) Finder(local find.Finder) find.Finder {
-	remote := f.cfg.Denylist.Finder(&remoteFinder{Finder: local, fallback: f}, false)
-	return &finder{Finder: local, fallback: f, local: find.SourceOf(local), remote: find.SourceOf(remote)}
+	remote := func(isHit bool) selection.Selector[find.ProviderResult] {
+		return find.SourceOf(f.cfg.Denylist.Finder(&remoteFinder{Finder: local, fallback: f, isHit: isHit}, false))
+	}
+	return &finder{Finder: local, fallback: f, local: find.SourceOf(local), forMisses: remote(false), forHits: remote(true)}
+}
+
+// ForwardingNotice implements selection.Forwarder.
+func (f *finder) ForwardingNotice() string {
+	u := f.fallback.upstream.Load()
+	switch {
+	case u == nil:
+		return ""
+	case u.target.Merge:
+		return "Lookups are also sent to the fallback index " + u.name + ", whose results are included."
+	}
+	return "Lookups that have no result here are sent to the fallback index " + u.name + "."
 }
 
 // Find implements find.Finder.
@@ -42,7 +57,12 @@ func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 func (f *finder) CacheState() selection.CacheState { return f.local.CacheState() }
 
 func (f *finder) appliesTo(q *selection.Query) bool {
-	return !q.LocalOnly && f.fallback.upstream.Load() != nil
+	return !q.LocalOnly && f.fallback.IsOn()
+}
+
+func (f *finder) merges() bool {
+	u := f.fallback.upstream.Load()
+	return u != nil && u.target.Merge
 }
 
 // Select implements selection.Selector.
@@ -52,25 +72,72 @@ func (f *finder) Select(
 	if !f.appliesTo(&q) {
 		return f.local.Select(ctx, mh, q, yield)
 	}
+	merges := f.merges()
+	if merges {
+		yield = withoutDuplicates(q, yield)
+	}
 	local := observe(ctx, f.local, mh, q, yield)
 	if local.found {
 		f.fallback.stats.localHits.Add(1)
 	}
-	if local.found || local.stopped || local.omitted == selection.Truncated || !mayContinue(local.err) {
+	switch {
+	case local.stopped || !f.mayContinue(local.err):
+		return local.omitted, local.err
+	case local.found && merges:
+		omitted, err := f.forHits.Select(ctx, mh, q, yield)
+		if isDenial(err) {
+			err = nil // it concerns only the results of the other index
+		}
+		return max(local.omitted, omitted), cmp.Or(local.err, err)
+	case local.found || local.omitted == selection.Truncated && local.err == nil:
 		return local.omitted, local.err
 	}
-	remote := observe(ctx, f.remote, mh, q, yield)
+	remote := observe(ctx, f.forMisses, mh, q, yield)
 	if remote.found {
 		f.fallback.stats.remoteHits.Add(1)
+	}
+	if isDenial(local.err) && (remote.found || remote.err != nil) {
+		local.err = nil
 	}
 	return max(local.omitted, remote.omitted), cmp.Or(local.err, remote.err)
 }
 
-// mayContinue reports whether the other index may be asked after a local lookup that found nothing and returned err. Any denial is
-// final: it may come from the denylist of an indexer, which a frontend could not apply to the results of the other index.
-func mayContinue(err error) bool {
+// mayContinue reports whether the other index may be asked after a local lookup that returned err. A denial of some records is final for
+// a frontend without a denylist, because it could not apply the indexer's to the results of the other index.
+func (f *finder) mayContinue(err error) bool {
+	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
+		return !denied.Whole() && f.fallback.cfg.Denylist != nil
+	}
 	_, partial := errors.AsType[*find.PartialError](err)
 	return err == nil || partial
+}
+
+func isDenial(err error) bool {
+	_, denied := errors.AsType[*find.DeniedError](err)
+	return denied
+}
+
+// identity is equal for two results that describe the same record.
+type identity struct {
+	provider          peer.ID
+	context, metadata string
+}
+
+func identityOf(r *find.ProviderResult) identity {
+	return identity{r.Provider.ID, string(r.ContextID), string(r.Metadata)}
+}
+
+// withoutDuplicates wraps yield, and drops the results of the other index that repeat an earlier one which q selects.
+func withoutDuplicates(q selection.Query, yield func(find.ProviderResult) bool) func(find.ProviderResult) bool {
+	seen := make(map[identity]bool)
+	return func(r find.ProviderResult) bool {
+		id := identityOf(&r)
+		if r.Source != "" && seen[id] {
+			return true
+		}
+		seen[id] = seen[id] || q.Wants(r.Item())
+		return yield(r)
+	}
 }
 
 // SelectPeer implements selection.PeerSelector.
@@ -82,10 +149,10 @@ func (f *finder) SelectPeer(ctx context.Context, id peer.ID, q selection.Query) 
 	if errors.Is(err, find.ErrNotFound) {
 		err = nil
 	}
-	if !f.appliesTo(&q) || !mayContinue(err) || !f.fallback.cfg.Allows(id) {
+	if !f.appliesTo(&q) || isDenial(err) || !f.mayContinue(err) || !f.fallback.cfg.Allows(id) {
 		return nil, "", err
 	}
-	_, remoteErr := f.fallback.selectRemote(ctx, key{id: string(id), isPeer: true}, func(r find.ProviderResult) bool {
+	_, remoteErr := f.fallback.selectRemote(ctx, key{id: string(id), isPeer: true}, demand{}, func(r find.ProviderResult) bool {
 		info, source = r.Provider, r.Source
 		return true
 	})
@@ -97,31 +164,37 @@ type remoteFinder struct {
 	selection.Native
 	find.Finder
 	fallback *Fallback
+	isHit    bool // see demand
 }
 
 // Select implements selection.Selector.
 func (f *remoteFinder) Select(
-	ctx context.Context, mh multihash.Multihash, _ selection.Query, yield func(find.ProviderResult) bool,
+	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
-	return f.fallback.selectRemote(ctx, key{id: string(mh)}, yield)
+	return f.fallback.selectRemote(ctx, key{id: string(mh)}, demand{f.isHit, q.Stream}, yield)
 }
 
 // selectRemote yields the results of the other index that the policy allows. The cache holds unfiltered results, so a change of the
 // policy or the denylist takes effect immediately.
-func (f *Fallback) selectRemote(ctx context.Context, k key, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
+func (f *Fallback) selectRemote(ctx context.Context, k key, d demand, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
 	u := f.upstream.Load()
 	if u == nil {
 		return selection.Nothing, nil
 	}
-	r := u.get(ctx, k)
+	if d.stream != nil {
+		yield = withoutDuplicates(selection.Query{}, yield) // the final reply repeats the early results
+	}
+	stopped := false
+	yieldAll := func(results []find.ProviderResult) {
+		for _, result := range results {
+			stopped = stopped || f.cfg.Allows(result.Provider.ID) && !yield(result)
+		}
+	}
+	r := u.get(ctx, k, d, yieldAll)
 	if r.denied != nil {
 		return selection.Nothing, r.denied
 	}
-	for _, result := range r.results {
-		if f.cfg.Allows(result.Provider.ID) && !yield(result) {
-			break
-		}
-	}
+	yieldAll(r.results)
 	if r.err != nil {
 		return r.omitted, errUnavailable
 	}

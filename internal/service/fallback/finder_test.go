@@ -52,6 +52,9 @@ func TestEveryRouteFallsBack(t *testing.T) {
 		if page := ix.do(http.MethodGet, "/?q="+cidOf("theirs"), nil).Body.String(); !strings.Contains(page, otherURL) {
 			t.Errorf("the search page does not name the source:\n%s", page)
 		}
+		if page := ix.do(http.MethodGet, "/", nil).Body.String(); !strings.Contains(page, "sent to the fallback index "+otherURL) {
+			t.Errorf("the home page does not mention the fallback:\n%s", page)
+		}
 		b := ix.batch(t, "ours", "theirs", "absent")
 		if len(b.MultihashResults) != 2 || len(b.Unknown) > 0 || !slices.Equal(b.Fallback, []string{cidOf("theirs")}) {
 			t.Errorf("got the batch %+v, want one local and one remote hit", b)
@@ -116,8 +119,15 @@ func TestBlocksAndDenylistApply(t *testing.T) {
 
 		other.missErr = &find.DeniedError{Kind: find.DenyMultihash}
 		ix.expect(t, "/cid/"+cidOf("denied there"), 410, "")
-		ix.missErr = &find.DeniedError{Kind: find.DenyProvider} // by the denylist of an indexer
-		ix.expect(t, "/cid/"+cidOf("mixed"), 410, "")
+		ix.add("mixed", record("denied"))
+		ix.expect(t, "/cid/"+cidOf("mixed"), 200, otherURL)
+		if b := ix.batch(t, "mixed"); len(b.MultihashResults) != 1 || len(b.MultihashResults[0].ProviderResults) != 1 {
+			t.Errorf("got the batch %+v, want the allowed record", b)
+		}
+
+		withoutList, _ := newPair(t, Config{})
+		withoutList.missErr = &find.DeniedError{Kind: find.DenyProvider} // by the denylist of an indexer
+		withoutList.expect(t, "/cid/"+cidOf("theirs"), 410, "")
 	})
 }
 
@@ -152,7 +162,7 @@ func TestIndexesThatNameEachOtherDoNotLoop(t *testing.T) {
 				a, b := newPair(t, Config{})
 				for from, to := range map[*index]*index{a: b, b: a} {
 					from.fallBackTo(t, func(w http.ResponseWriter, r *http.Request) {
-						if cdn.dropsQuery {
+						if cdn.dropsQuery && !isProbe(r) {
 							r.URL.RawQuery = ""
 						}
 						if cdn.dropsHeader {

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -48,9 +49,11 @@ func record(providerName string) find.ProviderResult {
 type index struct {
 	http.Handler
 	fallback *Fallback
+	mu       sync.Mutex // guards records, which probes read at any time
 	records  map[string][]find.ProviderResult
 	missErr  error        // the error of a local lookup without results
-	sent     atomic.Int64 // requests to the other index, excluding those of find.Client.Identify
+	merge    bool         // applies to the next call of fallBackTo
+	sent     atomic.Int64 // requests to the other index, excluding probes
 }
 
 func newIndex(t *testing.T, cfg Config) *index {
@@ -76,17 +79,22 @@ func newPair(t *testing.T, cfg Config) (ix, other *index) {
 }
 
 func (ix *index) add(name any, r find.ProviderResult) {
+	ix.mu.Lock()
+	defer ix.mu.Unlock()
 	ix.records[string(hash(name))] = append(ix.records[string(hash(name))], r)
 }
 
 func (ix *index) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
 	return func(yield func(find.ProviderResult, error) bool) {
-		for _, r := range ix.records[string(mh)] {
+		ix.mu.Lock()
+		records := ix.records[string(mh)]
+		ix.mu.Unlock()
+		for _, r := range records {
 			if !yield(r, nil) {
 				return
 			}
 		}
-		if len(ix.records[string(mh)]) == 0 && ix.missErr != nil {
+		if len(records) == 0 && ix.missErr != nil {
 			yield(find.ProviderResult{}, ix.missErr)
 		}
 	}
@@ -125,15 +133,19 @@ func (ix *index) fallBackTo(t *testing.T, other http.HandlerFunc) {
 	ix.fallback.Close()
 	ix.fallback.newClient = func() *http.Client {
 		return &http.Client{Transport: inMemory(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path != "/multihash/0" {
+			if !isProbe(r) {
 				ix.sent.Add(1)
 			}
 			other(w, r)
 		})}
 	}
-	if err := ix.fallback.SetURL(strings.Replace(otherURL, "//", "//user:secret@", 1)); err != nil {
+	if err := ix.fallback.SetTarget(Target{URL: strings.Replace(otherURL, "//", "//user:secret@", 1), Merge: ix.merge}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func isProbe(r *http.Request) bool {
+	return strings.Contains(r.URL.Path, "/multihash/") && !strings.Contains(r.Header.Get("Accept"), api.MediaNDJSON)
 }
 
 func delayed(d time.Duration, next http.Handler) http.HandlerFunc {

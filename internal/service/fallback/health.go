@@ -1,6 +1,7 @@
 package fallback
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -12,8 +13,6 @@ const (
 	// The other index is failing if more than one of the last recentLookups lookups failed, the newest within failureMemory.
 	recentLookups = 100
 	failureMemory = 15 * time.Second
-	// It is also failing if the very last lookup failed, within idleFailureMemory. This covers an index with little traffic.
-	idleFailureMemory = 10 * time.Minute
 )
 
 // failures tracks the lookups that needed the other index and failed.
@@ -43,7 +42,7 @@ func (f *failures) current(now time.Time) error {
 	defer f.mu.Unlock()
 	age := now.Sub(f.at)
 	repeated := f.previous > 0 && f.lookups-f.previous < recentLookups
-	if repeated && age < failureMemory || f.last == f.lookups && age < idleFailureMemory {
+	if repeated && age < failureMemory {
 		return f.cause
 	}
 	return nil
@@ -51,14 +50,17 @@ func (f *failures) current(now time.Time) error {
 
 // Check returns the check for health.FallbackFailing.
 func (f *Fallback) Check() health.Check {
-	return health.Check{Code: health.FallbackFailing, Look: func(now time.Time) string {
-		u := f.upstream.Load()
-		if u == nil {
-			return ""
-		}
-		if err := u.failures.current(now); err != nil {
-			return fmt.Sprintf("%s: %v", u.name, err)
-		}
+	return health.Check{Code: health.FallbackFailing, Look: f.Failure}
+}
+
+// Failure returns the URL of the other index and the reason why it is failing, or "".
+func (f *Fallback) Failure(now time.Time) string {
+	u := f.upstream.Load()
+	if u == nil {
 		return ""
-	}}
+	}
+	if err := cmp.Or(u.prober.failure(), u.failures.current(now)); err != nil {
+		return fmt.Sprintf("%s: %v", u.name, err)
+	}
+	return ""
 }

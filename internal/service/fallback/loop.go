@@ -17,15 +17,41 @@ const (
 	loopToken  = "signpost-fallback"
 )
 
+// localOnly is the query string of a forwarded lookup.
+var localOnly = (&selection.Query{LocalOnly: true}).Encode()
+
 // Handler restores the query string of a forwarded lookup that has lost it, and passes all requests to next.
 func Handler(next http.Handler) http.Handler {
-	localOnly := (&selection.Query{LocalOnly: true}).Encode()
 	hasToken := func(value string) bool { return strings.Contains(value, loopToken) }
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if slices.ContainsFunc(r.Header[loopHeader], hasToken) {
+		if slices.ContainsFunc(r.Header[loopHeader], hasToken) && r.URL.RawQuery != localOnly {
 			r = r.Clone(r.Context())
 			r.URL.RawQuery = localOnly
+			w = &uncacheable{ResponseWriter: w}
 		}
 		next.ServeHTTP(w, r)
 	})
 }
+
+// uncacheable is a response that differs from the one that other clients get for its URL. Vary would not be enough, because some CDNs
+// ignore it.
+type uncacheable struct {
+	http.ResponseWriter
+	hasHeader bool
+}
+
+func (w *uncacheable) WriteHeader(status int) {
+	w.hasHeader = true
+	w.Header().Set("Cache-Control", "no-store")
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w *uncacheable) Write(b []byte) (int, error) {
+	if !w.hasHeader {
+		w.WriteHeader(http.StatusOK)
+	}
+	return w.ResponseWriter.Write(b)
+}
+
+// Unwrap supports http.ResponseController.
+func (w *uncacheable) Unwrap() http.ResponseWriter { return w.ResponseWriter }

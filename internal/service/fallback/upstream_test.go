@@ -38,7 +38,7 @@ func TestFailureIsUnavailableWithinTwoSeconds(t *testing.T) {
 		"hung":             delayed(time.Hour, nil),
 		"error":            respond(500, "Content-Type", "text/plain", "broken"),
 		"forbidden":        respond(403, "Content-Type", "text/plain", ""),
-		"redirect":         respond(302, "Location", "/elsewhere", ""),
+		"redirect":         respond(302, "Location", "http://elsewhere.invalid/", ""),
 		"web page":         respond(200, "Content-Type", "text/html", "<html>"),
 		"malformed":        respond(200, "Content-Type", api.MediaNDJSON, "{"),
 		"unrelated JSON":   respond(200, "Content-Type", api.MediaJSON, "{}"),
@@ -111,7 +111,7 @@ func TestRequestRevealsOnlyTheKey(t *testing.T) {
 		ix, other := newPair(t, Config{})
 		ix.fallBackTo(t, func(w http.ResponseWriter, r *http.Request) {
 			want := []string{"Accept", "Authorization", loopHeader, "User-Agent"}
-			if !slices.Equal(slices.Sorted(maps.Keys(r.Header)), want) || r.URL.RawQuery != "fallback=false" {
+			if !slices.Equal(slices.Sorted(maps.Keys(r.Header)), want) || r.URL.RawQuery != "fallback=false" && !isProbe(r) {
 				t.Errorf("got a request for %s with %v, want only the headers %v", r.URL, r.Header, want)
 			}
 			other.ServeHTTP(w, r)
@@ -121,17 +121,18 @@ func TestRequestRevealsOnlyTheKey(t *testing.T) {
 }
 
 func TestRetryAfterPausesRequests(t *testing.T) {
-	for _, status := range []int{429, 503} {
+	for status, maxSent := range map[int]int64{429: 1, 503: persistentErrors} {
 		synctest.Test(t, func(t *testing.T) {
 			ix, other := newPair(t, Config{})
-			serve := respond(status, "Retry-After", "30", "")
-			ix.fallBackTo(t, func(w http.ResponseWriter, r *http.Request) { serve(w, r) })
+			ix.fallBackTo(t, during(30*time.Second, respond(status, "Retry-After", "30", ""), other))
 			for n := range 30 {
 				ix.expect(t, "/cid/"+cidOf(n), 503, "")
 				time.Sleep(time.Second)
 			}
-			ix.expectSent(t, 1)
-			serve = other.ServeHTTP
+			if got := ix.sent.Load(); got > maxSent {
+				t.Errorf("status %d: got %d requests, want at most %d", status, got, maxSent)
+			}
+			time.Sleep(persistentErrors * time.Second)
 			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
 			time.Sleep(failureMemory)
 			if got := ix.warning(); got != "" {
@@ -141,13 +142,86 @@ func TestRetryAfterPausesRequests(t *testing.T) {
 	}
 }
 
-func TestRateAndConcurrencyAreBounded(t *testing.T) {
+// during returns a handler that uses first for some time, and then later.
+func during(d time.Duration, first, later http.Handler) http.HandlerFunc {
+	end := time.Now().Add(d)
+	return func(w http.ResponseWriter, r *http.Request) {
+		if time.Now().Before(end) {
+			first.ServeHTTP(w, r)
+		} else {
+			later.ServeHTTP(w, r)
+		}
+	}
+}
+
+func TestErrorOfOneKeyAffectsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, other := newPair(t, Config{})
+		broken := api.Below("/multihash/"+hash("unlucky").B58String(), respond(520, "Retry-After", "60", ""), other)
+		ix.fallBackTo(t, broken.ServeHTTP)
+		for range 20 {
+			ix.expect(t, "/cid/"+cidOf("unlucky"), 503, "")
+			time.Sleep(time.Second)
+		}
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+	})
+}
+
+// indexstar responds like this while its backend is down. The outage begins while there are no lookups.
+func TestOutageThatLooksLikeAMiss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, other := newPair(t, Config{})
+		outage := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isProbe(r) {
+				w.WriteHeader(http.StatusGatewayTimeout)
+			} else {
+				http.NotFound(w, r)
+			}
+		})
+		ix.fallBackTo(t, during(10*time.Second, other, during(20*time.Second, outage, other)))
+		time.Sleep(11 * time.Second)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 503, "")
+		if got := ix.warning(); !strings.Contains(got, "504") {
+			t.Errorf("got the warning %q, want the status", got)
+		}
+		time.Sleep(12 * time.Second)
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+	})
+}
+
+func TestURLsOfAFollowedIndexWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, other := newPair(t, Config{})
+		ix.fallBackTo(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Scheme == "http" {
+				http.Redirect(w, r, "https://"+r.Host+r.URL.RequestURI(), http.StatusMovedPermanently)
+			} else {
+				other.ServeHTTP(w, r)
+			}
+		})
+		if err := ix.fallback.SetTarget(Target{URL: otherURL + "/providers/"}); err != nil {
+			t.Fatal(err)
+		}
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expectSent(t, 3) // only the first lookup is redirected
+
+		ix.fallBackTo(t, http.NotFound)
+		synctest.Wait()
+		if got := ix.warning(); !strings.Contains(got, "does not serve lookups") {
+			t.Errorf("got the warning %q before any lookup, want one about the URL", got)
+		}
+	})
+}
+
+func TestOnlyTheRateLimitsRequests(t *testing.T) {
 	const lookups = 200
 	for _, c := range []struct {
 		rate  int
 		delay time.Duration
 		want  int64
-	}{{rate: 10, want: 20 + 7}, {rate: DefaultRate, delay: time.Hour, want: maxConcurrent}} {
+	}{{rate: 10, want: 20 + 4}, {rate: DefaultRate, delay: time.Hour, want: lookups}} {
 		synctest.Test(t, func(t *testing.T) {
 			ix, other := newPair(t, Config{Rate: c.rate})
 			ix.fallBackTo(t, delayed(c.delay, other))
@@ -171,7 +245,8 @@ func TestRateAndConcurrencyAreBounded(t *testing.T) {
 func TestFullBatchFromADistantIndex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ix, other := newPair(t, Config{})
-		ix.fallBackTo(t, delayed(50*time.Millisecond, other))
+		ix.fallBackTo(t, delayed(time.Second, other))
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
 		for _, name := range fullBatch() {
 			other.add(name, record("remote"))
 		}
@@ -194,7 +269,10 @@ func TestLargeResponseIsTruncated(t *testing.T) {
 		r := record("remote")
 		r.Metadata = bytes.Repeat([]byte{1}, 10_000)
 		line, _ := r.MarshalJSON()
-		ix.fallBackTo(t, respond(200, "Content-Type", api.MediaNDJSON, strings.Repeat(string(line)+"\n", 200)))
+		last := record("last")
+		lastLine, _ := last.MarshalJSON()
+		ix.fallBackTo(t, respond(200, "Content-Type", api.MediaNDJSON, strings.Repeat(string(line)+"\n", 300)+string(lastLine)))
+		ix.expect(t, "/cid/"+cidOf("theirs")+"?provider="+provider("last").String(), 200, otherURL)
 		if w := ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL); w.Header().Get(find.HeaderLeftOut) == "" {
 			t.Errorf("got the headers %v, want %s", w.Header(), find.HeaderLeftOut)
 		}
@@ -207,7 +285,7 @@ func TestCacheIsBounded(t *testing.T) {
 		c := newCache()
 		for n := range limit + 10 {
 			k := key{id: fmt.Sprint(n)}
-			c.join(k)
+			c.join(k, func() bool { return true })
 			c.finish(k, reply{bytes: size})
 		}
 		if got := c.finished.Len() + len(c.running); got > limit || got < limit-1 {

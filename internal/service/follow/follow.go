@@ -132,14 +132,23 @@ func Validate(urls []string, interval time.Duration) error {
 	return err
 }
 
-// parseURLs parses the base URLs of indexes. It also accepts the URL of an index's provider list.
+// ParseURL parses the base URL of an index. It also accepts the URL of the index's provider list.
+func ParseURL(text string) (*url.URL, error) {
+	base, err := api.ParseBaseURL(text)
+	if err != nil {
+		return nil, err
+	}
+	base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), providersPath)
+	return base, nil
+}
+
+// parseURLs calls ParseURL for each URL, and rejects duplicates.
 func parseURLs(urls []string) (bases []*url.URL, err error) {
 	for _, u := range urls {
-		base, err := api.ParseBaseURL(u)
+		base, err := ParseURL(u)
 		if err != nil {
 			return nil, err
 		}
-		base.Path = strings.TrimSuffix(strings.TrimRight(base.Path, "/"), providersPath)
 		if slices.ContainsFunc(bases, func(b *url.URL) bool { return b.Redacted() == base.Redacted() }) {
 			return nil, fmt.Errorf("%s is given twice", base.Redacted())
 		}

@@ -72,13 +72,18 @@ type source struct {
 func newSource(base *url.URL, interval time.Duration) *source {
 	hc := httpclients.Outside()
 	hc.Timeout = listTimeout
-	hc.CheckRedirect = func(r *http.Request, via []*http.Request) error {
+	hc.CheckRedirect = SameHostRedirects(base, "--follow")
+	return &source{base: base, http: hc, interval: interval}
+}
+
+// SameHostRedirects returns a value for http.Client.CheckRedirect that permits only the host that the operator has named in a flag.
+func SameHostRedirects(base *url.URL, flag string) func(*http.Request, []*http.Request) error {
+	return func(r *http.Request, via []*http.Request) error {
 		if r.URL.Hostname() != base.Hostname() || len(via) > maxRedirects {
-			return fmt.Errorf("redirected to %s; if you trust that address, give it in --follow instead", r.URL.Redacted())
+			return fmt.Errorf("redirected to %s; if you trust that address, give it in %s instead", r.URL.Redacted(), flag)
 		}
 		return nil
 	}
-	return &source{base: base, http: hc, interval: interval}
 }
 
 // run polls the index until ctx is canceled, and sends the result of each request to the channel. It makes no requests

@@ -242,7 +242,7 @@ func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 	case ads[0].Complete: // the head is indexed, even if the index knows a newer one
 		return true, true, nil
 	case ads[0].Frozen:
-		w.Status = "the publisher's indexer ingests no new content because its disk is nearly full: another indexer must take over"
+		w.Status = "the publisher's indexer ingests no new content because it is full or frozen: another indexer must take over"
 		return false, true, errors.New(w.Status)
 	}
 	w.Status = "the index has not caught up with the newest advertisement"
