@@ -40,6 +40,7 @@ type Reporter struct {
 	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
 	lastProgress time.Time
 	polled       atomic.Pointer[time.Time] // when an assigner last asked for the roles
+	unfrozen     atomic.Pointer[time.Time] // see Unfreezing
 }
 
 // New returns a new Reporter.
@@ -126,11 +127,24 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	return recent
 }
 
-// mayBeWrittenOff reports whether the indexer has just returned from an outage that frontends may no longer count as a failure. Until they
-// have polled it, they would answer without it and another replica, so it must not count toward a confirmation.
+// Unfreezing records that a freeze is about to end.
+func (r *Reporter) Unfreezing() {
+	now := time.Now()
+	r.unfrozen.Store(&now)
+}
+
+// mayBeWrittenOff reports whether frontends may not count the indexer's absence as a failure, because it has just returned from a long
+// outage or from a freeze. Until they have polled it, they would answer without it and another replica, so it must not count toward a
+// confirmation.
 func (r *Reporter) mayBeWrittenOff() bool {
+	if r.cfg.Replicas() <= 1 {
+		return false
+	}
+	if at := r.unfrozen.Load(); at != nil && time.Since(*at) < holdings.ReturnedFor {
+		return true
+	}
 	mayHaveBeenAway := !r.lastProgress.IsZero() && time.Since(r.lastProgress) > holdings.RelayedAfter-holdings.ReliedOn
-	return r.cfg.Replicas() > 1 && mayHaveBeenAway && time.Since(r.started) < holdings.ReturnedFor
+	return mayHaveBeenAway && time.Since(r.started) < holdings.ReturnedFor
 }
 
 // visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is
