@@ -62,7 +62,7 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 		// The commands for the whole pool come first in the catalog, and some of them block the publisher.
 		for _, c := range slices.Backward(advice.Catalog()) {
 			switch {
-			case c == advice.Join, c == advice.PoolAddWithToken: // TestRemediesClearTheirConditions runs the one that applies
+			case c == advice.Join, c == advice.JoinWithQuota, c == advice.PoolAddWithToken: // see TestRemediesClearTheirConditions
 			case c == advice.PoolAdd && d.operator.Joined():
 			case c == advice.Quarantine, c == advice.QuarantineWithSecret, c == advice.RotateToken: // see below
 			default:

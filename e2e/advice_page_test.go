@@ -21,7 +21,7 @@ func TestPoolPageExplainsHowToAddAMachine(t *testing.T) {
 	tb.do("open the dialog", chromedp.Click(chromedp.CSS(`#problems button[data-do=""]`)))
 	tb.screenshot(artefacts(t), "pool-add-a-machine")
 	got := read(tb, "the dialog", chromedp.Evaluate[string](`document.querySelector("dialog[open]").innerText`))
-	if want := advice.Join.With("NEW_DIR", s.Pool) + " Close"; !strings.HasSuffix(strings.Join(strings.Fields(got), " "), want) {
+	if want := advice.JoinCommand("NEW_DIR", s.Pool, 1) + " Close"; !strings.HasSuffix(strings.Join(strings.Fields(got), " "), want) {
 		t.Errorf("the dialog says %q, want it to end with %q", got, want)
 	}
 }

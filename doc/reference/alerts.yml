@@ -31,7 +31,7 @@ groups:
           summary: "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left"
           remedy: "free disk space, raise the limit, or add an indexer; for the exact command, run signpost health"
       - alert: SignpostFrozen
-        expr: signpost_health_condition{code="frozen"} == 1 unless signpost_health_condition{severity="info"} unless on (code) signpost_assigner_room_elsewhere == 1
+        expr: signpost_health_condition{code="frozen"} == 1 unless (signpost_health_condition{severity="info"} unless on (code) signpost_assigner_room_elsewhere) unless on (code) signpost_assigner_room_elsewhere == 1
         for: 2m
         labels: {severity: warning}
         annotations:
