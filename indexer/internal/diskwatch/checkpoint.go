@@ -1,7 +1,6 @@
 package diskwatch
 
 import (
-	"path/filepath"
 	"sync"
 	"time"
 )
@@ -43,26 +42,13 @@ func (m *pinnedMeter) measure() pinned {
 	if m == nil {
 		return pinned{}
 	}
-	var bytes uint64
-	if isOnParentsDevice(m.Dir()) {
-		bytes = uint64(directoryBytes(m.Dir(), nil))
-	}
+	bytes := uint64(directoryBytes(m.Dir(), nil))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if bytes >= m.peak || time.Since(m.peakAt) >= pinnedLinger {
 		m.peak, m.peakAt = bytes, time.Now()
 	}
 	return pinned{now: bytes, recent: m.peak}
-}
-
-// isOnParentsDevice reports whether a directory exists, and is neither a mount of another file system nor a link to one.
-func isOnParentsDevice(dir string) bool {
-	own, err := deviceOf(dir)
-	if err != nil {
-		return false
-	}
-	parents, err := deviceOf(filepath.Dir(dir))
-	return err == nil && own == parents
 }
 
 // isCrowdedByCheckpoint reports whether the store is about to need the space of the checkpoint. A frozen store needs little, and must

@@ -24,15 +24,42 @@ func (s State) bySpace() bool {
 	return s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota
 }
 
+// decision is the state between two changes. It is immutable.
+type decision struct {
+	frozen bool
+	since  time.Time
+	reason string
+	hold   hold
+}
+
+// recordDecision updates w.decided. The caller holds mu.
+func (w *Watch) recordDecision() {
+	d := &decision{frozen: w.store.Frozen(), hold: w.hold}
+	d.since, d.reason = w.store.FrozenSince()
+	w.decided.Store(d)
+}
+
+// unlock releases mu after a possible change of the frozen state.
+func (w *Watch) unlock() {
+	w.recordDecision()
+	w.mu.Unlock()
+}
+
+// lastDecision does not wait for a change that is being written, because a slow disk must not block health checks and reports.
+func (w *Watch) lastDecision() *decision {
+	if w.mu.TryLock() {
+		w.unlock()
+	}
+	return w.decided.Load()
+}
+
 // Frozen returns the frozen state.
 func (w *Watch) Frozen() (s State) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.store.Frozen() {
+	d := w.lastDecision()
+	if !d.frozen {
 		return s
 	}
-	s = State{Frozen: true, Held: w.hold.remaining(time.Now())}
-	s.Since, s.Reason = w.store.FrozenSince()
+	s = State{Frozen: true, Since: d.since, Reason: d.reason, Held: d.hold.remaining(time.Now())}
 	stored := parseReason(s.Reason)
 	s.By, s.Why = stored.by, stored.description
 	if s.bySpace() { // prefer the current limit and disk figures to those stored at the freeze
@@ -69,7 +96,7 @@ func (w *Watch) replaceReason(why reason) error {
 // Unfreeze can end it.
 func (w *Watch) Freeze() error {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	why := reason{by: admin.FrozenByRequest, description: "an operator requested the freeze"}
 	if w.store.Frozen() && w.storedReason().by != admin.FrozenByRequest {
 		return w.replaceReason(why)
@@ -82,7 +109,7 @@ func (w *Watch) Freeze() error {
 func (w *Watch) Unfreeze() error {
 	w.measure()
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	return w.unfreeze()
 }
 
@@ -124,7 +151,7 @@ func (w *Watch) Resume() (bool, error) {
 	}
 	w.measure()
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	if !temporary() {
 		return false, nil
 	}

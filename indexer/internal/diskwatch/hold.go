@@ -65,9 +65,7 @@ func (w *Watch) assumedHold(path string, restartHold time.Duration) hold {
 // HeldUntil returns the end time of the last maintenance hold, which may be in the past. It returns the zero time if
 // there never was a hold.
 func (w *Watch) HeldUntil() time.Time {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.hold.Until
+	return w.lastDecision().hold.Until
 }
 
 // remaining returns the time until the maintenance hold ends, or 0 if it has ended.
@@ -80,7 +78,7 @@ func (h hold) remaining(now time.Time) time.Duration {
 // nil.
 func (w *Watch) HoldFor(length time.Duration, purpose string) error {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	if err := w.freeze(reason{by: admin.FrozenByMaintenance, description: purpose}); err != nil {
 		return err
 	}

@@ -76,7 +76,8 @@ type Watch struct {
 	// quotaRaised is set while the indexer is frozen for a quota that only an earlier process had.
 	quotaRaised bool
 
-	last atomic.Pointer[report] // before the first check, its percent is -1
+	decided atomic.Pointer[decision]
+	last    atomic.Pointer[report] // before the first check, its percent is -1
 }
 
 // Open finds the volumes to monitor, and reads the maintenance hold that an earlier process stored. Only the quota is
@@ -87,13 +88,14 @@ func Open(cfg Config) (*Watch, error) {
 		checkpoints = &pinnedMeter{Checkpoints: cfg.Checkpoints}
 	}
 	written := []*volume{
-		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes, checkpoints: checkpoints},
+		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
 		{dirs: []string{filepath.Join(cfg.DataDir, "store")}, minFree: cfg.ReserveBytes},
 	}
 	volumes, err := groupByDevice(written, deviceOf)
 	if err != nil {
 		return nil, fmt.Errorf("find file systems: %w", err)
 	}
+	volumes[len(volumes)-1].checkpoints = checkpoints // they are on the volume of the store
 	if cfg.MirrorDir != "" {
 		volumes = append(volumes, &volume{dirs: []string{cfg.MirrorDir}, mirror: true, minFree: mirrorMinFree})
 	}
@@ -121,6 +123,7 @@ func Open(cfg Config) (*Watch, error) {
 		cfg.Log.Warn("cannot read the end time of the last maintenance freeze; assuming the latest possible one",
 			"left", w.hold.remaining(time.Now()).Round(time.Second), "err", err)
 	}
+	w.recordDecision()
 	return w, nil
 }
 
@@ -153,7 +156,7 @@ func (w *Watch) Run(ctx context.Context) error {
 func (w *Watch) check() {
 	w.measure()
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	err := w.measurementErrors(true)
 	if why := w.freezeReason(); why.by != "" {
 		if ferr := w.freeze(why); ferr != nil {

@@ -94,6 +94,7 @@ func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, 
 		metrics: newMetrics(prometheus.NewRegistry()),
 	}
 	w.last.Store(&report{percent: -1, limit: limit})
+	w.recordDecision()
 	return w, l, log
 }
 
@@ -414,4 +415,29 @@ func TestMirrorStallDoesNotDelayFreeze(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowStore takes a minute to store a freeze.
+type slowStore struct{ *fakeStore }
+
+func (s slowStore) FreezeFor(at time.Time, why string) error {
+	time.Sleep(time.Minute)
+	return s.fakeStore.FreezeFor(at, why)
+}
+
+func TestSlowFreezeDoesNotBlockReports(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, st, _ := testWatch(90, func() float64 { return 95 })
+		w.store = slowStore{st}
+		start := time.Now()
+		go w.check()
+		synctest.Wait()
+		if state := w.Frozen(); state.Frozen || time.Since(start) > 0 {
+			t.Errorf("got %+v after %v, want the previous state at once", state, time.Since(start))
+		}
+		time.Sleep(2 * time.Minute)
+		if !w.Frozen().Frozen {
+			t.Error("the stored freeze is not reported")
+		}
+	})
 }
