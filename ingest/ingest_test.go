@@ -587,7 +587,7 @@ func TestWaitingAnnouncesAreMergedWithinBounds(t *testing.T) {
 	var waiting syncRequest
 	for k := range 3 * maxNotices {
 		addr := httpath.Parse([]string{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d/http", k+1)})
-		over := waiting.merge(syncRequest{addrs: addr, notices: []notice{{addr, testCID(t, fmt.Sprint(k)), time.Now()}}})
+		over := waiting.merge(syncRequest{addrs: addr, notices: []notice{{addrs: addr, head: testCID(t, fmt.Sprint(k)), at: time.Now()}}})
 		if want := k >= maxNotices; (len(over) == 1) != want {
 			t.Fatalf("announce %d: %d reported as failed", k, len(over))
 		}

@@ -26,7 +26,7 @@ func (i *Ingester) Notify(info peer.AddrInfo, head cid.Cid) error {
 func (i *Ingester) notify(info peer.AddrInfo, head cid.Cid, at time.Time) error {
 	t := syncRequest{addrs: info.Addrs[:min(len(info.Addrs), maxAnnouncedAddrs)], asked: at}
 	if head.Defined() {
-		t.notices = []notice{{info.Addrs, head, at}}
+		t.notices = []notice{{addrs: info.Addrs, head: head, at: at}}
 	}
 	return i.enqueue(info.ID, t)
 }

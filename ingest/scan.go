@@ -287,8 +287,31 @@ func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) erro
 		return err
 	}
 	s.addLanes(ctx)
+	s.dropOvertaken(t, r.head)
 	s.i.stages.announced(r.head, t.since)
 	return s.walkFromHead(ctx, r.signed, *t)
+}
+
+// dropOvertaken removes the announces that an earlier attempt has not found in the chain, if the publisher has since announced a new ad
+// and serves it as its head. Those announces name either its ancestors or nothing.
+func (s *session) dropOvertaken(t *syncRequest, head cid.Cid) {
+	i := slices.IndexFunc(t.notices, func(n notice) bool { return n.head == head && n.missedAt == nil })
+	if i < 0 {
+		return
+	}
+	newest := t.notices[i]
+	var overtaken, left []notice
+	for _, n := range t.notices {
+		if n.missedAt != nil && *n.missedAt != head && n.at.Before(newest.at) {
+			overtaken = append(overtaken, n)
+		} else {
+			left = append(left, n)
+		}
+	}
+	if len(overtaken) > 0 {
+		s.w.forget(overtaken)
+		t.notices, t.since = left, newest.at
+	}
 }
 
 // checkAnnounced removes two kinds of announces from the sync request t: announces whose ad is in the chain, and
@@ -315,6 +338,9 @@ func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 			s.i.reportFailed(s.publisher, []notice{n})
 			done = append(done, n)
 		default:
+			if n.missedAt == nil {
+				n.missedAt = &head
+			}
 			left = append(left, n)
 		}
 	}

@@ -91,3 +91,23 @@ func TestStatusAwaitsOnlyNewAdOfUnreachablePublisher(t *testing.T) {
 		t.Error("a forged ad is awaited")
 	}
 }
+
+func TestGoodAnnounceEndsTheErrorOfAWrongOne(t *testing.T) {
+	c := newTestChain(t)
+	old := c.put("old", testMultihashes(t, "old", 3))
+	n := openNode(t, vfs.NewMem(), c)
+	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond
+	n.i.headLagTimeout = time.Hour
+	hasError := func() bool {
+		said, _ := n.store.PublisherError(c.id())
+		return said != ""
+	}
+	n.notify(c, old)
+	n.untilApplied(c, old)
+	n.notify(c, testCID(t, "forged"))
+	n.until("the wrong announce is reported", hasError)
+	head := c.put("new", testMultihashes(t, "new", 3))
+	n.notify(c, head)
+	n.untilApplied(c, head)
+	n.until("the error ends", func() bool { return !hasError() })
+}

@@ -18,6 +18,8 @@ type notice struct {
 	addrs []multiaddr.Multiaddr
 	head  cid.Cid
 	at    time.Time
+	// missedAt is the first signed head that did not include the ad, or nil.
+	missedAt *cid.Cid
 }
 
 // String returns the announced CID, for logging.

@@ -232,6 +232,9 @@ func (e *endpoint) readBody(
 			buf = grown
 		}
 		room := buf[len(buf):cap(buf)]
+		if resp.ContentLength < 0 { // a read within an HTTP chunk returns only when it has filled the buffer
+			room = room[:min(len(room), stallBytes-came)]
+		}
 		stalled.Reset(within.stall - took)
 		start := time.Now()
 		watch.start()

@@ -3,6 +3,7 @@ package ipnihttp
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"strings"
@@ -126,6 +127,30 @@ func TestSlowButSteadyBodyIsAccepted(t *testing.T) {
 		defer stop()
 		n, took, err := fetchZeros(t, atWith(t, c, newMemory(t).ID(), pipeURL))
 		if err != nil || n != 480<<10 || took < 3*time.Minute {
+			t.Errorf("%d bytes after %v: %v", n, took, err)
+		}
+	})
+}
+
+func TestSlowBodyInOneChunkIsAccepted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, perSecond = 200 << 10, 2 << 10
+		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, _ *http.Request) {
+			conn, _, err := http.NewResponseController(w).Hijack()
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer conn.Close()
+			fmt.Fprintf(conn, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n", size)
+			for sent := 0; sent < size && err == nil; sent += perSecond {
+				time.Sleep(time.Second)
+				_, err = conn.Write(make([]byte, perSecond))
+			}
+			fmt.Fprint(conn, "\r\n0\r\n\r\n")
+		})
+		defer stop()
+		if n, took, err := fetchZeros(t, atWith(t, c, newMemory(t).ID(), pipeURL)); err != nil || n != size {
 			t.Errorf("%d bytes after %v: %v", n, took, err)
 		}
 	})
