@@ -16,3 +16,6 @@ type Source struct {
 
 // Sources lists the files of a checkpoint on another machine. Their paths are relative to the checkpoint.
 type Sources []Source
+
+// CompleteID is the ID of a snapshot that belongs to a complete backup of a pool.
+type CompleteID string

@@ -57,7 +57,15 @@ func SyncDir(dir string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	if err = d.Sync(); errors.Is(err, unix.EINVAL) || errors.Is(err, errors.ErrUnsupported) {
+		err = nil // network shares leave this to their server
+	}
+	return errors.Join(err, d.Close())
+}
+
+// IsUnsupported reports whether a link or a chmod has failed only because the file system does not offer it.
+func IsUnsupported(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EXDEV)
 }
 
 // maxJSON is the maximum number of bytes that ReadJSON reads.

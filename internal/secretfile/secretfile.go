@@ -2,7 +2,7 @@
 //
 // A secret file may be readable by its group as well as its owner, because that is how files in /etc and Kubernetes
 // secrets are usually shared with services. Any other permission is removed, and a warning is logged. The warning goes
-// to the default logger because it occurs only once, and must not be lost if the caller discards its own log.
+// to the default logger because it must not be lost if the caller discards its own log.
 package secretfile
 
 import (
@@ -75,7 +75,10 @@ func ReadOrCreate(file string, fresh []byte) ([]byte, error) {
 		return nil, err
 	}
 	// Link instead of rename, so that two processes that start concurrently end up with the same content.
-	if err := os.Link(tmp, file); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err = os.Link(tmp, file); durable.IsUnsupported(err) {
+		err = os.Rename(tmp, file)
+	}
+	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
 	if err := durable.SyncDir(filepath.Dir(file)); err != nil {

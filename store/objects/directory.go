@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/signpost-index/signpost/internal/durable"
 )
 
 const (
@@ -80,7 +82,9 @@ func (d *directory) Put(ctx context.Context, r io.ReadSeeker, name func(sum stri
 		to = name(hex.EncodeToString(hash.Sum(nil)))
 	}
 	if to != "" {
-		err = errors.Join(tmp.Chmod(d.fileMode), tmp.Sync())
+		if err = tmp.Chmod(d.fileMode); err == nil || durable.IsUnsupported(err) {
+			err = tmp.Sync()
+		}
 	}
 	if err = errors.Join(err, tmp.Close()); err == nil && to != "" {
 		err = d.rename(tmp.Name(), to)

@@ -8,6 +8,9 @@ import (
 	"strings"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/store/objects"
 )
 
 // markUploaded records that Signpost stores the file with the given checksum. A name does not prove that, because other
@@ -15,6 +18,25 @@ import (
 func (t *taker) markUploaded(ctx context.Context, sum string) error {
 	// The marker has content because some servers reject empty objects.
 	return t.place.put(ctx, strings.NewReader("\n"), func(string) string { return path.Join(markersDir, sum) })
+}
+
+// PruneFrom removes old snapshots as Take does, but counts cfg.Keep from the given one. It returns the number of removed snapshots.
+// cfg.Held and cfg.Logger are required. It is internal to Signpost, and may change.
+func PruneFrom(ctx context.Context, cfg TakeConfig, complete backupfile.CompleteID) (int, error) {
+	p, err := openPlace(ctx, cfg.URL, objects.Config{Write: true}, transferPatience, cfg.Logger)
+	if err != nil {
+		return 0, err
+	}
+	defer p.Close()
+	t := &taker{cfg: cfg, place: p, taken: Taken{Manifest: Manifest{ID: string(complete)}}}
+	if t.ids, err = listIDs(ctx, p); err != nil {
+		return 0, err
+	}
+	if t.storedSizes, err = p.list(ctx, filesDir); err != nil {
+		return 0, err
+	}
+	err = t.prune(ctx)
+	return t.taken.Removed, err
 }
 
 // prune removes all but the newest cfg.Keep snapshots of this node, and then the files that Signpost stored and that no
@@ -92,7 +114,7 @@ func (t *taker) findExpired(ctx context.Context) (expired []string, needed map[s
 		}
 		remains := true
 		switch {
-		case m.Node != t.cfg.Head.Node:
+		case m.Node != t.cfg.Head.Node, id > t.taken.Manifest.ID:
 		case kept < t.cfg.Keep:
 			kept++
 		default:

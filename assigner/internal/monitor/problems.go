@@ -22,11 +22,12 @@ type problemText struct{ One, Many, Remedy string }
 
 // stateProblems holds the problem texts for the states in which the pool cannot use an indexer.
 var stateProblems = map[pool.State]problemText{
-	pool.StateDown:       {" is down", "%d indexers are down", "restart it"},
-	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it"},
-	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
-	pool.StateCrashing:   {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
-	pool.StateUnwritable: {" cannot write to its disk", "%d indexers cannot write to their disks", "repair or replace the disk"},
+	pool.StateDown:     {" is down", "%d indexers are down", "restart it"},
+	pool.StateLost:     {" is lost", "%d indexers are lost", "restart it"},
+	pool.StateUnknown:  {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
+	pool.StateCrashing: {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
+	pool.StateUnwritable: {" cannot write to its disk", "%d indexers cannot write to their disks",
+		"delete other files if the disk is full; otherwise repair or replace the disk"},
 	// The remedy for this state is empty, because it is taken from the poll's error text.
 	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""},
 	pool.StateStandalone: {" does not accept assignments", "%d indexers do not accept assignments", "restart it with --assigned-only"},

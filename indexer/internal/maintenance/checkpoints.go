@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -106,10 +107,40 @@ func (c *CheckpointManager) make(id string) (admin.Checkpoint, error) {
 			point.Marks = append(point.Marks, admin.CheckpointMark{Publisher: p, Ad: mark.Ad.String()})
 		}
 	}
-	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+	if err := c.makeDir(); err != nil {
 		return point, err
 	}
 	return point, st.Checkpoint(filepath.Join(c.dir, id))
+}
+
+// dirInStore takes the place of CheckpointDir, which is then a link to it, if the store is on another file system than the data directory.
+const dirInStore = "store/" + CheckpointDir
+
+// makeDir creates the directory for checkpoints where it can have hard links to the store's files. Copies could fill the disk.
+func (c *CheckpointManager) makeDir() error {
+	if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		return err
+	}
+	err := c.tryLink()
+	if errors.Is(err, syscall.EXDEV) && syscall.Rmdir(c.dir) == nil {
+		if err := errors.Join(os.MkdirAll(filepath.Join(c.cfg.DataDir, dirInStore), 0o700), os.Symlink(dirInStore, c.dir)); err != nil {
+			return err
+		}
+		err = c.tryLink()
+	}
+	if durable.IsUnsupported(err) {
+		return fmt.Errorf("%w: a snapshot needs hard links from the store to %s, but the file system refuses them: %w",
+			admin.ErrRefused, c.dir, err)
+	}
+	return nil
+}
+
+func (c *CheckpointManager) tryLink() error {
+	link := filepath.Join(c.dir, rand.Text())
+	if err := os.Link(filepath.Join(c.cfg.DataDir, "store", "FORMAT"), link); err != nil {
+		return err
+	}
+	return os.Remove(link)
 }
 
 var errNoCheckpoint = fmt.Errorf("checkpoint %w", admin.ErrNotFound)
@@ -170,17 +201,27 @@ func (c *CheckpointManager) Close() error {
 // isID matches the results of rand.Text.
 var isID = regexp.MustCompile(`^[A-Z2-7]{26,}$`).MatchString
 
-// removeAll deletes all checkpoints, and their directory unless it has other files or is a link.
+// removeAll deletes all checkpoints, and their directory unless it has other files or is an operator's link.
 func (c *CheckpointManager) removeAll() error {
-	entries, err := os.ReadDir(c.dir)
+	if target, _ := os.Readlink(c.dir); target != dirInStore {
+		return removeCheckpoints(c.dir)
+	}
+	if err := removeCheckpoints(filepath.Join(c.cfg.DataDir, dirInStore)); err != nil {
+		return err
+	}
+	return os.Remove(c.dir)
+}
+
+func removeCheckpoints(dir string) error {
+	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil
 	}
 	for _, e := range entries {
 		if e.IsDir() && isID(e.Name()) {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, e.Name())))
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
-	_ = syscall.Rmdir(c.dir)
+	_ = syscall.Rmdir(dir)
 	return err
 }

@@ -41,9 +41,6 @@ func Pool(ctx context.Context, client *membership.Client, d *membership.Director
 	})
 	roster := cfg.withoutSecrets(d.Roster(""))
 	for i, m := range machines {
-		if errors.Join(errs...) != nil {
-			cfg.Keep = 0 // an incomplete backup must not displace a complete one
-		}
 		if errs[i] == nil {
 			sources[i].Time = start
 			result := Result{Machine: m, URL: folderURL(cfg.URL, m.ID.String())}
@@ -56,7 +53,26 @@ func Pool(ctx context.Context, client *membership.Client, d *membership.Director
 			errs[i] = fmt.Errorf("the backup lacks the machine %s: %w", m.Address, errs[i])
 		}
 	}
+	if errors.Join(errs...) == nil && cfg.Keep > 0 { // an incomplete backup must not displace a complete one
+		for i := range results {
+			if err := results[i].prune(ctx, sources[i].indexer, cfg.TakeConfig); err != nil {
+				errs[i] = fmt.Errorf("the backup is complete, but older snapshots of %s could not be removed: %w", machines[i].Address, err)
+			}
+		}
+	}
 	return results, errors.Join(errs...)
+}
+
+// prune removes the machine's old snapshots. It takes a new lease, which keeps other backups out of the folder.
+func (r *Result) prune(ctx context.Context, indexer admin.Snapshotter, cfg snapshot.TakeConfig) error {
+	l, err := acquire(ctx, indexer, cfg.Logger)
+	if err != nil {
+		return err
+	}
+	defer l.release()
+	cfg.URL, cfg.Head, cfg.Held = r.URL, r.Manifest, l.renew
+	r.Removed, err = snapshot.PruneFrom(ctx, cfg, backupfile.CompleteID(r.Manifest.ID))
+	return err
 }
 
 // source is a checkpoint that is read through a pool port.
@@ -107,14 +123,13 @@ func (s *source) copyTo(ctx context.Context, url string, roster membership.Roste
 	if err := errors.Join(keysErr, rosterErr, intentsErr); err != nil {
 		return snapshot.Taken{}, err
 	}
-	take.URL = url
+	take.URL, take.Keep = url, 0
+	downloads := newDownloader(take)
 	for _, f := range s.files {
-		open := func(ctx context.Context) (io.ReadSeekCloser, error) { return nopCloser{s.client.Open(ctx, f)}, nil }
+		open := func(ctx context.Context) (io.ReadSeekCloser, error) {
+			return downloads.open(ctx, s.client.Open(ctx, f), f.Bytes)
+		}
 		s.remote = append(s.remote, backupfile.Source{Path: f.Path, Bytes: f.Bytes, Changed: f.Changed, Open: open})
 	}
 	return s.take(ctx, take, []snapshot.StateFile{intentsFile, rosterFile})
 }
-
-type nopCloser struct{ io.ReadSeeker }
-
-func (nopCloser) Close() error { return nil }

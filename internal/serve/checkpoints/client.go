@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/url"
 	"time"
@@ -85,8 +86,9 @@ func (f *remoteFile) loadChunk(start int64) error {
 			return nil
 		}
 		if attempt == chunkAttempts || !wait.For(f.ctx, retryPause) {
-			// The cause is not wrapped, because the caller would take io.EOF for the end of the file.
-			return fmt.Errorf("read the checkpoint of another machine: %v", err)
+			// The cause is not wrapped, because the caller would take io.EOF for the end of the file. The type shows that the error
+			// is not one of the destination, for which the caller would wait.
+			return &fs.PathError{Op: "read", Path: "the checkpoint of another machine", Err: fmt.Errorf("%v", err)}
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
@@ -101,6 +102,9 @@ func (f *Disk) Err() error {
 func (f *Disk) stopped() bool { return f.cause.Load() != nil }
 
 func (f *Disk) stop(op, name string, cause error) {
+	if errors.Is(cause, syscall.ENOSPC) && lacksInodes(filepath.Dir(name)) {
+		cause = fmt.Errorf("%w, because the file system has no free inodes (see df -i)", cause)
+	}
 	err := fmt.Errorf("%w: %s %s: %w", ErrFailed, op, name, cause)
 	if f.cause.CompareAndSwap(nil, &err) {
 		close(f.failed)
@@ -224,9 +228,11 @@ func (f *Disk) Link(oldname, newname string) error {
 		if err == nil || os.IsExist(err) {
 			return err
 		}
-		f.stop("link", oldname, err)
+		if !durable.IsUnsupported(err) {
+			f.stop("link", oldname, err)
+		}
 	}
-	// Pebble will read the table under its new name, so copy the table to the in-memory file system.
+	// Pebble will read the table under its new name. After a failure, the copy is in the in-memory file system.
 	return vfs.Copy(f, oldname, newname)
 }
 
@@ -329,4 +335,9 @@ func (f *failStopFile) Close() error {
 		f.fs.stop("close", f.name, err)
 	}
 	return nil
+}
+
+func lacksInodes(dir string) bool {
+	var stat syscall.Statfs_t
+	return syscall.Statfs(dir, &stat) == nil && stat.Files > 0 && stat.Ffree == 0
 }
