@@ -115,11 +115,15 @@ func gossipFlags(listen string) []cli.Flag {
 
 // newLogger returns a text logger that writes to stderr, and its adjustable level, which starts at --log-level.
 func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
+	return newLoggerTo(c, c.App.ErrWriter)
+}
+
+func newLoggerTo(c *cli.Context, w io.Writer) (*slog.Logger, *slog.LevelVar, error) {
 	level := new(slog.LevelVar)
 	if err := level.UnmarshalText([]byte(c.String(flagLogLevel))); err != nil {
 		return nil, nil, misused("--%s %q: use debug, info, warn or error", flagLogLevel, c.String(flagLogLevel))
 	}
-	return slog.New(loglimit.Handler(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: level}))), level, nil
+	return slog.New(loglimit.Handler(slog.NewTextHandler(w, &slog.HandlerOptions{Level: level}))), level, nil
 }
 
 // isRequiredListener reports whether a listener flag is mandatory, and so cannot be "none".

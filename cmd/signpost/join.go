@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -185,7 +186,7 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 		ready.describeIndexer(ix, *cfg.Indexer)
 	}
 	return explainRemoval(n.Run(s.c.Context, func(front node.Task) error {
-		s.tasks = append(s.tasks, front)
+		s.tasks = append(s.tasks, front, func(ctx context.Context) error { return s.notifyWithoutIndexer(ctx, n) })
 		s.caughtUp = n.CaughtUp()
 		return s.serve(ready, started(n))
 	}))

@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/loglimit"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
@@ -63,6 +64,8 @@ func asService(serve func(*service) error) cli.ActionFunc {
 			hangups: c.App.Metadata[metaHangups].(chan os.Signal)}
 		s.ended, s.end = context.WithCancel(context.WithoutCancel(c.Context))
 		defer s.end()
+		logWriter := loglimit.NewWriter(c.App.ErrWriter)
+		defer logWriter.Flush()
 		if s.settings.File != nil || c.String(flagDenylist) != "" {
 			signal.Notify(s.hangups, syscall.SIGHUP)
 		}
@@ -71,8 +74,11 @@ func asService(serve func(*service) error) cli.ActionFunc {
 				err = errors.Join(err, end())
 			}
 		}()
-		if s.log, s.level, err = newLogger(c); err != nil {
+		if s.log, s.level, err = newLoggerTo(c, logWriter); err != nil {
 			return err
+		}
+		if screen.Verbatim(c.App.ErrWriter) == os.Stderr {
+			slog.SetDefault(s.log) // the limits also apply to packages that have no logger of their own
 		}
 		if err := checkOwners(c); err != nil {
 			return err
@@ -180,8 +186,8 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 		select {
 		case <-ctx.Done():
 		case <-s.caughtUp:
-			ready.print(s.c)
 			s.notifySystemd()
+			ready.print(s.c)
 		}
 		return nil
 	})

@@ -157,7 +157,7 @@ type Rotation struct {
 // serveRotation replaces the join token.
 func (m *Member) serveRotation(w http.ResponseWriter, r *http.Request) {
 	m.exchangeWithAll(r.Context(), m.Directory().others(m.id)) // a recent removal or rotation must not be missed
-	unreached, err := m.publish(r.Context(), tokenEntries(m.Directory().token.next()))
+	unreached, err := m.commit(r.Context(), tokenEntries(m.Directory().token.next()))
 	if err != nil {
 		api.Error(w, http.StatusInternalServerError, err.Error())
 		return

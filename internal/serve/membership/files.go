@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 
@@ -43,7 +44,7 @@ func readState(dir string) (saved state, d *Directory, err error) {
 		return saved, nil, nil
 	}
 	path := filepath.Join(dir, stateFile)
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return saved, nil, nil
 	}
 	if err = durable.ReadJSON(path, &saved); errors.Is(err, fs.ErrPermission) {

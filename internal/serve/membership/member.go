@@ -267,11 +267,22 @@ func (m *Member) publish(ctx context.Context, changes poolstate.Set) (unreached 
 	return unreached, nil
 }
 
+// commit is like publish, but also fails if the change is not on this machine's disk. It is for the requests of operators.
+func (m *Member) commit(ctx context.Context, changes poolstate.Set) (unreached []Machine, err error) {
+	if unreached, err = m.publish(ctx, changes); err != nil {
+		return nil, err
+	}
+	if err := m.persist(); err != nil {
+		return nil, fmt.Errorf("the change is in effect, but a restart may undo it: %w", err)
+	}
+	return unreached, nil
+}
+
 // Remove removes the machine with the given admin URL from the directory. The others refuse it from then on.
 func (m *Member) Remove(ctx context.Context, adminURL string) error {
 	d := m.Directory()
 	if changes := d.abandonment(adminURL); len(changes) > 0 {
-		_, err := m.publish(ctx, changes)
+		_, err := m.commit(ctx, changes)
 		return err
 	}
 	i := slices.IndexFunc(d.Machines, func(machine Machine) bool { return machine.URL(Admin) == adminURL })
@@ -281,6 +292,6 @@ func (m *Member) Remove(ctx context.Context, adminURL string) error {
 	case len(d.Indexers())-len(d.placeholders()) == 1:
 		return errors.New("the last indexer of a pool cannot be removed")
 	}
-	_, err := m.publish(ctx, poolstate.Set{removedPrefix + d.Machines[i].ID.String(): d.entry(time.Now().UTC().Format(time.RFC3339))})
+	_, err := m.commit(ctx, poolstate.Set{removedPrefix + d.Machines[i].ID.String(): d.entry(time.Now().UTC().Format(time.RFC3339))})
 	return err
 }

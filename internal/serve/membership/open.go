@@ -150,7 +150,7 @@ func (m *Member) resume(ctx context.Context) error {
 		// The only running members may have joined while this machine was down.
 		wait.Or(listening, contactWait, before.Replaced())
 	}
-	if err := m.checkOriginal(replies); err != nil {
+	if err := m.checkOriginal(append(m.askOwnAddress(ctx), replies...)); err != nil {
 		return err
 	}
 	switch {

@@ -202,6 +202,20 @@ func (m *Member) checkOriginal(replies []reply) error {
 	return nil
 }
 
+// ownAddressTimeout is short, because an advertised address need not work from the inside.
+const ownAddressTimeout = time.Second
+
+// askOwnAddress returns the reply from the advertised address, which a survey omits. For a copy of a machine that has the same settings,
+// the original responds there.
+func (m *Member) askOwnAddress(ctx context.Context) []reply {
+	if m.fixedAddress == "" || m.fixedAddress != m.listedAddress() || m.fixedAddress == localAddress(m.cfg.Listener) {
+		return nil
+	}
+	r := reply{address: m.fixedAddress}
+	r.response, r.err = m.exchangeWithin(ctx, ownAddressTimeout, r.address, request{})
+	return []reply{r}
+}
+
 // checkListed returns an error if this machine was removed, or if a copy of it has changed its entry.
 func (m *Member) checkListed() error {
 	if err := m.checkRemoved(); err != nil {

@@ -1,4 +1,4 @@
-// Package loglimit keeps a persistent problem from flooding a daemon's log.
+// Package loglimit keeps a persistent problem from flooding a daemon's log, and a stalled log from blocking the daemon.
 //
 // A loop that retries should log only changes of its state; see wait.Streak. This package covers the rest, such as an error that every
 // lookup runs into.
@@ -15,9 +15,11 @@ import (
 )
 
 const (
-	// A warning is logged burst times, and then once per interval. It is forgotten when it has not occurred for an interval.
-	burst    = 3
-	interval = time.Minute
+	// A warning is logged burst times, again after an interval, and then once per longInterval. It is forgotten when it has not occurred
+	// for an interval.
+	burst        = 2
+	interval     = time.Minute
+	longInterval = time.Hour
 	// maxTracked limits the number of different warnings that are remembered. Further ones are always logged.
 	maxTracked = 1024
 	// maxValue is the number of bytes of each attribute that are compared.
@@ -114,7 +116,11 @@ func (h *history) admit(key string, now time.Time) (omitted int, ok bool) {
 		maps.DeleteFunc(h.warnings, func(_ string, w warning) bool { return now.Sub(w.seenAt) >= interval })
 	}
 	w, known := h.warnings[key]
-	if w.logged >= burst && now.Sub(w.loggedAt) < interval {
+	pause := interval
+	if w.logged > burst {
+		pause = longInterval
+	}
+	if w.logged >= burst && now.Sub(w.loggedAt) < pause {
 		w.omitted++
 		w.seenAt = now
 		h.warnings[key] = w

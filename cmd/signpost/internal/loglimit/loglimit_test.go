@@ -19,7 +19,7 @@ func TestRepeatedWarnings(t *testing.T) {
 		everySecond func(log *slog.Logger, n int)
 		want        int
 	}{
-		"one problem":      {slog.LevelInfo, failedLookup, burst + 2},
+		"one problem":      {slog.LevelInfo, failedLookup, burst + 1},
 		"while debugging":  {slog.LevelDebug, failedLookup, seconds},
 		"normal activity":  {slog.LevelInfo, func(log *slog.Logger, _ int) { log.Info("reloaded") }, seconds},
 		"other publishers": {slog.LevelInfo, func(log *slog.Logger, n int) { log.Warn("dead", "publisher", fmt.Sprint(n)) }, seconds},
