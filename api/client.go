@@ -30,9 +30,10 @@ func NewHTTPClient() *http.Client { return httpclients.Direct() }
 //
 // This is an implementation detail of Signpost.
 func ParseBaseURL(s string) (*url.URL, error) {
-	u, err := url.Parse(userinput.URL(s))
+	u, err := userinput.ParseURL(s)
+	s = userinput.ShownURL(s)
 	if err != nil {
-		return nil, fmt.Errorf("base URL %q: %w", s, errors.Unwrap(err))
+		return nil, fmt.Errorf("base URL %q: %w", s, err)
 	}
 	switch {
 	case u.Scheme != "http" && u.Scheme != "https":

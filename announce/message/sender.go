@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -128,7 +129,7 @@ func (s *Sender) send(
 	}
 	req.Header.Set("Content-Type", contentType)
 	req.Header.Set("User-Agent", userAgent)
-	resp, err := s.hc.Do(req)
+	resp, err := redirect.Do(s.hc, req)
 	if err != nil {
 		return nil, fmt.Errorf("announce: %w", err) // err already includes the method and URL
 	}
@@ -153,9 +154,9 @@ func (s *Sender) send(
 }
 
 func announceURL(baseURL string) (*url.URL, error) {
-	u, err := url.Parse(userinput.URL(baseURL))
+	u, err := userinput.ParseURL(baseURL)
 	if err != nil {
-		return nil, fmt.Errorf("announce: %w", err)
+		return nil, fmt.Errorf("announce: %w", &url.Error{Op: "parse", URL: userinput.ShownURL(baseURL), Err: err})
 	}
 	if u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return nil, errors.New("announce: " + u.Redacted() + " is not an http or https URL")

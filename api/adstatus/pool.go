@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 const (
@@ -282,7 +283,7 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 		if lacks, ok := errors.AsType[*find.PartialError](err); ok {
 			missing = append(missing, lacks.Missing...)
 		} else if err != nil {
-			missing = append(missing, cmp.Or(indexers[n].Absent, indexers[n].Find))
+			missing = append(missing, cmp.Or(indexers[n].Absent, userinput.ShownURL(indexers[n].Find)))
 			continue
 		}
 		answers = append(answers, got[n])

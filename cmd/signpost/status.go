@@ -366,7 +366,7 @@ func runExplain(c *cli.Context, query string) error {
 	if err := frontend.Identify(c.Context); err != nil {
 		return explainLookupError(c, err)
 	}
-	r, status := adstatus.Explain(c.Context, frontend, adstatus.NewClient(frontend.String(), hc), query)
+	r, status := adstatus.Explain(c.Context, frontend, adstatus.NewClient(c.String(flagFind), hc), query)
 	if c.Bool(flagJSON) || status != http.StatusBadRequest {
 		if err := show(c, r, func(screen.Layout) string { return explanation(r) }); err != nil {
 			return err

@@ -67,6 +67,9 @@ type Options struct {
 	Metadata []byte
 	Profile  string
 	Hidden   bool
+	// KeepPrevious keeps the blocks findable that a path's new content shares with its previous one. The previous content then stays
+	// advertised until the caller passes the result of [Publisher.Superseded] to [Publisher.RemoveSuperseded].
+	KeepPrevious bool `json:"-"`
 }
 
 // Add calls [Publisher.AddWith] with the options from the publisher's [Config].

@@ -122,7 +122,7 @@ func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, pro
 			if add.content == nil {
 				continue
 			}
-			if add.Added, err = d.advertise(ctx, add.content, add.work, add.meter); err != nil {
+			if add.Added, err = d.advertise(ctx, add.content, add.work, o, add.meter); err != nil {
 				return err
 			}
 			add.Added.Skipped, add.Added.Unreadable = add.meter.skipped, add.meter.unreadable
@@ -203,6 +203,9 @@ func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, e
 			if err != nil {
 				return err
 			}
+		}
+		if err := d.removeOrphans(); err != nil {
+			return err
 		}
 		keptBy := make(map[string][]string) // by context ID
 		for id := range ads {

@@ -102,13 +102,18 @@ func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	return cid.Undef, nil
 }
 
-// dropOthers drops src from all content that is published from its path, except keep. It returns the CID of the
-// resulting removal advertisement, or cid.Undef if there is none.
-func (d *draft) dropOthers(src *source, keep *content) (removed cid.Cid, err error) {
+// publishedFrom returns all content of the draft that is published from the path of src.
+func (d *draft) publishedFrom(src *source) []*content {
 	if d.catalog == nil {
 		d.catalog = newCatalog(d.next)
 	}
-	for _, old := range d.catalog.publishedFrom(src) {
+	return d.catalog.publishedFrom(src)
+}
+
+// dropOthers drops src from all content that is published from its path, except keep. It returns the CID of the
+// resulting removal advertisement, or cid.Undef if there is none.
+func (d *draft) dropOthers(src *source, keep *content) (removed cid.Cid, err error) {
+	for _, old := range d.publishedFrom(src) {
 		if old != keep {
 			if removed, err = d.drop(old, src); err != nil {
 				return cid.Undef, err
@@ -176,7 +181,7 @@ func (p *Publisher) tidy(s *state) error {
 //
 // If b is already published from CAR files that no longer exist, advertise assumes that they were moved to b's path,
 // and forgets the old paths.
-func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter) (a Added, err error) {
+func (d *draft) advertise(ctx context.Context, b *content, work string, o Options, m *meter) (a Added, err error) {
 	read, known := b.Sources[0], d.next.contents[string(b.ContextID)]
 	if known != nil && read.CAR != "" {
 		src := known.source(read)
@@ -188,11 +193,14 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 	if err != nil {
 		return a, err
 	}
+	if o.KeepPrevious {
+		d.supersedeOthers(src, known)
+	}
 	removed, err := d.dropOthers(read, known)
 	if err != nil {
 		return a, err
 	}
-	unchanged := known != nil
+	unchanged := known != nil && !known.Superseded
 	if !unchanged {
 		known = b
 		known.Sources = nil

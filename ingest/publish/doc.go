@@ -7,7 +7,7 @@
 //  1. Adding content is idempotent. The context ID is the sha2-256 multihash of the content's sorted multihashes, so
 //     the same blocks have the same context ID whether they come from a directory, a CARv1 or a CARv2. Adding them
 //     again creates no new advertisement. If a path's content has changed, the old context is removed, unless another
-//     path still has it, and then the new one is advertised.
+//     path still has it, and then the new one is advertised. [Options.KeepPrevious] postpones the removal.
 //  2. Advertised content can be fetched. The advertisements for a CAR list the multihash of each of its blocks once,
 //     and [Publisher.Handler] serves the same CARs as a trustless gateway. Identity multihashes are omitted, because
 //     they contain their block.

@@ -3,12 +3,15 @@ package publish_test
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log"
 	"net"
 	"net/http/httptest"
 	"net/url"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -27,7 +30,8 @@ func ExamplePublisher_AddMultihashes() {
 	ctx := context.Background()
 	srv := httptest.NewUnstartedServer(nil)
 	addrs := []multiaddr.Multiaddr{addrOf(srv.Listener)}
-	p, err := publish.Open(publish.Config{Dir: temporary(), Key: newKey(), Addrs: addrs})
+	dir := temporary() // a real program uses the same directory in each run
+	p, err := publish.Open(publish.Config{Dir: dir, Key: loadKey(dir), Addrs: addrs})
 	check(err)
 	defer p.Close()
 	srv.Config.Handler = p.Handler()
@@ -78,6 +82,22 @@ func addrOf(ln net.Listener) multiaddr.Multiaddr {
 	a, err := ipnihttp.FromURL(&url.URL{Scheme: "http", Host: ln.Addr().String()})
 	check(err)
 	return a
+}
+
+// loadKey returns the key that is stored in dir, and creates it in the first run. Only that key can continue the chain in dir.
+func loadKey(dir string) crypto.PrivKey {
+	file := filepath.Join(dir, "identity.key")
+	encoded, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		encoded, err = crypto.MarshalPrivateKey(newKey())
+		check(err)
+		check(os.MkdirAll(dir, 0o700))
+		err = os.WriteFile(file, encoded, 0o600)
+	}
+	check(err)
+	key, err := crypto.UnmarshalPrivateKey(encoded)
+	check(err)
+	return key
 }
 
 func newKey() crypto.PrivKey {

@@ -179,7 +179,7 @@ func (l *listDraft) advertisePending(ctx context.Context, diff *listDiff, count 
 			target = part
 		}
 	}
-	if len(diff.parts) == 0 && l.next.contents[string(l.id)] == nil {
+	if len(diff.parts) == 0 && l.next.contents[string(l.id)] == nil && l.isUnused(l.id) {
 		target = &content{ContextID: l.id} // lookups of a short list then return the context ID that Contents reports
 	}
 	var batch []multihash.Multihash
@@ -198,11 +198,30 @@ func (l *listDraft) advertisePending(ctx context.Context, diff *listDiff, count 
 	return l.appendTo(ctx, target, batch)
 }
 
+// isUnused reports whether a context ID is known not to occur in the chain. storetheindex keeps the multihashes of a removed context, and
+// returns them again if its ID is reused.
+func (d *draft) isUnused(contextID []byte) bool {
+	const maxRead = 1024
+	next := d.before.head
+	for n := 0; next.Defined() && n < maxRead; n++ {
+		block, err := d.p.chain.block(next)
+		if err != nil {
+			return false
+		}
+		ad, err := schema.DecodeAdvertisement(next, block)
+		if err != nil || bytes.Equal(ad.ContextID, contextID) {
+			return false
+		}
+		next = ad.PreviousID
+	}
+	return !next.Defined()
+}
+
 // appendTo advertises multihashes in the context of part, or in a new context if part is nil.
 func (l *listDraft) appendTo(ctx context.Context, part *content, batch []multihash.Multihash) error {
 	if part == nil {
-		// The head makes the ID unique in the chain.
-		id, err := multihash.Sum(slices.Concat(l.id, l.next.head.Bytes()), multihash.SHA2_256, -1)
+		// The head makes the ID unique in the chain, and the multihashes also after a restore from a backup.
+		id, err := multihash.Sum(slices.Concat(l.id, l.next.head.Bytes(), slices.Concat(batch...)), multihash.SHA2_256, -1)
 		if err != nil {
 			return err
 		}
@@ -272,9 +291,12 @@ func (s *state) joined() []*content {
 	var all []*content
 	lists := make(map[string][]*content)
 	for _, c := range s.contents {
+		if c.Superseded {
+			continue
+		}
 		if c.List == nil {
 			all = append(all, c)
-		} else if !c.Superseded {
+		} else {
 			lists[string(c.List)] = append(lists[string(c.List)], c)
 		}
 	}

@@ -18,7 +18,8 @@ import (
 
 // AddMultihashes advertises multihashes under a context ID that the caller chooses. It is for programs that serve the
 // blocks themselves. The multihashes replace any that the context ID had before. To withdraw them, pass the context ID
-// to [Publisher.Remove].
+// to [Publisher.Remove]. storetheindex returns replaced or withdrawn multihashes again if their context ID is reused, so give each
+// version its own ID if you publish there.
 //
 // The multihashes may be in any order, and are streamed to disk. If the iterator yields an error, AddMultihashes stops
 // and returns that error. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.

@@ -86,7 +86,10 @@ type content struct {
 	Since       time.Time `json:"since,omitzero"`
 	Sources     []*source `json:"sources"` // sorted by path
 
-	// The remaining fields are set only for a part of a list (list.go).
+	// FormerPath is the path from which superseded content was published, unless it is a part of a list. Such content has no sources.
+	FormerPath string `json:"formerPath,omitempty"`
+
+	// The remaining fields are set only for a part of a list (list.go), and for superseded content.
 	List       []byte `json:"list,omitempty"`       // the ID of the list
 	Height     int    `json:"height,omitempty"`     // the length of the chain up to the last of Ads; 0 if unknown
 	Superseded bool   `json:"superseded,omitempty"` // other parts have all its multihashes that are still listed

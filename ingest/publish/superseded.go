@@ -2,12 +2,14 @@ package publish
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multihash"
 )
 
-// Superseded is a set of contexts that [Publisher.UpdateList] has replaced, but that are still advertised.
+// Superseded is a set of contexts that [Publisher.UpdateList] or [Options.KeepPrevious] has left advertised after replacing them.
 //
 // An indexer may apply a removal before the advertisements that precede it in the chain. These contexts must therefore stay until
 // their replacements are indexed, or lookups would miss multihashes that are still listed.
@@ -40,10 +42,10 @@ func (p *Publisher) RemoveSuperseded(ctx context.Context, s *Superseded) (ad cid
 	if s == nil {
 		return cid.Undef, nil
 	}
-	err = p.change("remove superseded parts of lists", func(d *draft) (err error) {
+	err = p.change("remove superseded content", func(d *draft) (err error) {
 		for _, part := range s.parts {
 			current := d.next.contents[string(part.ContextID)]
-			if current == nil || !slices.Equal(current.Ads, part.Ads) { // a new list may have the same context ID
+			if current == nil || !slices.Equal(current.Ads, part.Ads) { // new content may have the same context ID
 				continue
 			}
 			if ad, err = d.remove(current); err != nil {
@@ -56,4 +58,41 @@ func (p *Publisher) RemoveSuperseded(ctx context.Context, s *Superseded) (ad cid
 		return cid.Undef, err
 	}
 	return ad, nil
+}
+
+// supersedeOthers marks the previous content of src's path as superseded, if it shares a block with src and has no other path. keep is the
+// content of src if that is already published.
+func (d *draft) supersedeOthers(src *source, keep *content) {
+	for _, old := range d.publishedFrom(src) {
+		if old != keep && old.List == nil && len(old.Sources) == 1 && d.sharesBlock(old, src) {
+			superseded := old.withoutSource(src)
+			superseded.Superseded, superseded.FormerPath = true, src.Path
+			d.set(superseded)
+		}
+	}
+}
+
+// sharesBlock reports whether src may have one of the multihashes of c.
+func (d *draft) sharesBlock(c *content, src *source) bool {
+	err := d.p.chain.forEachEntry(c.Entries, func(mh multihash.Multihash) error {
+		if _, err := src.block(cid.NewCidV1(cid.Raw, mh)); err == nil {
+			return errShared
+		}
+		return nil
+	})
+	return err != nil
+}
+
+var errShared = errors.New("the block is shared")
+
+// removeOrphans removes the superseded content of the paths that are no longer published.
+func (d *draft) removeOrphans() error {
+	for _, k := range d.next.keys() {
+		if c := d.next.contents[k]; c.FormerPath != "" && len(d.publishedFrom(sourceAt(c.FormerPath))) == 0 {
+			if _, err := d.remove(c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

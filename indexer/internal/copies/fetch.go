@@ -18,6 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
@@ -93,7 +94,7 @@ func (c *Client) open(ctx context.Context, base string, q Request, handleFrame f
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	waits := time.AfterFunc(stallTimeout, cancel)
 	defer waits.Stop()
-	resp, err := c.HTTP.Do(req)
+	resp, err := redirect.Do(c.HTTP, req)
 	if err != nil {
 		return err
 	}

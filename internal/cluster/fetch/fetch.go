@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 )
 
 // Server is a client for one HTTP server. It is safe for concurrent use.
@@ -76,7 +77,7 @@ func (s *Server) Do(ctx context.Context, a Ask, answer any) (http.Header, error)
 	if s.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+s.Token)
 	}
-	resp, err := s.HTTP.Do(req)
+	resp, err := redirect.Do(s.HTTP, req)
 	if err != nil {
 		return nil, s.silent(err)
 	}

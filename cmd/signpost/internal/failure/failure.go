@@ -47,7 +47,7 @@ func Text(err error) string {
 	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
 		said = strings.Replace(said, refused.Error(), refused.Body, 1)
 	}
-	said = settings.HideJoinTokens(text.Once(said))
+	said = settings.HideSecrets(text.Once(said))
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
 		said += "; if you trust that certificate authority, give its certificate with --" + cliflag.TLSRoots
 	}

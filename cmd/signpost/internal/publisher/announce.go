@@ -16,7 +16,9 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -33,7 +35,7 @@ func isTransient(err error) bool {
 		return status.Code >= http.StatusInternalServerError || status.Code == http.StatusTooManyRequests
 	}
 	var request *url.Error
-	return errors.As(err, &request) && request.Op != "parse"
+	return errors.As(err, &request) && request.Op != "parse" && !errors.Is(err, redirect.ErrElsewhere)
 }
 
 // announceFor announces the head to every receiver in o.Announce, even if a receiver has already accepted that head.
@@ -58,6 +60,7 @@ func (s *Server) announceFor(ctx context.Context, o Order, say *Reporter) error 
 
 // Announced reports that a receiver has accepted the announce of head.
 func (t *Reporter) Announced(head cid.Cid, to string) {
+	to = settings.WithoutSecrets(to)
 	t.event("announced", map[string]any{"head": head.String(), "to": to}, "announced head %s to %s", head, to)
 }
 
@@ -127,13 +130,15 @@ func (s *Server) announceGossip(ctx context.Context, a message.Announce) error {
 func ExplainAnnounceError(to string, err error) error {
 	var status *message.StatusError
 	switch {
+	case errors.Is(err, redirect.ErrElsewhere):
+		return fmt.Errorf("not announced: %w", err)
 	case !errors.As(err, &status):
 		return fmt.Errorf("not announced: %s; is an assigner or indexer running there? signpost serve accepts announces at port 3000",
 			text.Cause(err.Error()))
 	case status.Code == http.StatusNotFound || status.Code == http.StatusMethodNotAllowed:
 		return fmt.Errorf(
 			"not announced: %s does not accept announces; give the URL of an assigner (port 3001), or of an indexer's --%s",
-			to, cliflag.ListenIngest)
+			settings.WithoutSecrets(to), cliflag.ListenIngest)
 	}
 	return err
 }
@@ -146,7 +151,7 @@ func SendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	}
 	if len(body) > 0 {
 		if err := json.Unmarshal(body, &v); err != nil {
-			return nil, fmt.Errorf("probe by %s: %w", to, err)
+			return nil, fmt.Errorf("probe by %s: %w", settings.WithoutSecrets(to), err)
 		}
 	}
 	return v, nil

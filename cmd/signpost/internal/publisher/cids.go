@@ -223,7 +223,7 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 	if err != nil {
 		return err
 	}
-	s.lastListOrder.Store(&o)
+	s.lastAddOrder.Store(&o)
 	update, err := s.Publisher.UpdateList(ctx, list.Path, md, list.multihashes)
 	if err != nil {
 		return err

@@ -50,7 +50,7 @@ type Order struct {
 // execute executes the work that one run of signpost publish has requested. A path that fails does not prevent the
 // other paths from being published.
 func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
-	watches, err := NewIndexWatches(o.Find, s.HTTP, say)
+	watches, err := s.newWatches(o.Find, say)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	return errors.Join(failed, err)
 }
 
-// await waits until head is indexed. With --wait, it then finishes the changes of lists. o.Limit applies to both steps together.
+// await waits until head is indexed. With --wait, it then withdraws superseded content. o.Limit applies to both steps together.
 func (s *Server) await(ctx context.Context, o Order, watches []*IndexWatch, head cid.Cid, say *Reporter) error {
 	if o.Limit > 0 {
 		var cancel context.CancelFunc
@@ -115,7 +115,7 @@ func (s *Server) await(ctx context.Context, o Order, watches []*IndexWatch, head
 	if err := s.waitIndexed(ctx, o, watches, head); err != nil || !o.Wait {
 		return err
 	}
-	return s.finishLists(ctx, o, watches, say)
+	return s.finishUpdates(ctx, o, watches, say)
 }
 
 // change applies the requested changes in this order, each as one batch: addresses, removals, metadata, the list of
@@ -205,6 +205,10 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 		if at.Stage != publish.StageDone {
 			say.progress(fmt.Sprintf("%s of %s: %s", screen.Bytes(at.Bytes), screen.Bytes(at.TotalBytes), given[at.Path]))
 		}
+	}
+	o.KeepPrevious = true
+	if len(paths) > 0 {
+		s.lastAddOrder.Store(&o)
 	}
 	var bad []string
 	var onlyErr error // the error of the only path, if there is just one

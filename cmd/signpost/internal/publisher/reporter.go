@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
 // Reporter reports events, as text on stderr or, with --json, as JSON on stdout.
@@ -31,17 +32,20 @@ func (t *Reporter) trouble(err error) {
 // progress shows a status line that the next call replaces. An empty text clears it.
 func (t *Reporter) progress(text string) {
 	if t.json == nil {
-		screen.Progress(t.err, text)
+		screen.Progress(t.err, settings.HideSecrets(text))
 	}
 }
 
 func (t *Reporter) event(name string, fields map[string]any, format string, args ...any) {
 	if t.json == nil {
-		fmt.Fprintf(t.err, format+"\n", args...)
+		fmt.Fprintln(t.err, settings.HideSecrets(fmt.Sprintf(format, args...)))
 		return
 	}
 	if fields == nil {
 		fields = make(map[string]any)
+	}
+	if message, ok := fields["error"].(string); ok {
+		fields["error"] = settings.HideSecrets(message)
 	}
 	fields["event"] = name
 	// If stdout fails, there is no place to report the error.

@@ -38,8 +38,9 @@ type Server struct {
 	// LocalReceivers are the URLs at which to look for an index if --announce is not set. The first is the one in Own.Announce.
 	LocalReceivers []string
 
-	lastListOrder atomic.Pointer[Order] // the latest order with a list of CIDs
-	waiting       atomic.Int32          // the number of running orders that wait until their head is indexed
+	lastAddOrder  atomic.Pointer[Order]       // the latest order with paths or a list of CIDs
+	newestEntries atomic.Pointer[lastEntries] // caches the result of lastEntriesOf
+	waiting       atomic.Int32                // the number of running orders that wait until their head is indexed
 
 	answers sync.Map // maps each announce receiver to the last head that it accepted, or to its latest error text
 }

@@ -16,7 +16,8 @@ import (
 )
 
 // Dropping a CID from a list takes two changes. The first advertises the other CIDs of its part again, and the second removes
-// the superseded part. This file makes the second change once the indexes have indexed the first.
+// the superseded part. This file makes the second change once the indexes have indexed the first. The previous version of a file or
+// directory is treated like such a part.
 
 const (
 	// supersededInterval is how often a running publisher checks whether it can remove superseded parts.
@@ -29,7 +30,7 @@ const (
 
 // errLagging means that an index reports that it still needs the superseded parts. They then stay without a time limit, because a
 // frozen index would apply the removal but never the replacement.
-var errLagging = errors.New("has not indexed the rest of the list")
+var errLagging = errors.New("has not indexed the new version")
 
 // KeepRemovingSuperseded removes the superseded parts that no order waits for, until ctx is done. These include the parts that an
 // interrupted run has left.
@@ -63,14 +64,14 @@ func (s *Server) KeepRemovingSuperseded(ctx context.Context) error {
 		}
 		failures++
 		if failures == int(laggingLimit/supersededInterval) {
-			s.Reporter.trouble(fmt.Errorf("CIDs that were dropped from a list are still advertised: %w", err))
+			s.Reporter.trouble(fmt.Errorf("CIDs that were dropped are still advertised: %w", err))
 		}
 	}
 	return nil
 }
 
-// finishLists removes the superseded parts for an order with --wait, and waits until the removal is indexed.
-func (s *Server) finishLists(ctx context.Context, o Order, watches []*IndexWatch, say *Reporter) error {
+// finishUpdates removes the superseded parts for an order with --wait, and waits until the removal is indexed.
+func (s *Server) finishUpdates(ctx context.Context, o Order, watches []*IndexWatch, say *Reporter) error {
 	parts := s.Publisher.Superseded()
 	if parts == nil {
 		return nil
@@ -82,7 +83,7 @@ func (s *Server) finishLists(ctx context.Context, o Order, watches []*IndexWatch
 			break
 		}
 		if time.Since(start) > laggingLimit || !wait.For(ctx, wait.Backoff(attempt, watchInterval, longPollFor)) {
-			return fmt.Errorf("CIDs that were dropped from a list are still advertised: %w; "+
+			return fmt.Errorf("CIDs that were dropped are still advertised: %w; "+
 				"a running publisher or the next run withdraws them", err)
 		}
 	}
@@ -102,7 +103,7 @@ func (s *Server) removeSuperseded(ctx context.Context, parts *publish.Superseded
 	if ad.Defined() {
 		say.event("withdrawn", map[string]any{"ad": ad.String()}, "withdrew the CIDs that are no longer listed (ad %s)", ad)
 	}
-	_, _ = s.announce(ctx, s.listOrder().Announce, say, true) // KeepAnnouncing retries
+	_, _ = s.announce(ctx, s.addOrder().Announce, say, true) // KeepAnnouncing retries
 	head, err := s.Publisher.Head(ctx)
 	if err != nil {
 		return cid.Undef, err
@@ -110,9 +111,9 @@ func (s *Server) removeSuperseded(ctx context.Context, parts *publish.Superseded
 	return head.Head, nil
 }
 
-// listOrder returns the order whose --find and --announce name the indexes that have the lists.
-func (s *Server) listOrder() *Order {
-	if o := s.lastListOrder.Load(); o != nil {
+// addOrder returns the order whose --find and --announce name the indexes that have the superseded parts.
+func (s *Server) addOrder() *Order {
+	if o := s.lastAddOrder.Load(); o != nil {
 		return o
 	}
 	return &s.Own
@@ -121,8 +122,8 @@ func (s *Server) listOrder() *Order {
 // checkIndexes returns nil if some index has indexed the chain up to head, and every other one has too or lacks this provider. It
 // asks the indexes in --find, and also those in --announce, which need not report their progress.
 func (s *Server) checkIndexes(ctx context.Context, head cid.Cid) error {
-	o := s.listOrder()
-	watches, err := NewIndexWatches(o.Find, s.HTTP, s.Reporter)
+	o := s.addOrder()
+	watches, err := s.newWatches(o.Find, s.Reporter)
 	if err != nil {
 		return err
 	}
@@ -133,7 +134,7 @@ func (s *Server) checkIndexes(ctx context.Context, head cid.Cid) error {
 		}
 		base := strings.TrimRight(s.receiverURL(ctx, to), "/")
 		base = strings.TrimSuffix(strings.TrimSuffix(base, "/announce"), "/ingest")
-		receivers, _ := NewIndexWatches(base, s.HTTP, s.Reporter) // the announce reports an invalid URL
+		receivers, _ := s.newWatches(base, s.Reporter) // the announce reports an invalid URL
 		for _, w := range receivers {
 			if !slices.ContainsFunc(watches, func(other *IndexWatch) bool { return other.Client.String() == w.Client.String() }) {
 				answer, _ := s.answers.Load(to)
@@ -153,7 +154,7 @@ func (s *Server) checkIndexes(ctx context.Context, head cid.Cid) error {
 		}
 	}
 	if !confirmed && len(errs) == 0 {
-		return errors.New("no index has confirmed the rest of the list")
+		return errors.New("no index has confirmed the new version")
 	}
 	return errors.Join(errs...)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/publish"
 )
@@ -41,6 +42,10 @@ func newListServer(t *testing.T, o Order, lists ...string) *Server {
 			w.WriteHeader(http.StatusMethodNotAllowed)
 		case r.URL.Path == "/multihash/0": // find.Client.Identify
 			w.WriteHeader(http.StatusBadRequest)
+		case r.Host == "current" && strings.HasPrefix(r.URL.Path, adstatus.Path+"ad/"):
+			_ = json.NewEncoder(w).Encode(adstatus.Ad{Indexed: true})
+		case r.Host == "fetching" && strings.HasPrefix(r.URL.Path, adstatus.Path+"ad/"):
+			_ = json.NewEncoder(w).Encode(adstatus.Ad{State: adstatus.Pending})
 		case r.Host == "empty" || !strings.HasPrefix(r.URL.Path, "/providers/"):
 			http.NotFound(w, r)
 		default:
@@ -86,6 +91,8 @@ func TestDroppedCIDsAreWithdrawnWhenIndexesHaveTheRest(t *testing.T) {
 		{"http://down", "http://current", unconfirmedLimit},
 		{"http://current", "http://down", unconfirmedLimit},
 		{"http://current", "http://behind", never},
+		{"http://fetching", "http://current", never},
+		{"http://fetching-without-status", "http://current", never},
 		{"http://frozen", "http://current", never},
 	} {
 		synctest.Test(t, func(t *testing.T) {

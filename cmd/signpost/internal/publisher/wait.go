@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -46,6 +47,8 @@ type IndexWatch struct {
 	Client *find.Client
 	Status string // the latest status message
 
+	url   string  // unlike Client.String, it includes the password
+	own   *Server // the publisher of the chain, if this process runs it
 	http  *http.Client
 	ads   *adstatus.Pool
 	say   *Reporter
@@ -62,12 +65,22 @@ func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexW
 		if err != nil {
 			return nil, settings.Misused("--%s: %v", cliflag.Find, err)
 		}
+		url = userinput.URL(url)
 		all = append(all, &IndexWatch{
-			Client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say,
+			Client: client, url: url, http: hc, ads: adstatus.NewClient(url, hc), say: say,
 			Status: "the pool does not know this provider yet",
 		})
 	}
 	return all, nil
+}
+
+// newWatches is like NewIndexWatches, for the chain of s.
+func (s *Server) newWatches(urls string, say *Reporter) ([]*IndexWatch, error) {
+	watches, err := NewIndexWatches(urls, s.HTTP, say)
+	for _, w := range watches {
+		w.own = s
+	}
+	return watches, err
 }
 
 // waitIndexed waits until each index has indexed the chain up to the given head, and lookups there find the order's content. It
@@ -194,7 +207,7 @@ func (w *IndexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	if d < watchInterval {
 		return false
 	}
-	server, err := fetch.At(w.Client.String(), w.http, "")
+	server, err := fetch.At(w.url, w.http, "")
 	if err != nil {
 		return false
 	}
@@ -209,7 +222,7 @@ func (w *IndexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 // isCompleteUncached reports whether the index confirms that the head and all older advertisements are indexed. It uses
 // POST, because a cache that ends a long poll early may also be answering the GET requests of checkHead.
 func (w *IndexWatch) isCompleteUncached(ctx context.Context, head cid.Cid) bool {
-	server, err := fetch.At(w.Client.String(), w.http, "")
+	server, err := fetch.At(w.url, w.http, "")
 	if err != nil {
 		return false
 	}
@@ -274,12 +287,12 @@ func (w *IndexWatch) fetchStatus(
 	}
 	// A matching head is not enough if the indexer is frozen: it advances to newer advertisements without storing their
 	// content.
-	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) {
+	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) && !w.isFetching(ctx, head) {
 		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
 	}
 	for some := range slices.Chunk(ads, maxAdsPerRequest) {
 		told, err := w.ads.Ads(ctx, some)
-		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.Client.String()) {
+		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, userinput.ShownURL(w.url)) {
 			err = fmt.Errorf("%s %w", w.Client, errNoAdStatus) // the index is reachable, but has no ad status API
 		}
 		if err != nil {

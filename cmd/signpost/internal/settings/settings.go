@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // Role is a command that can read its settings from a file, such as indexer or frontend.
@@ -143,8 +145,11 @@ func (s *Settings) refuseJoinTokens() error {
 // joinToken matches a join token, or enough of one to be a secret.
 var joinToken = regexp.MustCompile(`(?i)signpost-join-[a-z0-9]{24,}`)
 
-// HideJoinTokens redacts the join tokens in a message.
-func HideJoinTokens(message string) string { return joinToken.ReplaceAllString(message, hidden) }
+// HideSecrets redacts the join tokens in a message, and the passwords and tokens in its URLs.
+func HideSecrets(message string) string {
+	message = joinToken.ReplaceAllString(message, hidden)
+	return secretQuery.ReplaceAllString(userinput.HidePasswords(message), "${1}"+hidden)
+}
 
 // envOf returns the name of the environment variable that sets f, or "" if none does.
 func envOf(f cli.Flag) string {
@@ -203,7 +208,7 @@ func (s *Settings) Texts(f cli.Flag) []string {
 func (s *Settings) Shown(f cli.Flag) []string {
 	var out []string
 	for _, text := range s.Texts(f) {
-		out = append(out, withoutSecrets(text))
+		out = append(out, WithoutSecrets(text))
 	}
 	return out
 }
@@ -215,12 +220,13 @@ var (
 	userInfo = regexp.MustCompile(`(?i)(://|%3A%2F%2F)[^/@\s?#]*?(@|%40)`)
 	// bareUserInfo matches a user and password in front of a host without a scheme.
 	bareUserInfo = regexp.MustCompile(`(^|[,=\s])[^/@\s?#:,=]*:[^/\s?#]*@`)
-	secretQuery  = regexp.MustCompile(`(?i)([?&][^=&]*(?:token|secret|password|key|signature)[^=&]*=)[^&]*`)
+	secretQuery  = regexp.MustCompile(`(?i)([?&][^=&\s]*(?:token|secret|password|key|signature)[^=&\s]*=)[^&\s"]*`)
 )
 
-func withoutSecrets(text string) string {
+// WithoutSecrets redacts the credentials in the value of a setting.
+func WithoutSecrets(text string) string {
 	text = bareUserInfo.ReplaceAllString(text, "${1}"+hidden+"@")
-	return secretQuery.ReplaceAllString(userInfo.ReplaceAllString(text, "${1}"+hidden+"${2}"), "${1}"+hidden)
+	return HideSecrets(userInfo.ReplaceAllString(text, "${1}"+hidden+"${2}"))
 }
 
 // Explain adds a note to err for each flag that the error message mentions. The note names the environment variable or

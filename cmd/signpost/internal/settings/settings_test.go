@@ -66,7 +66,7 @@ func TestSecretsAreNotShown(t *testing.T) {
 		"/etc/signpost/token":                                     "/etc/signpost/token",
 		"http://[::1]:3000":                                       "http://[::1]:3000",
 	} {
-		if got := withoutSecrets(in); got != want {
+		if got := WithoutSecrets(in); got != want {
 			t.Errorf("%s: %s, want %s", in, got, want)
 		}
 	}

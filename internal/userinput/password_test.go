@@ -1,0 +1,24 @@
+package userinput
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestPasswordsAreNeverShown(t *testing.T) {
+	for _, separator := range []string{"", "/", "#", "?", "@", "%", " ", `"`} {
+		for _, scheme := range []string{"", "https://"} {
+			text := scheme + "me:open" + separator + "sesame@index.example"
+			_, err := ParseURL(text)
+			got := fmt.Sprint(ShownURL(text), err)
+			if strings.Contains(got, "open") || strings.Contains(got, "sesame") || !strings.Contains(got, "index.example") {
+				t.Errorf("%s is shown as %s", text, got)
+			}
+		}
+	}
+	const harmless = "http://index.example:3000 is run by me@example.org"
+	if got := HidePasswords(harmless); got != harmless {
+		t.Errorf("HidePasswords(%q) = %q", harmless, got)
+	}
+}
