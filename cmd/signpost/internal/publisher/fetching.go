@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"net/url"
 	"time"
@@ -38,8 +39,8 @@ func (w *IndexWatch) isFetching(ctx context.Context, head cid.Cid) bool {
 	if ads, err := w.ads.Ads(ctx, []cid.Cid{head}); err == nil || ads[0].State != adstatus.Unknown {
 		return ads[0].State == adstatus.Pending && !ads[0].Complete
 	}
-	if w.own == nil {
-		return false
+	if w.own == nil || errors.Is(w.Client.Identify(ctx), find.ErrNoLookups) {
+		return false // the provider's record is the only evidence
 	}
 	last, err := w.own.lastEntriesOf(ctx, head)
 	return ctx.Err() != nil || err == nil && len(last.keys) > 0 && !w.hasEntries(ctx, last)
