@@ -144,3 +144,21 @@ func TestFrozenOwnerIsHandedOffBeforeItsPredecessors(t *testing.T) {
 		t.Errorf("got the steps %+v, want a handoff from C", steps)
 	}
 }
+
+// The predecessor of the owner F has left the pool, so nothing reserves B for F, and the other owner uses it in place of the draining C.
+// F must then get A and the fills of C's ranges, or those are copied to one indexer after another.
+func TestCompleteReplicaLeavesWhatItDoesNotNeed(t *testing.T) {
+	continuing := func(ix Indexer, previous peer.ID) Indexer {
+		ix.Held[0].Continued = previous
+		return ix
+	}
+	draining, filled := continuing(filler("C", 0, "..w x..y"), "A"), filler("N", 200, "+x..y")
+	draining.Draining, filled.Held[0].filled = true, true
+	d := Decide(View{Replication: 2, Indexers: []Indexer{
+		filler("A", 0, "+w..x +y..z"), draining, continuing(filler("E", 50, "z.."), "C"),
+		filler("B", 0, "..w w..z"), continuing(filler("F", 1, "z.."), "removed"), filled,
+	}})
+	if len(d.Steps) != 1 || d.Steps[0].Indexer != "N" || FillOf(d.Steps[0]) == nil || FillOf(d.Steps[0]).Top != "w" {
+		t.Errorf("got the steps %+v and %d unfilled bytes, want N to fill up to w", d.Steps, d.Unfilled.Bytes)
+	}
+}

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -47,12 +46,14 @@ func (l *lineage) has(e *entry) bool { return slices.Contains(l.members, e) }
 func (t *tally) lineages(cs []placement) (all []*lineage) {
 	var owners []*placement
 	taken := make(map[*entry]bool)
-	preceding := make(map[*entry]bool) // an owner's predecessors are reserved for it, even if its replica is incomplete
+	reserved := make(map[*entry]int) // the number of owners that an indexer precedes, and that may still need it
 	for i, c := range cs {
 		if last, ok := c.last(); ok && last.To == "" && c.countsAsReplica() {
 			owners = append(owners, &cs[i])
 			taken[c.on] = true
-			maps.Copy(preceding, predecessors(&cs[i], cs))
+			for e := range predecessors(&cs[i], cs) {
+				reserved[e]++
+			}
 		}
 	}
 	slices.SortFunc(owners, func(a, b *placement) int {
@@ -61,9 +62,15 @@ func (t *tally) lineages(cs []placement) (all []*lineage) {
 	for _, onlyComplete := range []bool{true, false} {
 		owners = slices.DeleteFunc(owners, func(owner *placement) bool {
 			own := predecessors(owner, cs)
-			l := trace(owner, cs, func(e *entry) bool { return !taken[e] && (own[e] || !preceding[e]) })
+			l := trace(owner, cs, func(e *entry) bool { return !taken[e] && (own[e] || reserved[e] == 0) })
 			if onlyComplete && l.hole != nil {
 				return false
+			}
+			if l.hole == nil && !t.usesZones(owner.Publisher) { // with zones, a replica must keep the indexers of its own zone
+				l = l.withoutSpareFills(cs)
+				for e := range own {
+					reserved[e]--
+				}
 			}
 			for _, e := range l.members {
 				taken[e] = true
@@ -73,6 +80,20 @@ func (t *tally) lineages(cs []placement) (all []*lineage) {
 		})
 	}
 	return all
+}
+
+// withoutSpareFills omits the indexers with filled ranges that a complete replica does not need. Those ranges may have been filled for
+// another replica, which would otherwise get them again.
+func (l *lineage) withoutSpareFills(cs []placement) *lineage {
+	for _, c := range cs {
+		if !c.filled || c.on == l.owner.on || !l.has(c.on) {
+			continue
+		}
+		if smaller := trace(l.owner, cs, func(e *entry) bool { return e != c.on && l.has(e) }); smaller.hole == nil {
+			l = smaller
+		}
+	}
+	return l
 }
 
 // predecessors returns the former owners from which a publisher has come to an owner, as far as they are still known.
