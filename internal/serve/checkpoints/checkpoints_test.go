@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/s3client"
 )
 
 const privateKey = "the private key"
@@ -68,8 +69,8 @@ func TestLargeFileOutlastsATruncatedResponse(t *testing.T) {
 func TestShortFileIsAnError(t *testing.T) {
 	t.Parallel()
 	c := clientOf(t, Handler(dataDir(t, []byte("short"))))
-	if got, err := io.ReadAll(c.Open(t.Context(), File{Path: "rows/1.sst", Bytes: 100})); err == nil {
-		t.Errorf("got %q, want an error", got)
+	if got, err := io.ReadAll(c.Open(t.Context(), File{Path: "rows/1.sst", Bytes: 100})); err == nil || s3client.IsTransient(err) {
+		t.Errorf("got %q and %v, want an error that is no outage of a bucket", got, err)
 	}
 }
 

@@ -371,3 +371,22 @@ func TestParseAddress(t *testing.T) {
 		}
 	}
 }
+
+func TestUnsavedRotationIsAnError(t *testing.T) {
+	t.Parallel()
+	m := start(t, testConfig(t))
+	client, err := NewClient(m.cfg.Dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.HTTP.CloseIdleConnections()
+	m.saveMu.Lock()
+	err = os.MkdirAll(filepath.Join(m.cfg.Dir, "."+stateFile+".new", "obstacle"), 0o700)
+	m.saveMu.Unlock()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := client.RotateToken(t.Context()); err == nil || !strings.Contains(err.Error(), "a restart may undo it") {
+		t.Errorf("got %v, want an error about the unsaved change", err)
+	}
+}
