@@ -22,7 +22,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
@@ -360,7 +359,7 @@ func (c *Client) newRequest(ctx context.Context, method, accept string, body []b
 
 // send sends a request. If it returns a response, the caller must close the body.
 func (c *Client) send(req *http.Request) (*http.Response, error) {
-	resp, err := redirect.Do(c.http, req)
+	resp, err := c.http.Do(req)
 	if err != nil {
 		if req.Context().Err() == nil {
 			c.identified.Store(false)
