@@ -15,7 +15,12 @@ func HidePasswords(text string) string {
 	if !strings.Contains(text, "@") {
 		return text
 	}
-	return password.ReplaceAllString(text, "${1}xxxxx@")
+	const nextURL = ",http" // a match must not extend into the next element of a list
+	elements := strings.Split(text, nextURL)
+	for i, element := range elements {
+		elements[i] = password.ReplaceAllString(element, "${1}xxxxx@")
+	}
+	return strings.Join(elements, nextURL)
 }
 
 // ParseURL parses the result of [URL]. The error quotes neither the URL nor a part of its password.

@@ -22,3 +22,10 @@ func TestPasswordsAreNeverShown(t *testing.T) {
 		t.Errorf("HidePasswords(%q) = %q", harmless, got)
 	}
 }
+
+func TestHidePasswordsKeepsEachURLOfAList(t *testing.T) {
+	const list = "http://a.example:3000,https://me:sesame@b.example,https://you:sesame@c.example"
+	if got, want := HidePasswords(list), strings.ReplaceAll(list, "sesame", "xxxxx"); got != want {
+		t.Errorf("HidePasswords(%q) = %q, want %q", list, got, want)
+	}
+}
