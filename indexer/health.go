@@ -108,7 +108,7 @@ func (ix *Indexer) isFullAsPlanned() bool {
 
 func (ix *Indexer) frozenRemedy() string {
 	if ix.isFullAsPlanned() {
-		return "no action is needed, because the fallback has what does not fit into --disk-quota; optionally, " + ix.disk.FrozenRemedy()
+		return advice.CoveredByFallback + "; optionally, " + ix.disk.FrozenRemedy()
 	}
 	if ix.isRelieved() {
 		return "no action is needed, because no publisher waits for this indexer; optionally, " + ix.disk.FrozenRemedy()

@@ -68,7 +68,8 @@ type Options struct {
 	Profile  string
 	Hidden   bool
 	// KeepPrevious keeps the blocks findable that a path's new content shares with its previous one. The previous content then stays
-	// advertised until the caller passes the result of [Publisher.Superseded] to [Publisher.RemoveSuperseded].
+	// advertised until the caller passes the result of [Publisher.Superseded] to [Publisher.RemoveSuperseded]. Its other blocks are no
+	// longer served.
 	KeepPrevious bool `json:"-"`
 }
 

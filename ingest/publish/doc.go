@@ -10,7 +10,7 @@
 //     path still has it, and then the new one is advertised. [Options.KeepPrevious] postpones the removal.
 //  2. Advertised content can be fetched. The advertisements for a CAR list the multihash of each of its blocks once,
 //     and [Publisher.Handler] serves the same CARs as a trustless gateway. Identity multihashes are omitted, because
-//     they contain their block.
+//     they contain their block. Superseded content is an exception: it is still advertised, but no longer served.
 //  3. A corrupt block is never served. Each block is verified against its CID when its CAR is imported, and again every
 //     time it is served.
 //  4. Changes are atomic and durable. A change syncs all its files and then commits by appending one line to the

@@ -12,8 +12,11 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// Entrance describes what a new indexer needs to become a member of a pool.
-type Entrance struct {
+// CoveredByFallback is the remedy of the conditions that result from a full quota in a partial index.
+const CoveredByFallback = "no action is needed, because the fallback has what does not fit into --disk-quota"
+
+// JoinOptions describes what a new indexer needs to become a member of a pool.
+type JoinOptions struct {
 	Member     string // the pool port of any machine, if the pool has one
 	WithToken  bool   // the lines of the pool file name token files
 	QuotaBytes int64  // the largest quota of the members, or 0
@@ -34,7 +37,7 @@ func JoinCommand(dir, member string, quotaBytes int64) string {
 }
 
 // AddIndexers says how to add the indexers that Machines describes.
-func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to Entrance) string {
+func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to JoinOptions) string {
 	if to.QuotaBytes > 0 {
 		to.QuotaBytes = cmp.Or(bytesEach, to.QuotaBytes)
 	}

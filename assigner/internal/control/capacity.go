@@ -119,7 +119,7 @@ func (ctl *Controller) AddIndexers(needed *health.Machines) string {
 	if needed == nil {
 		return ctl.AddIndexer()
 	}
-	return ctl.Setup.AddIndexers(needed.Machines, needed.BytesEach, needed.Zones, ctl.entrance())
+	return ctl.Setup.AddIndexers(needed.Machines, needed.BytesEach, needed.Zones, ctl.joinOptions())
 }
 
 // addNeededIndexers says how to add the machines that the pool needs now, or one if it has enough.

@@ -27,10 +27,12 @@ func (ctl *Controller) Remedies() map[health.Code]func() string {
 }
 
 // AddIndexer says how to add an indexer to this pool.
-func (ctl *Controller) AddIndexer() string { return ctl.Setup.AddIndexers(1, 0, nil, ctl.entrance()) }
+func (ctl *Controller) AddIndexer() string {
+	return ctl.Setup.AddIndexers(1, 0, nil, ctl.joinOptions())
+}
 
-func (ctl *Controller) entrance() advice.Entrance {
-	e := advice.Entrance{Member: "MEMBER"}
+func (ctl *Controller) joinOptions() advice.JoinOptions {
+	e := advice.JoinOptions{Member: "MEMBER"}
 	if u, err := url.Parse(ctl.AdvertiseURL); err == nil && u.Host != "" {
 		e.Member = u.Host
 	}

@@ -10,15 +10,13 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/advice"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
 // This file rates a partial index: a pool that is meant to fill its quotas, and to leave the remaining content to a fallback. Being full
 // then needs no action, unless the fallback fails, or cannot be expected to have the content that waits.
-
-// fallbackRemedy is the remedy of the conditions that result from a full quota in a partial index.
-const fallbackRemedy = "no action is needed, because the fallback has what does not fit into --disk-quota"
 
 // partialIndex is the state of a partial index. It is zero for any other pool.
 type partialIndex struct {
@@ -82,7 +80,7 @@ func (p partialIndex) rate(c *health.Condition) {
 	switch {
 	case !p.isFull || !isConsequenceOfQuota(c.Code):
 	case p.isCovered:
-		c.Severity, c.Remedy = health.Info, fallbackRemedy
+		c.Severity, c.Remedy = health.Info, advice.CoveredByFallback
 	case c.Code == health.AssignerNoRoom:
 		c.Severity = health.Warning
 		if len(p.waiting) > 0 {

@@ -40,7 +40,7 @@ func (mon *Monitor) roomOf(members []pool.Seen, conditions []health.Condition) r
 func (mon *Monitor) rateFilling(c *health.Condition, room roomStatus) {
 	switch {
 	case room.partial.isCovered:
-		c.Severity, c.Remedy = health.Info, fallbackRemedy
+		c.Severity, c.Remedy = health.Info, advice.CoveredByFallback
 	case room.needed != nil:
 		c.Remedy += "; or " + mon.AddIndexers(room.needed)
 	case room.forGrowth != nil:
@@ -62,7 +62,7 @@ func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) 
 	}
 	switch {
 	case room.partial.isCovered:
-		return health.Info, fallbackRemedy + "; optionally, " + resume
+		return health.Info, advice.CoveredByFallback + "; optionally, " + resume
 	case room.needed != nil:
 		return health.Warning, resume + "; or " + mon.AddIndexers(room.needed)
 	case room.lacksReplicas && k.Facts.Owned() > 0: // its publishers cannot move, for example because they are pinned

@@ -135,7 +135,7 @@ func (p *prober) lookUpRandomKey(ctx context.Context) error {
 		return err
 	}
 	defer resp.Body.Close()
-	// A Signpost that lacks an indexer says so for each key.
+	// A Signpost with an unavailable indexer marks each affected response as partial.
 	if resp.StatusCode != http.StatusNotFound && resp.StatusCode != http.StatusOK && resp.Header.Get(find.HeaderPartial) == "" {
 		return fmt.Errorf("it responds to lookups with status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// A merge in a large store takes minutes, and a busy publisher advertises many times meanwhile. This file lets a merge continue if the
+// A merge in a large store takes minutes, during which a busy publisher advertises many times. This file lets a merge continue if the
 // target has only ingested ads that follow all of those in the plan:
 //
 //	target   ✓ ✓ ? ? ? ✓ ✓|✓ ✓ · ·        The plan ends at the bar.

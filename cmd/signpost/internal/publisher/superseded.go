@@ -103,7 +103,7 @@ func (s *Server) removeSuperseded(ctx context.Context, parts *publish.Superseded
 	if ad.Defined() {
 		say.event("withdrawn", map[string]any{"ad": ad.String()}, "withdrew the CIDs that are no longer listed (ad %s)", ad)
 	}
-	_, _ = s.announce(ctx, s.addOrder().Announce, say, true) // KeepAnnouncing retries
+	_, _ = s.announce(ctx, s.latestOrder().Announce, say, true) // KeepAnnouncing retries
 	head, err := s.Publisher.Head(ctx)
 	if err != nil {
 		return cid.Undef, err
@@ -111,8 +111,8 @@ func (s *Server) removeSuperseded(ctx context.Context, parts *publish.Superseded
 	return head.Head, nil
 }
 
-// addOrder returns the order whose --find and --announce name the indexes that have the superseded parts.
-func (s *Server) addOrder() *Order {
+// latestOrder returns the order whose --find and --announce name the indexes that have the superseded parts.
+func (s *Server) latestOrder() *Order {
 	if o := s.lastAddOrder.Load(); o != nil {
 		return o
 	}
@@ -122,7 +122,7 @@ func (s *Server) addOrder() *Order {
 // checkIndexes returns nil if some index has indexed the chain up to head, and every other one has too or lacks this provider. It
 // asks the indexes in --find, and also those in --announce, which need not report their progress.
 func (s *Server) checkIndexes(ctx context.Context, head cid.Cid) error {
-	o := s.addOrder()
+	o := s.latestOrder()
 	watches, err := s.newWatches(o.Find, s.Reporter)
 	if err != nil {
 		return err
