@@ -84,6 +84,19 @@ func TestCommandThatNoIndexerStoresIsNotAcknowledged(t *testing.T) {
 	})
 }
 
+// An upgrade can restart the primary's machine before the standby has polled again.
+func TestStandbyListsATaskImmediately(t *testing.T) {
+	withPool(t, "a ours valid-id", func(t *testing.T, s *story) {
+		standby := s.startStandby()
+		defer standby.stop()
+		time.Sleep(time.Minute + time.Millisecond)
+		s.mustCommand(http.MethodPost, control.TasksPath, "")
+		if got := standby.command(http.MethodGet, control.TasksPath, "").Body.String(); !strings.Contains(got, "upgrade-1") {
+			t.Errorf("the standby lists %s, want upgrade-1", got)
+		}
+	})
+}
+
 func TestIndexerFromAnotherPoolBringsNoIntents(t *testing.T) {
 	withPool(t, "a ours\nmoved ours", func(t *testing.T, old *story) {
 		old.add("b")

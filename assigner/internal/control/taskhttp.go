@@ -22,7 +22,8 @@ type TasksPage struct {
 // maxDuration is the upper limit for the duration parameters of a task.
 const maxDuration = admin.MaxHold / 2
 
-func (ctl *Controller) getTasks(*http.Request) (any, error) {
+func (ctl *Controller) getTasks(r *http.Request) (any, error) {
+	ctl.catchUp(r.Context()) // an upgrade restarts the assigner that has accepted it, and its client then asks the other
 	return TasksPage{Kept: ctl.Requests.Kept(), Tasks: append([]Task{}, ctl.Tasks(time.Now())...)}, nil
 }
 
