@@ -262,6 +262,8 @@ func checkStep(v View, s Step) string {
 		return "" // the release is valid, because the indexer has no content for the publisher
 	case s.From != "":
 		return "a source without a handoff"
+	case s.Kind == Close && h.Role == admin.RoleOwner && target.Frozen && v.owners(s.Publisher) >= v.desired(s.Publisher):
+		return "" // a frozen owner is not among those that are counted
 	case s.Kind == Close && (h.Role != admin.RoleOwner || v.owners(s.Publisher) <= v.desired(s.Publisher)):
 		return "closed one that is needed"
 	case s.Kind == Backfill && (h.Role != admin.RoleOwner || h.Filling):

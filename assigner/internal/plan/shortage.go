@@ -350,12 +350,13 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }
 
-// replacedOwner returns a frozen owner that has content beyond its checkpoint and will get no successor, because the publisher has
-// enough other owners. It returns nil if there is none. Such an owner must be closed, because only a holder's tail can be compared exactly.
+// replacedOwner returns a frozen owner that will get no successor, because the publisher has enough other owners. It returns nil if there
+// is none. Such an owner must be closed. Its open range would count as a replica that keeps growing, and only a holder's tail can be
+// compared exactly.
 func (t *tally) replacedOwner(s *shortage) *placement {
 	cs := t.placements[s.publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool {
-		return c.Role == admin.RoleOwner && c.on.Frozen && c.Above > 0 && c.on.Reachable && !c.on.refused[s.publisher]
+		return c.Role == admin.RoleOwner && c.on.Frozen && !c.on.Plain && c.on.Reachable && !c.on.refused[s.publisher]
 	})
 	if i < 0 || s.stale || s.missing > 0 || s.owned < s.desired {
 		return nil

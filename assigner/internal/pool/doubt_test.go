@@ -56,6 +56,13 @@ func TestStepAtHungIndexerIsNotAwaited(t *testing.T) {
 			}
 			seq, _, _, _ := p.Poller.StartPoll(hung, time.Now())
 			p.Poller.FinishPoll(hung, seq, &Facts{ID: "hung"}, nil, now)
+			if kind == plan.Handoff {
+				p.Poller.StartPoll(hung, now)
+				if v := p.Planner.plannerInput(now.Add(slowPoll)); !slices.Contains(v.Busy, "publisher") {
+					t.Error("the handoff can be repeated elsewhere, although the slow indexer may still be working on it")
+				}
+				p.Planner.plannerInput(now.Add(time.Minute))
+			}
 			if hung.steps.underway["publisher"] != nil {
 				t.Error("the indexer says that it does not have the publisher, and is waited for")
 			}

@@ -83,9 +83,12 @@ func (s *stepProgress) expire(now time.Time) {
 // That is the case if all of these are true:
 //
 //   - u is an assignment or a handoff, and its call got no response.
-//   - Member n is still unresponsive.
+//   - Member n is still unresponsive. For a handoff, it is not enough that n is slow; see resolveSteps.
 //   - Member n has the roles API, so a later Close step can stop it if u did succeed.
 func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
+	if u.Kind == plan.Handoff && n.up() {
+		return false
+	}
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
 
@@ -97,6 +100,9 @@ func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 //
 // A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
 // still show that indexer as an owner.
+//
+// A handoff without a response is tracked until it shows or expires, because a busy indexer may still be working on it. If the previous
+// owner got a second successor, two replicas would depend on its content, and another frozen owner would get none.
 func (ex *Executor) resolveSteps(n *Member, seq uint64) bool {
 	resolved := false
 	for publisher, u := range n.steps.underway {
@@ -106,7 +112,7 @@ func (ex *Executor) resolveSteps(n *Member, seq uint64) bool {
 		}
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
-		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
+		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain && u.Kind != plan.Handoff:
 			// The call got no response, and a later poll has finished, so stop tracking the step. The indexer may still
 			// execute it later, which is harmless.
 		case u.State == StepDone && seq > u.lastPoll:
