@@ -1,9 +1,11 @@
 package e2e
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -19,9 +21,11 @@ func TestPoolOutgrowsItsMachines(t *testing.T) {
 		t.Fatalf("build the job: %v\n%s", err, out)
 	}
 	cmd := exec.Command(job, "-growth", "-entries", "1e6", "-timeout", "8m", "-binary", signpost, "-dir", filepath.Join(dir, "data"))
-	cmd.Stdout = t.Output()
+	var output strings.Builder
+	cmd.Stdout = io.MultiWriter(t.Output(), &output)
 	cmd.Stderr = cmd.Stdout
 	if err := cmd.Run(); err != nil {
-		t.Errorf("the job has failed: %v", err)
+		lines := strings.Split(strings.TrimSpace(output.String()), "\n")
+		t.Errorf("the job has failed with %v: %s", err, lines[len(lines)-1])
 	}
 }

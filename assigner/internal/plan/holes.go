@@ -59,10 +59,13 @@ func (t *tally) lineages(cs []placement) (all []*lineage) {
 	slices.SortFunc(owners, func(a, b *placement) int {
 		return cmp.Or(falseFirst(t.owns(*b), t.owns(*a)), cmp.Compare(a.on.ID, b.on.ID))
 	})
+	attributed := attributeHolders(owners, cs)
 	for _, onlyComplete := range []bool{true, false} {
 		owners = slices.DeleteFunc(owners, func(owner *placement) bool {
 			own := predecessors(owner, cs)
-			l := trace(owner, cs, func(e *entry) bool { return !taken[e] && (own[e] || reserved[e] == 0) })
+			l := trace(owner, cs, func(e *entry) bool {
+				return !taken[e] && (own[e] || reserved[e] == 0) && (attributed[e] == nil || attributed[e] == owner)
+			})
 			if onlyComplete && l.hole != nil {
 				return false
 			}
@@ -70,6 +73,15 @@ func (t *tally) lineages(cs []placement) (all []*lineage) {
 				l = l.withoutSpareFills(cs)
 				for e := range own {
 					reserved[e]--
+				}
+			}
+			for _, c := range cs {
+				if attributed[c.on] != owner {
+					continue
+				}
+				delete(attributed, c.on)
+				if l.hole != nil && !l.has(c.on) { // its ranges may be beyond the hole
+					l.members = append(l.members, c.on)
 				}
 			}
 			for _, e := range l.members {
@@ -112,10 +124,10 @@ func predecessors(owner *placement, cs []placement) map[*entry]bool {
 func trace(owner *placement, cs []placement, usable func(*entry) bool) *lineage {
 	tr := tracer{lineage: lineage{owner: owner, members: []*entry{owner.on}}, predecessors: predecessors(owner, cs)}
 	for i, c := range cs {
-		if c.on != owner.on && !usable(c.on) || !c.countsAsReplica() || len(c.LeansOn) > 0 {
+		if c.on != owner.on && !usable(c.on) {
 			continue
 		}
-		for _, r := range slices.Concat(c.Ranges, c.spans) {
+		for _, r := range c.stored() {
 			if r.To != "" {
 				tr.pieces = append(tr.pieces, piece{r, &cs[i]})
 			}
