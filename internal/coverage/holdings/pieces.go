@@ -142,15 +142,17 @@ func (c *comparison) countGrowing() (n int) {
 
 // countInformedChains counts the replicas without a hole whose owners can learn no further removal from needed, up to the limit. Such an
 // owner has read as much, or has merged all that it can of a chain that it cannot follow through the spans of its predecessors.
+// Nor can it follow the chain through a holder without content.
 func (c *comparison) countInformedChains(limit int) int {
 	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
 	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
+	isUnreachable := hasSpans || c.needed.state == held && len(c.needed.pieces()) == 0
 	var parts []Part
 	for i := range c.others {
 		if r := &c.others[i]; c.objection(r) == None && !r.foreign {
 			part := c.part(r)
 			hasReadAsMuch := r.read() >= c.needed.processed() && c.isOnSameBranch(r)
-			part.Empty = !hasReadAsMuch && !(hasSpans && r.layout.Merged)
+			part.Empty = !hasReadAsMuch && !(isUnreachable && r.layout.Merged)
 			parts = append(parts, part)
 		}
 	}
