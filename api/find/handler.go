@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -325,7 +326,7 @@ func (h *handler) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	ready, text := true, ""
 	if api.Draining(r.Context()) {
-		ready, text = false, "shutting down"
+		ready, text = false, string(fetch.ShuttingDown)
 	} else if h.cfg.Health != nil {
 		ready, text = h.cfg.Health()
 	}

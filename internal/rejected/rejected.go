@@ -31,6 +31,9 @@ const (
 // Entries is part of the stored reason of a failure that concerns an advertisement's entries, and not the advertisement itself.
 const Entries = "entries: "
 
+// ConcernsEntries reports whether the stored reason of a failure contains Entries. The advertisement is then known not to be a removal.
+func ConcernsEntries(reason string) bool { return strings.Contains(reason, Entries) }
+
 // WasGivenUp reports whether a stored reason starts with GivenUp or Skipped. The advertisement may be valid.
 func WasGivenUp(reason string) bool {
 	return strings.HasPrefix(reason, GivenUp) || strings.HasPrefix(reason, Skipped)

@@ -45,3 +45,24 @@ func TestTallyAllowsChangesDuringTheCount(t *testing.T) {
 		}
 	}
 }
+
+// Stores of all releases contain these texts.
+func TestStoredReasonsAreRecognized(t *testing.T) {
+	for _, test := range []struct {
+		reason           string
+		entries, givenUp bool
+	}{
+		{"status 404 Not Found", false, false},
+		{"entries: status 404 Not Found", true, false},
+		{"no answer: entries: connection refused", true, false},
+		{"given up after 24h0m0s: entries: status 404 Not Found", true, true},
+		{"skipped on request: status 404 Not Found", false, true},
+	} {
+		if got := ConcernsEntries(test.reason); got != test.entries {
+			t.Errorf("ConcernsEntries(%q) = %t, want %t", test.reason, got, test.entries)
+		}
+		if got := WasGivenUp(test.reason); got != test.givenUp {
+			t.Errorf("WasGivenUp(%q) = %t, want %t", test.reason, got, test.givenUp)
+		}
+	}
+}

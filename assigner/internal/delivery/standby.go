@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -90,7 +89,7 @@ func (s *Standby) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if s.recordCheck(err == nil || strings.Contains(err.Error(), Leaving)) {
+		if s.recordCheck(err == nil || fetch.RefusalOf(err) == fetch.ShuttingDown) {
 			// The assigner has switched between active and passive. The condition above treats a primary that is
 			// shutting down as healthy, because the primary stays active until it exits.
 			if s.Active() {
@@ -125,7 +124,7 @@ func (s *Standby) recordCheck(healthy bool) (changed bool) {
 }
 
 // Leaving is the body of the 503 response to /health while an assigner is shutting down.
-const Leaving = "assigner shutting down"
+const Leaving = "assigner " + string(fetch.ShuttingDown)
 
 // CutOffHeader is the header that an assigner sets in its response to /health if it cannot reach any indexer.
 const CutOffHeader = "X-Signpost-Cut-Off"

@@ -12,7 +12,6 @@ import (
 	"math"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -349,7 +348,7 @@ func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error
 		return false, err
 	}
 	mayBeRemoval := func(p store.PendingAd) bool {
-		return p.Pos <= state.Pos && !strings.Contains(p.Trouble.Reason, rejected.Entries)
+		return p.Pos <= state.Pos && !rejected.ConcernsEntries(p.Trouble.Reason)
 	}
 	return !slices.ContainsFunc(pending, mayBeRemoval), nil
 }

@@ -2,16 +2,13 @@ package restart
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -126,9 +123,7 @@ func (p Pool) pollHealth(ctx context.Context, url string) state {
 	if err == nil {
 		return ready
 	}
-	// All releases give this reason after SIGTERM.
-	refusal, responded := errors.AsType[*api.StatusError](err)
-	if responded && refusal.Status == http.StatusServiceUnavailable && !strings.Contains(refusal.Body, "shutting down") {
+	if fetch.StatusOf(err) == http.StatusServiceUnavailable && fetch.RefusalOf(err) != fetch.ShuttingDown {
 		return starting
 	}
 	return absent

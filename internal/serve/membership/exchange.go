@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -95,7 +94,7 @@ func post(ctx context.Context, hc *http.Client, address, path string, body, answ
 	switch {
 	case fetch.StatusOf(err) != http.StatusGone:
 		return err
-	case strings.Contains(err.Error(), errDisplaced.Error()):
+	case fetch.RefusalOf(err) == fetch.Displaced:
 		return fmt.Errorf("%w; because it was only replaced, it can also keep its data and join with the current token", ErrRemoved)
 	}
 	return ErrRemoved

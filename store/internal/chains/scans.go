@@ -3,7 +3,6 @@ package chains
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -193,7 +192,7 @@ func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last 
 	}
 	pending, err := listAds(r, rows.PrefixPending, pub, max(after, w.Mark.Pos), clampLimit(maxExaminedAds, w.Pending))
 	mayBeRemoval := func(ad rows.PendingAd) bool {
-		return ad.Pos <= last && !strings.Contains(ad.Trouble.Reason, rejected.Entries)
+		return ad.Pos <= last && !rejected.ConcernsEntries(ad.Trouble.Reason)
 	}
 	return len(pending) < maxExaminedAds && !slices.ContainsFunc(pending, mayBeRemoval), err
 }
