@@ -404,6 +404,7 @@ func TestPlanKeepsItsRules(t *testing.T) {
 		//   - Steps for a released publisher. An owner that continued from the released indexer may now count as the successor of
 		//     another indexer whose range ends at the same ad, so the planner no longer waits for that one.
 		//   - Balancing moves for a publisher that had a step in the first plan, because a plan does not also move such a publisher.
+		//   - The closing of a frozen owner that is left over once the first plan has added enough other owners.
 		after := apply(v, steps)
 		gone := make(map[peer.ID]bool)
 		released := func(steps []Step) {
@@ -422,7 +423,8 @@ func TestPlanKeepsItsRules(t *testing.T) {
 		for range 2 {
 			again := Plan(after)
 			for _, s := range again {
-				later := s.Kind == Release || gone[s.Publisher] || s.Why == ReasonBalance && moved[s.Publisher]
+				isLeftOver := s.Kind == Close && s.Why == ReasonFrozen
+				later := s.Kind == Release || gone[s.Publisher] || (s.Why == ReasonBalance || isLeftOver) && moved[s.Publisher]
 				if !later || checkStep(after, s) != "" {
 					t.Fatalf("%s is followed by %s for\n%+v", text(steps), text(again), v)
 				}
