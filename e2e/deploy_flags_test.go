@@ -14,7 +14,8 @@ var flagDefault = regexp.MustCompile(`(?m)^ +--([a-z0-9-]+) .*\(default: "?([^")
 func parsedFlags(t *testing.T, args []string) map[string]string {
 	t.Helper()
 	// With --help, the command parses its flags and does not start.
-	help := commandOK(t, append([]string{args[0], "--help"}, args[1:]...)...).stdout
+	commandOK(t, append([]string{args[0], "--help"}, args[1:]...)...)
+	help := commandOK(t, "help", args[0]).stdout
 	flags := make(map[string]string)
 	for _, match := range flagDefault.FindAllStringSubmatch(help, -1) {
 		flags[match[1]] = match[2]

@@ -31,7 +31,11 @@ func commandHelp(t *testing.T) map[string]string {
 }
 
 // callsMember reports whether a command's --data names a running member.
-func callsMember(help string) bool { return strings.Contains(help, "data DIR of signpost serve") }
+func callsMember(help string) bool {
+	_, shared, _ := strings.Cut(help, "SHARED OPTIONS:")
+	shared, _, _ = strings.Cut(shared, "\n\n")
+	return slices.Contains(strings.Fields(shared), "--data") || strings.Contains(help, "data DIR of signpost serve")
+}
 
 // expect runs a command with the machine's --data, and checks its exit code and that its output contains the texts.
 func (s *served) expect(t *testing.T, line string, code int, texts ...string) {

@@ -180,6 +180,9 @@ func TestServeInstall(t *testing.T) {
 	second := p.add("second", first)
 	third := p.add("third", second)
 	p.awaitRedundancy(third)
+	if list, err := p.run(third, "signpost pool list", third.netMachine); !strings.Contains(list, "3 indexers") {
+		t.Errorf("pool list without flags: got %q and the error %v, want the local pool", list, err)
+	}
 	tokens := [][]byte{p.token(third)}
 
 	var failures []time.Time

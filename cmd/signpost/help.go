@@ -57,8 +57,33 @@ var flagGroups = []helpGroup{
 	{"MONITORING", []string{flagLogLevel, flagMetrics, flagTraceEndpoint}},
 }
 
+// commonServeFlags are the flags in signpost serve --help. signpost help serve lists all of them.
+var commonServeFlags = []string{
+	flagData, flagFollow, flagFallback, flagFallbackMerge, flagDiskQuota, flagAllowPrivate,
+	flagJoin, flagTokenFile, flagListen, flagListenPool, flagMetrics, "config",
+}
+
+const flagTemplate = "{{wrap .String 6}}"
+
+// commandIntro returns the part of a command's help template that precedes the flags.
+func commandIntro() string {
+	intro, _, _ := strings.Cut(cli.CommandHelpTemplate, "{{if .VisibleFlagCategories}}")
+	return intro
+}
+
+// shortenServeHelp selects the short help of signpost serve, unless the help command is about to show it.
+func shortenServeHelp(c *cli.Context) error {
+	if c.Args().First() == "serve" {
+		c.App.Command("serve").CustomHelpTemplate = commandIntro() +
+			sectionTemplate("COMMON OPTIONS", ".VisibleFlags", hasNameIn(commonServeFlags), flagTemplate) +
+			"\n\nALL OPTIONS:\n   signpost help serve\n"
+	}
+	return nil
+}
+
 // groupHelp groups the commands of the application, and the flags of the commands that read a settings file.
 func groupHelp(app *cli.App) *cli.App {
+	app.Before = shortenServeHelp
 	var commands []string
 	for _, cmd := range app.Commands {
 		commands = append(commands, cmd.Name)
@@ -69,9 +94,7 @@ func groupHelp(app *cli.App) *cli.App {
 		for _, f := range cmd.Flags {
 			flags = append(flags, f.Names()[0])
 		}
-		before, _, _ := strings.Cut(cli.CommandHelpTemplate, "{{if .VisibleFlagCategories}}")
-		cmd.CustomHelpTemplate = before +
-			groupsTemplate(flagGroups, "OTHER OPTIONS", flags, ".VisibleFlags", "{{wrap .String 6}}") + "\n"
+		cmd.CustomHelpTemplate = commandIntro() + groupsTemplate(flagGroups, "OTHER OPTIONS", flags, ".VisibleFlags", flagTemplate) + "\n"
 	}
 	before, _, _ := strings.Cut(cli.AppHelpTemplate, "{{if .VisibleCommands}}")
 	const command = `{{printf "%-12s" (join .Names ", ")}}{{wrap .Usage 15}}`
@@ -84,17 +107,23 @@ func groupHelp(app *cli.App) *cli.App {
 // that have none of the present names. A last group, with the heading rest, has all other items.
 func groupsTemplate(groups []helpGroup, rest string, present []string, list, item string) string {
 	var b strings.Builder
-	section := func(heading, condition string) {
-		fmt.Fprintf(&b, "\n\n%s:{{range %s}}{{if %s}}\n   %s{{end}}{{end}}", heading, list, condition, item)
-	}
-	isOneOf := func(names []string) string { return `eq (index .Names 0) "` + strings.Join(names, `" "`) + `"` }
 	var grouped []string
 	for _, g := range groups {
 		if slices.ContainsFunc(g.names, func(name string) bool { return slices.Contains(present, name) }) {
-			section(g.heading, isOneOf(g.names))
+			b.WriteString(sectionTemplate(g.heading, list, hasNameIn(g.names), item))
 		}
 		grouped = append(grouped, g.names...)
 	}
-	section(rest, "not ("+isOneOf(grouped)+")")
+	b.WriteString(sectionTemplate(rest, list, "not ("+hasNameIn(grouped)+")", item))
 	return b.String()
+}
+
+// sectionTemplate returns a template that prints a heading, and the items of a list that meet the condition.
+func sectionTemplate(heading, list, condition, item string) string {
+	return fmt.Sprintf("\n\n%s:{{range %s}}{{if %s}}\n   %s{{end}}{{end}}", heading, list, condition, item)
+}
+
+// hasNameIn returns a condition for sectionTemplate.
+func hasNameIn(names []string) string {
+	return `eq (index .Names 0) "` + strings.Join(names, `" "`) + `"`
 }

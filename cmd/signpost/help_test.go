@@ -12,23 +12,23 @@ import (
 	"github.com/signpost-index/signpost/internal/advice"
 )
 
-// TestHelpListsEachItemOnceInAGroup checks that --help lists each command and flag exactly once. It fails if a new command or flag has not
+// TestHelpListsEachItemOnceInAGroup checks that help lists each command and flag exactly once. It fails if a new command or flag has not
 // been added to one of the groups in help.go.
 func TestHelpListsEachItemOnceInAGroup(t *testing.T) {
 	check := func(args, names []string, lastHeading string, ungrouped ...string) {
 		t.Helper()
 		var out bytes.Buffer
-		if code := run(slices.Concat([]string{"signpost"}, args, []string{"--help"}), &out, io.Discard); code != 0 {
-			t.Fatalf("%q --help: exit code %d", args, code)
+		if code := run(slices.Concat([]string{"signpost", "help"}, args), &out, io.Discard); code != 0 {
+			t.Fatalf("help %q: exit code %d", args, code)
 		}
 		_, last, _ := strings.Cut(out.String(), lastHeading)
 		for _, name := range names {
 			item := regexp.MustCompile(`(?m)^   ` + name + `( [A-Zv]|  )`)
 			if n := len(item.FindAllString(out.String(), -1)); n != 1 {
-				t.Errorf("%q --help lists %s %d times, want once", args, name, n)
+				t.Errorf("help %q lists %s %d times, want once", args, name, n)
 			}
 			if item.MatchString(last) && !slices.Contains(ungrouped, name) {
-				t.Errorf("%q --help: %s is in no group; add it to help.go", args, name)
+				t.Errorf("help %q: %s is in no group; add it to help.go", args, name)
 			}
 		}
 	}
@@ -45,6 +45,13 @@ func TestHelpListsEachItemOnceInAGroup(t *testing.T) {
 		check([]string{cmd.Name}, flags, "OTHER OPTIONS:", "--config", "--json")
 	}
 	check(nil, commands, "OTHER COMMANDS:", "config", "completion", "version")
+}
+
+func TestServeHelpIsShortAndLeadsToTheRest(t *testing.T) {
+	help := helpOutput(t, "serve", "--help")
+	if n := len(flagLine.FindAllString(help, -1)); n != len(commonServeFlags) || !strings.Contains(help, "signpost help serve") {
+		t.Errorf("got %d flags, want %d and the command that lists all:\n%s", n, len(commonServeFlags), help)
+	}
 }
 
 func TestAbbreviatedIDsGetAnExplanation(t *testing.T) {

@@ -162,6 +162,9 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 			}
 			if asksMember {
 				chosen := c.IsSet(flagAdmin)
+				if err := findLocalIndex(c); err != nil {
+					return err
+				}
 				if err := useMember(c); err != nil {
 					return err
 				}

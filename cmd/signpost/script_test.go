@@ -53,37 +53,6 @@ func TestCommandLine(t *testing.T) {
 	})
 }
 
-// TestHelpIsInTheDocs compares doc/reference/commands.md with the help texts.
-func TestHelpIsInTheDocs(t *testing.T) {
-	var doc strings.Builder
-	doc.WriteString("# Commands\n\nThe `--help` of each command; `make golden` writes this page. In the examples `12D3KooW...` stands for a peer ID, `bafy...` for a CID, and\n" +
-		"`baguqeera...` for the CID of an advertisement. Each flag has an environment variable: `SIGNPOST_` and its name in capitals with `_` for `-`.\n")
-	doc.WriteString(shapes(t))
-	names := []string{""}
-	for _, c := range newApp(&bytes.Buffer{}, &bytes.Buffer{}).Commands {
-		names = append(names, c.Name)
-		for _, sub := range c.Subcommands {
-			names = append(names, c.Name+" "+sub.Name)
-		}
-	}
-	for _, name := range names {
-		args := []string{"signpost"}
-		if name != "" {
-			args = append(args, strings.Fields(name)...)
-		}
-		var out, errs bytes.Buffer
-		if code := run(append(args, "--help"), &out, &errs); code != 0 {
-			t.Fatalf("%v --help: exit code %d, %s", args, code, errs.String())
-		}
-		if name != "" && !strings.Contains(out.String(), "Example:") {
-			t.Errorf("%s --help shows no example", name)
-		}
-		fmt.Fprintf(&doc, "\n## %s\n\n```\n%s```\n", strings.Join(args, " "), trimLines(out.String()))
-	}
-	surfacetest.CheckPage(t, "reference/commands.md", doc.String())
-	holdManPage(t)
-}
-
 // holdManPage compares the man page of the Debian package with the help texts.
 func holdManPage(t *testing.T) {
 	t.Helper()

@@ -258,7 +258,7 @@ func Misused(format string, args ...any) error { return cli.Exit(fmt.Sprintf(for
 func UsageError(c *cli.Context, err error, _ bool) error {
 	if _, name, unknown := strings.Cut(err.Error(), "not defined: -"); unknown {
 		return Misused(
-			"unknown flag --%s; did you mean %s? %s --help lists all flags",
+			"unknown flag --%s; did you mean %s? see %s --help",
 			name, cmp.Or(cli.SuggestFlag(c.Command.Flags, name, false), "--help"), c.Command.HelpName)
 	}
 	return Misused("%v%s; see %s --help", err, remedy(c, err), c.Command.HelpName)
