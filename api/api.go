@@ -19,7 +19,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 // Media types of IPNI responses. MediaJSON is the form used in Accept headers. JSON responses add a charset, as in the

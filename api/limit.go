@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/base/memo"
 )
 
 const (

@@ -3,7 +3,7 @@ package api
 import (
 	"log/slog"
 
-	"github.com/signpost-index/signpost/internal/reload"
+	"github.com/signpost-index/signpost/internal/base/reload"
 )
 
 // Reloaded holds a value that is loaded from files and reloaded when one of them changes. It is safe for concurrent

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/reload"
+	"github.com/signpost-index/signpost/internal/base/reload"
 )
 
 // TestReloadReadsChangedFiles checks that a changed file is reloaded promptly, and that an invalid one leaves the previous

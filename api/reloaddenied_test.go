@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/reload"
+	"github.com/signpost-index/signpost/internal/base/reload"
 )
 
 // TestReloadRetriesUnreadableFile replaces a file as a certificate renewal does, which makes it readable only afterwards.

@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/httpheader"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // Limits of every server. Unless noted otherwise, the timeouts and the connection limit match those of storetheindex.

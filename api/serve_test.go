@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 // serverKind selects whether a test's requests are served by net/http or by the fast path (package fastpath).

@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // hideAll overrides the public lookup methods of a Finder, and hides all results.

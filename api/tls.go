@@ -9,11 +9,11 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/signpost-index/signpost/internal/certexpiry"
-	"github.com/signpost-index/signpost/internal/clienttls"
-	"github.com/signpost-index/signpost/internal/reload"
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/reload"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/certexpiry"
+	"github.com/signpost-index/signpost/internal/network/clienttls"
 )
 
 // maxPEM is the maximum size of a certificate or key file. It is far larger than a bundle of all public certificate

@@ -29,12 +29,12 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
-	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
-	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/certexpiry"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
+	"github.com/signpost-index/signpost/internal/network/host"
 )
 
 // Defaults of Config.

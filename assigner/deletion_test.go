@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // withSurplusReplica calls play with a pool in which B owns a publisher, and A holds a second replica that the pool does not need.

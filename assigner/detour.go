@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/host"
 )
 
 // detourAfter is how long an announce waits for the direct link, unless that is known to fail. Indexers drop duplicates.

@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/clienttls"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/clienttls"
 )
 
 // openFollower creates the component that watches the indexes in Config.Follow. If that list is empty, it creates no

@@ -20,8 +20,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/statelist"
+	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the

@@ -5,8 +5,8 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/network/host"
 )
 
 // ForwardJournalOn sends the announces in the journal of a machine that no longer runs an assigner to the primary assigner. It returns when

@@ -24,8 +24,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // Operating configures the operator API and the files in which the assigner stores its state. The zero value disables

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // TestLostIndexerIsNotReplacedByEmptyDisk covers an indexer that is replaced by an empty one at the same address. The original indexer

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {

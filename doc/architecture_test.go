@@ -144,7 +144,7 @@ func TestImportRulesCoverNewPackages(t *testing.T) {
 		{"api/new", "github.com/cockroachdb/pebble/v2/vfs", false},
 		{"assigner/internal/new", "indexer", false},
 		{"store/internal/new", "api/admin", false},
-		{"internal/new", "internal/cluster/fetch", false},
+		{"internal/base/new", "internal/cluster/fetch", false},
 		{"cmd/signpost", "internal/testutil/new", false},
 		{"new", "fmt", false},
 	} {

@@ -16,15 +16,15 @@ var ownHTTP = regexp.MustCompile(`\bhttp\.(DefaultClient|DefaultTransport|Get\(|
 // ensures that all components of a daemon trust the same certificate authorities, and connect to pool members directly.
 func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 	others := map[string]string{
-		"internal/httpclients/httpclients.go": "makes them",
-		"api/find/lineclient.go":              "has the transport of one, without its time limit",
-		"ingest/ipnisync/ipnihttp/client.go":  "asks publishers, which may be anybody",
-		"ingest/ipnisync/ipnihttp/streams.go": "asks publishers on libp2p streams",
-		"announce/message/sender.go":          "is for programs that give no client",
-		"e2e/internal/rig/lookups.go":         "is the client of a benchmark, not part of a daemon",
-		"e2e/sidebyside/floor/main.go":        "is the baseline of a benchmark, and must not depend on Signpost",
-		"cmd/signpost/member.go":              "asks this machine's public port, at an address that its certificate lacks",
-		"ingest/publish/fetch.go":             "is for programs that give no client",
+		"internal/cluster/httpclients/httpclients.go": "makes them",
+		"api/find/lineclient.go":                      "has the transport of one, without its time limit",
+		"ingest/ipnisync/ipnihttp/client.go":          "asks publishers, which may be anybody",
+		"ingest/ipnisync/ipnihttp/streams.go":         "asks publishers on libp2p streams",
+		"announce/message/sender.go":                  "is for programs that give no client",
+		"e2e/internal/rig/lookups.go":                 "is the client of a benchmark, not part of a daemon",
+		"e2e/sidebyside/floor/main.go":                "is the baseline of a benchmark, and must not depend on Signpost",
+		"cmd/signpost/member.go":                      "asks this machine's public port, at an address that its certificate lacks",
+		"ingest/publish/fetch.go":                     "is for programs that give no client",
 	}
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // refusedByDaemon matches the errors of commands that have reached the right daemon, but whose object does not exist in this test,

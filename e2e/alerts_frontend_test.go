@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // TestAlertsWhenAFrontendFails checks that both assigners report a frontend that hangs or is killed. They must not report a frontend

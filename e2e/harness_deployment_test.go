@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // deployment is a pool of three indexers, run by signpost serve or as separate daemons, as one operator sees it. The operator is not on

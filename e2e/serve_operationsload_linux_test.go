@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/maintenance"
 	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
-	"github.com/signpost-index/signpost/internal/backupfile"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
 // local implements the interfaces of package admin for an Indexer, by combining the packages that serve them.

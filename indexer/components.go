@@ -26,8 +26,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 

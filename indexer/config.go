@@ -20,11 +20,11 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/service/fallback"
-	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/features/fallback"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/store"
 )
 

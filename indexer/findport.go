@@ -15,12 +15,12 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/fallback"
-	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/service/metering"
-	"github.com/signpost-index/signpost/internal/service/site"
-	"github.com/signpost-index/signpost/internal/service/site/overview"
+	"github.com/signpost-index/signpost/internal/features/fallback"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/features/metering"
+	"github.com/signpost-index/signpost/internal/features/site"
+	"github.com/signpost-index/signpost/internal/features/site/overview"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // findHandler serves the find port.

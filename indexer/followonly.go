@@ -10,10 +10,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -31,7 +31,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/meter"
-	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // TestMeteringNeedsNoToken checks that the per-provider multihash counts and the sync status are readable on the admin port

@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/indexer/internal/damage"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // Bounds of the pause between two calls of a periodic function.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 

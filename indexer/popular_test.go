@@ -14,8 +14,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/store"

@@ -25,7 +25,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // TestRegisterVectors decodes recorded register requests. It calls ReadRegister directly, because the requests are years old and the

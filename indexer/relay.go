@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/store"
 )
 

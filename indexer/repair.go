@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/peersync"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/content/recent"
 )
 
 // This file sets up the repair of replicas from each other.

@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/restart"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // An indexer in a pool can restart without failed lookups, provided that other indexers have all its content.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/base/memo"
 )
 
 const (

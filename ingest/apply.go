@@ -15,8 +15,8 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/rejected"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // blockFaults are the ways in which a server fails to deliver a block.

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 )
 
 // entriesCursor is a position between two chunks of an ad's entries.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 func openMirror(t *testing.T, dir, spool string) *mirror.Mirror {

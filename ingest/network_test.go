@@ -21,7 +21,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/store"
 )
 

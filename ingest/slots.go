@@ -43,7 +43,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // slots is a fair semaphore with time slices. The ingester uses it to limit both the number of concurrent sessions and

@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/store"
 )
 

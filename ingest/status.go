@@ -10,8 +10,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 )
 
 const (
@@ -176,7 +176,7 @@ func (i *Ingester) Statuses() map[peer.ID]SyncStatus {
 	return out
 }
 
-func newStatusBook(changes *changelog.Log) *memo.Memo[peer.ID, *statusEntry] {
+func newStatusBook(changes *changetrack.Log) *memo.Memo[peer.ID, *statusEntry] {
 	return memo.New(statusEntries, func(publisher peer.ID) *statusEntry {
 		noteChange := func() { changes.Note(publisher) }
 		return &statusEntry{s: SyncStatus{Provider: publisher.String()}, noteChange: noteChange}

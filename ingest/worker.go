@@ -12,8 +12,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -3,7 +3,7 @@ package store
 import (
 	"errors"
 
-	"github.com/signpost-index/signpost/internal/skimmed"
+	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/redact"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 var (

@@ -32,7 +32,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	_ "github.com/signpost-index/signpost/internal/httpath" // registers the httpath multiaddr protocol
+	_ "github.com/signpost-index/signpost/internal/network/httpath" // registers the httpath multiaddr protocol
 )
 
 // MaxMessageBytes is the maximum size of an encoded message, over both HTTP and gossip.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/httpclients/redirect"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 )
 
 // sendTimeout limits a request if neither the context nor the HTTP client has a deadline. It matches the default of the

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/httpheader"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // Right is the access level of a caller.

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Caller is an accepted caller of an admin listener.

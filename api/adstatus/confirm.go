@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // confirm clears the Indexed and Complete flags of a merged status until enough indexers confirm them. Without this

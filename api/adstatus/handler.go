@@ -13,8 +13,8 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/redact"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // Path is the path prefix of the API.

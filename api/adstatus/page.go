@@ -17,9 +17,9 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/webui"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/webui"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // PagePath is the path of the status page for providers. A peer ID or CID may follow it.

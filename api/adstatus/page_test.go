@@ -21,7 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 )
 
 // one is a Finder with a single provider, which has a single CID.

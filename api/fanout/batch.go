@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // timeoutPerKey is the extra time per key that is added to the timeout of a batch. Large batches need it because a

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker/trackertest"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // holds returns the report of a frozen backend. See trackertest.Frozen for the format of words.

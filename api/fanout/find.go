@@ -8,7 +8,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // Find yields the results of all backends in order of arrival, without duplicates. A *find.PartialError follows if a

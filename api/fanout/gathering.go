@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/pending"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // queueLen is the number of results that a lookup buffers for its consumer. Backends block when the buffer is full, but

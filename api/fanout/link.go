@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/direct"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // link is a backend with its filter and health state. SetBackends preserves that state if the new list has a backend

@@ -15,7 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // ingesting is a fake backend in a replicated pool. It reports that it is an owner of the publisher p, at a height that the test sets.

@@ -9,7 +9,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // scatter runs the given function for all backends concurrently, with a common timeout. It returns the values in the

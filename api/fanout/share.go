@@ -12,7 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // keyRegions is the number of regions into which frontends partition the key space. A key's region is the first byte of

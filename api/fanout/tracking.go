@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
-	"github.com/signpost-index/signpost/internal/redact"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // The methods in this file expose the state of package tracker.

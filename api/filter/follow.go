@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/filter/internal/keymap"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 

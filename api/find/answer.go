@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // maxLine is the maximum length of an NDJSON line, including the newline. Both indexstar and Lassie read with a 64 KiB

@@ -8,7 +8,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // MaxBatch is the maximum number of keys in a batch.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
-	"github.com/signpost-index/signpost/internal/redact"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // maxBatchBody is the maximum size of a batch request. It allows MaxBatch keys of the maximum length.

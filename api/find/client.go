@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // Limits on responses. A result is at most about 2 KiB without its addresses, and a provider record is typically a few

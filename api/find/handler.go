@@ -16,10 +16,10 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // maxRequestBody limits the body of requests other than batches. No handler reads such a body.

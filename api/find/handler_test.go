@@ -22,7 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/webui"
+	"github.com/signpost-index/signpost/internal/base/webui"
 )
 
 // exampleMultihash is the multihash of exampleCID.

@@ -28,7 +28,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 // lineTo returns a client with an established multiplexed connection to a server for f.

@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/deadconn"
-	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/network/deadconn"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/internal/pending"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // Start queues a lookup on the multiplexed connection without blocking. It returns nil if the lookup must use HTTP.

@@ -8,9 +8,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 // ProviderResult describes one way to retrieve a multihash: a provider, and metadata that specifies the retrieval

@@ -22,12 +22,12 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/metadata"
-	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/protocols"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
-	"github.com/signpost-index/signpost/internal/webui"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/base/webui"
+	"github.com/signpost-index/signpost/internal/content/protocols"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 //go:embed page.html

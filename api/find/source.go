@@ -5,7 +5,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // SourceOf adapts f to the lookup interface that Signpost's own components use. Other programs do not need it.

@@ -7,8 +7,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/statelist"
+	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 const (

@@ -11,10 +11,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/durable"
 )
 
 // This file discovers assigners that the configuration does not name. The frontend learns of them only from servers

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/process"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 

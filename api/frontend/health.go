@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/certexpiry"
+	"github.com/signpost-index/signpost/internal/network/certexpiry"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // LocalIndexer is an indexer that runs in the frontend's process.

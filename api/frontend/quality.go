@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/metrics"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
-	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file measures the failure rate and latency of lookups as clients see them, and identifies the indexers that

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // An assigner that a frontend cannot reach may still be running, and may move content to a new indexer. With only its

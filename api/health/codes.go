@@ -3,7 +3,7 @@ package health
 import (
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // Severity is the urgency of a condition.

@@ -26,9 +26,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Path is where a daemon serves its Report. A frontend serves it at --listen-metrics, and other daemons on their admin

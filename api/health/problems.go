@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Problem is a group of conditions that have the same root cause. The pool page, the signpost health command and the

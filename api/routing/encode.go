@@ -11,7 +11,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/ingest/metadata"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // maxRecordBytes limits the size of an encoded record, so that a provider with very many addresses cannot fill a

@@ -9,7 +9,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // TestRecordsEncodeLikeAMap compares the record encoder with the output of encoding/json for an equivalent map. It uses one peer with

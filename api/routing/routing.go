@@ -45,10 +45,10 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/answer"
-	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 const (

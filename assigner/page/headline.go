@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // headline returns the headline of the page.

@@ -32,8 +32,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/userinput"
-	"github.com/signpost-index/signpost/internal/webui"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/base/webui"
 )
 
 // These constants limit the number of indexers per page, the number of concurrent renderings, and how long a request

@@ -14,11 +14,11 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/webui"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/webui"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // maxText limits the number of characters shown of any external string.

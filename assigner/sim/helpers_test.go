@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Table is a table in a report. String formats it as Markdown.

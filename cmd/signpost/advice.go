@@ -17,9 +17,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // This file derives an advice.Setup from the flags of a command or a daemon, so that the commands which they suggest work as printed.

@@ -19,7 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // mentioned matches the words that follow the name of the binary. A formatting verb stands for words that are not known.
@@ -100,13 +100,13 @@ func TestMessagesUseTheCatalog(t *testing.T) {
 	check := func(where, message string) {
 		for _, match := range mentioned.FindAllStringSubmatch(message, -1) {
 			if callsDaemon(app, strings.Fields(match[1])) {
-				t.Errorf("%s: %q lacks the flags that its reader needs; take it from internal/advice/commands.go", where, match[0])
+				t.Errorf("%s: %q lacks the flags that its reader needs; take it from internal/base/advice/commands.go", where, match[0])
 			}
 		}
 	}
 	const root = "../../"
 	// The banner of signpost dev describes a pool whose addresses it has just chosen.
-	skipped := []string{"e2e", "doc", "internal/advice", "internal/testutil", "cmd/signpost/dev.go"}
+	skipped := []string{"e2e", "doc", "internal/base/advice", "internal/testutil", "cmd/signpost/dev.go"}
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil || path == root:

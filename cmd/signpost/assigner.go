@@ -20,10 +20,10 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (

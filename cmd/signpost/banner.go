@@ -11,10 +11,10 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
-	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 const bannerWidth = 80

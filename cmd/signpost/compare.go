@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/clienttls"
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/network/clienttls"
 )
 
 const (

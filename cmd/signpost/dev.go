@@ -28,9 +28,9 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/publish"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/serve/node"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (

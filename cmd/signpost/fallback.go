@@ -4,7 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/service/fallback"
+	"github.com/signpost-index/signpost/internal/features/fallback"
 )
 
 const (

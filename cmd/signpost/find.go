@@ -19,10 +19,10 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 const (

@@ -29,7 +29,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/loglimit"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Flags shared by several commands. Each flag has an environment variable, whose name is SIGNPOST_ followed by the

@@ -18,7 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // oneProvider is a Finder that returns the same provider for every multihash.

@@ -11,9 +11,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // poolHealthTimeout leaves a member enough time to try both assigners.

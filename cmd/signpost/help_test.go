@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // TestHelpListsEachItemOnceInAGroup checks that help lists each command and flag exactly once. It fails if a new command or flag has not

@@ -15,7 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // readingPoolCommands are the subcommands of signpost pool that find the local index automatically. A command that changes a pool must

@@ -31,7 +31,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 const (

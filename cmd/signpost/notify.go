@@ -6,8 +6,8 @@ import (
 	"os"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/serve/node"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

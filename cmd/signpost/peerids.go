@@ -15,8 +15,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.

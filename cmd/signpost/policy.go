@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const flagReset = "reset"

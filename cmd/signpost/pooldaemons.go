@@ -7,9 +7,9 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // machineColumns are the additional columns of the table of indexers in a pool of signpost serve.

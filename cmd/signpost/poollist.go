@@ -17,11 +17,11 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 const flagIndexerID = "indexer"

@@ -15,11 +15,11 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // This file decides whether a command about a provider concerns the whole pool or one indexer, and runs it in the first case.

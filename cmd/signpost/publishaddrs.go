@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {

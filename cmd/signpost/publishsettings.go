@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // processSettings returns the values of the flags that take effect only when a publisher starts, by flag name.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // doubleMaxProcs doubles GOMAXPROCS, unless the environment sets it, and returns the original value. The Go scheduler

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 const refused = `read status: unavailable: Get "http://signpost-indexer-0.signpost:3002/status": dial tcp 10.0.0.7:3002: connect: connection refused`

@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
-	"github.com/signpost-index/signpost/internal/certexpiry"
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/certexpiry"
 )
 
 const (

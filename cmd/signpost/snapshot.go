@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"

@@ -20,9 +20,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/statelist"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 func statusCommand() *cli.Command {

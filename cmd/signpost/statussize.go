@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // Limits of the request for the counts of an index. A large index takes longer, and has the counts ready for the next command.

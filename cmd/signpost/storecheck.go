@@ -15,8 +15,8 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )

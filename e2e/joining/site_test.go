@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/host"
+	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 

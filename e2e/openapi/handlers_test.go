@@ -28,8 +28,8 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 const (

@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/service/statelist"
+	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // typed lists the Go types that the APIs encode with encoding/json. Their schemas, and those of the types that they contain, are

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 	"github.com/signpost-index/signpost/e2e/internal/rig"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // This file has the load balancer in front of a pool of signpost serve, and the clients that use it. The balancer chooses a machine for

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // This file gives machines a limited capacity, and checks how the pool uses it (properties 9 and 11).

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file works out whether a frontend can have heard of an advertisement. It uses the faults that the script has injected, and the

@@ -29,8 +29,8 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
-	"github.com/signpost-index/signpost/internal/coverage/verdicts"
-	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/network/host"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 

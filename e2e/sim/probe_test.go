@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 

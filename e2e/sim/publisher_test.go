@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 var (

@@ -27,7 +27,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // This file has the assertions that scenarios share. An assertion that returns an error can be used with world.must, which checks it once,

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/frontend"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // proxy serves an indexer's find API at another URL. It forwards the requests for which admit returns true.

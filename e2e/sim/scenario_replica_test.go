@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // awaitSpare waits until a frontend reports n spare indexers. An indexer is spare if lookups would stay complete without it.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
-	"github.com/signpost-index/signpost/internal/backupfile"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/checkpoints"
 	"github.com/signpost-index/signpost/internal/serve/membership"

@@ -19,11 +19,11 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file runs signpost serve on a machine. Its public port is findPort, and its pool port is adminPort.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file has the five situations in which doc/manual/guarantees.md allows a wrong answer. Each check concerns the record and the

@@ -10,9 +10,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/coverage/verdicts"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
 // This file checks the daemons' verdicts that some indexers contain another against the stores (property 8). It finds a false verdict

@@ -20,7 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // epoch is the virtual time at which every simulation starts. It is in the future, because some packages measure time from the real start

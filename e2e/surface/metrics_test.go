@@ -74,7 +74,7 @@ type metric struct {
 	labels           []string
 }
 
-// listedMetric returns the metric that a struct field's tag declares for package internal/metrics.
+// listedMetric returns the metric that a struct field's tag declares for package internal/base/metrics.
 func listedMetric(field *ast.Field) (m metric, listed bool) {
 	tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`"))
 	m.name, listed = tag.Lookup("metric")

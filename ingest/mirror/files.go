@@ -12,7 +12,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/store/objects"
 )
 

@@ -11,7 +11,7 @@ import (
 	"regexp"
 	"sync/atomic"
 
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 // spool is the directory in which files are written before they become visible. It contains:

@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 // manifestFormat is the format version, stored in the first line of the manifest. Open rejects any other version.

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/protocols"
+	"github.com/signpost-index/signpost/internal/content/protocols"
 	"github.com/signpost-index/signpost/store/postings"
 )
 

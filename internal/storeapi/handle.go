@@ -8,9 +8,9 @@
 package storeapi
 
 import (
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/rejected"
-	"github.com/signpost-index/signpost/internal/skimmed"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/content/skimmed"
 )
 
 // Handle is the internal API of one open store. store.Open sets all fields, which stay valid when the store recovers from a disk
@@ -21,7 +21,7 @@ type Handle struct {
 	Bulk       Bulk
 	Merger     Merger
 	Damage     Damage
-	Changes    *changelog.Log
+	Changes    *changetrack.Log
 	Rejections *rejected.Tally
 	Skimmed    *skimmed.Tracker
 }

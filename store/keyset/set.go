@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/signpost-index/signpost/internal/hashset"
+	"github.com/signpost-index/signpost/internal/base/hashset"
 )
 
 // Set is an approximate set of keys that only grows. It is safe for concurrent use, and readers take no lock.

@@ -15,7 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/internal/s3client"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 )
 
 // bucket stores files under a prefix in a bucket of an S3 server.

@@ -7,8 +7,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/signpost-index/signpost/internal/clienttls"
-	"github.com/signpost-index/signpost/internal/s3client"
+	"github.com/signpost-index/signpost/internal/network/clienttls"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 )
 
 // MaxTries is the maximum number of attempts for one request.

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/s3client"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 )
 
 // Place is a storage location: either a local directory or a prefix in an S3 bucket.

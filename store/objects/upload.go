@@ -13,8 +13,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/signpost-index/signpost/internal/s3client"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 )
 
 // A file of up to minPartBytes is uploaded with one PUT, and a larger one as a multipart upload, because S3 limits a

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // This file maintains the Bloom filters that let a lookup skip the postings that are not in pages yet.

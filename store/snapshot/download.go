@@ -13,7 +13,7 @@ import (
 	"path"
 	"path/filepath"
 
-	"github.com/signpost-index/signpost/internal/s3client"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/store/objects"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
 )

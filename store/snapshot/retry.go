@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/s3client"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
 )

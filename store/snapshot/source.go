@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
 // allSources returns all files to copy, sorted by path. Their paths are relative to the data directory.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
 // checkEmpty returns ErrNotEmpty if dir contains anything but lost+found and the remains of an interrupted restore or a refused start.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store/objects"
 )
 

@@ -41,7 +41,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/filestamp"
+	"github.com/signpost-index/signpost/internal/base/filestamp"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 const (

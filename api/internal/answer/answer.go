@@ -17,8 +17,8 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/redact"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // These headers are re-exported and documented by package find.

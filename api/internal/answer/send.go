@@ -10,7 +10,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/httpheader"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 const (

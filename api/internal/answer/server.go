@@ -11,7 +11,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // rotationPool is the minimum number of records that a lookup requests from the Finder, even if the client asked for

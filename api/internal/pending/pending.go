@@ -14,7 +14,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // Lookup is a started lookup. R is find.ProviderResult. It may be abandoned at any step, and is not safe for concurrent

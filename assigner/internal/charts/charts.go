@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // clean handles the command that makes subsequent plans delete surplus replicas and other duplicates. A dry run only lists them.

@@ -57,11 +57,11 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/network/host"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // Config holds the settings and dependencies of Controller.

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // ProposalAge is how long a proposal waits for confirmation before it expires.

@@ -12,11 +12,11 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file has the commands that change the pool's policy for a provider.

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // ReindexSettings configures a re-index. In a re-index, one indexer after another reprocesses all ads, to restore index

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // taskBehavior defines the behavior of one kind of task.

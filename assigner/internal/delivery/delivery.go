@@ -50,7 +50,7 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // acceptTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute

@@ -11,7 +11,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // ForwardJournal sends the announces that a stopped assigner has left in its journal to the primary assigner. It returns when the primary

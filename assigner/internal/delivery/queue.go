@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 const (

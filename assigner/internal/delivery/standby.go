@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/durable"
 )
 
 // Config configures a Store.

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // AnonymousHandler returns the handler for the pool page of the public listener. That page has the fields in public.go,

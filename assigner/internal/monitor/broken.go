@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // This file separates the faults of publishers from those of the pool. Dead and broken publishers are normal, and the

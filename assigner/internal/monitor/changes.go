@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // This file keeps the periodic health checks, charts and metrics from examining the publishers that have not changed.

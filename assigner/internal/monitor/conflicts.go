@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner/internal/conflict"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // This file has the texts of the condition health.ReplicaBehind. It reports the owners that do not catch up (survival.go), and

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // This file presents the pool's assigners and frontends, and what the frontends measure.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // IsHarmless reports whether a present condition of the assigner needs no alert, because it is expected, or because another condition

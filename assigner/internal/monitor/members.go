@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.

@@ -21,9 +21,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
-	"github.com/signpost-index/signpost/internal/memo"
 )
 
 // Config holds the dependencies of Monitor.

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 // This file rates a partial index: a pool that is meant to fill its quotas, and to leave the remaining content to a fallback. Being full

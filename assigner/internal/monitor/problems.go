@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // problemText holds the texts for a problem that affects indexers. If one indexer is affected, the text One is appended

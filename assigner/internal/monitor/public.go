@@ -5,7 +5,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // public lists the fields of the pool page that anyone may see. All other fields and types are visible only to operators.

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // WorstShown limits the number of publishers on the pool page.

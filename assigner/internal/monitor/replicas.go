@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // underReplicatedAfter is how long a publisher must have too few replicas before that is reported. Every assignment and

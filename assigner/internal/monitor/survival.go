@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // This file answers one question: would the pool survive the loss of any one indexer? It would if, for each indexer,

@@ -7,8 +7,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file converts the indexers' reports for holdings.Compare, which decides whether other indexers have an indexer's content.

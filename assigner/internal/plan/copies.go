@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // lacksReplicas reports whether publisher p will have fewer complete replicas than desired. Lost and draining indexers

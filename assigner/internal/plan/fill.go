@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file chooses where the holes of a replica (holes.go) are filled. The planner has only a rough idea of their size. The target

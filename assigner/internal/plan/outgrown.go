@@ -6,8 +6,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // This file keeps the replicas of a chain in separate zones once it has outgrown an indexer. A replica that continued in the zone of

@@ -45,7 +45,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // View is the input of Plan: what the indexers reported and what the operator requested. The order of its lists is

@@ -3,7 +3,7 @@ package plan
 import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // Wait describes why a drain or a restart of an indexer cannot proceed.

@@ -3,7 +3,7 @@ package plan
 import (
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 func TestRestartWaitsOnlyForPossibleRepairs(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // zoned returns an indexer like the function ours does, and uses the first letter of id as its zone. The indexer's publishers have no load,

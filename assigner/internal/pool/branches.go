@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // readBranches detects forks of publishers' chains. From each member that is unavailable or about to delete content, it

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // doneWith is a fake indexer that reports the listed ads as processed.

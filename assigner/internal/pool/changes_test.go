@@ -16,8 +16,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -27,7 +27,7 @@ type deltaIndexer struct {
 	Client
 	node         admin.NodeStatus
 	down         bool
-	roles        *changelog.Table[admin.PublisherRole]
+	roles        *changetrack.Table[admin.PublisherRole]
 	base, stored admin.PoolMap
 	maps         int // number of complete pool maps, as opposed to patches, that the indexer has received
 }
@@ -88,7 +88,7 @@ func newDeltaPool(publishers int) (p *Pool, indexers []*deltaIndexer) {
 	var members []Connected
 	for i := range 3 {
 		ix := &deltaIndexer{node: admin.NodeStatus{ID: peer.ID(fmt.Sprint("indexer ", i)), Replicas: 2}}
-		ix.roles = changelog.NewTable[admin.PublisherRole]()
+		ix.roles = changetrack.NewTable[admin.PublisherRole]()
 		for n := range publishers {
 			if id := peer.ID(fmt.Sprint(n)); n%3 == i || (n+1)%3 == i {
 				ix.roles.Set(id, roleAt(id, 1))

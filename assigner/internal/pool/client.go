@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // Client is the assigner's interface to a member. An indexer without the roles API supports only the admin methods of

@@ -9,11 +9,11 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // staleAfter is how long an indexer keeps a publisher from which it has never fetched an ad. After that time, the

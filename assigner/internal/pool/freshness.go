@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // TestAwaitCurrentPollsMembersInBackoff simulates a suspension of the assigner's process during a poll. The poll times out as soon as

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // History records the state changes of members in the event log, and attributes them to the operators who requested them. The

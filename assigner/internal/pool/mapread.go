@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // maxMapVersion is the exclusive upper limit for a valid pool map version.

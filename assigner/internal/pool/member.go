@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // joinTime is how long a new member may take to send its first response before the delay is reported as a fault.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 const (

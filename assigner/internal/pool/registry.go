@@ -9,9 +9,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // Registry holds the list of members, and makes the snapshots of them ([Seen]) that other packages read. It makes no calls to

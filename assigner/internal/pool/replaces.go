@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // replaces reports whether lookups can do without one role of an indexer that has left the pool, or is about to; see missingRoles.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Seen is an immutable snapshot of a member.

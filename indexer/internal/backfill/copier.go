@@ -27,13 +27,13 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -93,7 +93,7 @@ type Copier struct {
 
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
-	unavailable    *changelog.Subset       // assigned publishers for which PublisherUnavailable is true; only Run uses it
+	unavailable    *changetrack.Subset     // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
 	unfilled       unfilledRanges
 	merger         merger
@@ -139,14 +139,14 @@ func New(cfg Config) *Copier {
 }
 
 // assignedSubset tracks the assigned publishers that meet a condition.
-func (c *Copier) assignedSubset(meets func(peer.ID) bool) *changelog.Subset {
+func (c *Copier) assignedSubset(meets func(peer.ID) bool) *changetrack.Subset {
 	all := func() (ids []peer.ID) {
 		for _, a := range c.cfg.Store.Assignments() {
 			ids = append(ids, a.Publisher)
 		}
 		return ids
 	}
-	return changelog.NewSubset(storeapi.Of(c.cfg.Store).Changes, all, func(id peer.ID) bool {
+	return changetrack.NewSubset(storeapi.Of(c.cfg.Store).Changes, all, func(id peer.ID) bool {
 		_, assigned := c.cfg.Store.Assignment(id)
 		return assigned && meets(id)
 	})

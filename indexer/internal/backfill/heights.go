@@ -13,9 +13,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -25,7 +25,7 @@ const AlignInterval = 10 * time.Second
 
 // aligner holds the state of AlignHeights.
 type aligner struct {
-	estimated *changelog.Subset        // the assigned publishers whose height is an estimate
+	estimated *changetrack.Subset      // the assigned publishers whose height is an estimate
 	others    map[string]*ownersReport // by the member's URL
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 const (

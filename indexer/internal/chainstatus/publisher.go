@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -21,10 +21,10 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/httpath"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/httpclients/redirect"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"

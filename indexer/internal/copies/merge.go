@@ -11,8 +11,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/postings"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

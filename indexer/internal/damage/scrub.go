@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

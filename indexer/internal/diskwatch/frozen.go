@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // State describes why and since when the indexer is frozen. It is zero if the indexer is not frozen.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // holdFile, in the data directory, stores the maintenance hold: the indexer's promise to stay frozen until a given

@@ -22,9 +22,9 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
 

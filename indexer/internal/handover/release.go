@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/internal/coverage/verdicts"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
 // checkWaitsFor is how long a release waits for the check of one publisher's records. It must be well below the assigner's timeout.

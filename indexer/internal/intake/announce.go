@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // maxProbes limits concurrent probes, because each may dial 16 addresses for 30 s.

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/record"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -21,9 +21,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -61,7 +61,7 @@ type lagReport struct {
 
 // Config configures a Watch.
 type Config struct {
-	Changes    *changelog.Log // Measure also notes the changes of the lag in it
+	Changes    *changetrack.Log // Measure also notes the changes of the lag in it
 	Publishers func() []peer.ID
 	Count      func() int // returns the length of Publishers
 	Progress   func(peer.ID) store.Progress
@@ -74,13 +74,13 @@ type Watch struct {
 	cfg     Config
 	metrics *lagMetrics
 	now     func() time.Time
-	waiting *changelog.Subset         // the publishers that may have a lag
+	waiting *changetrack.Subset       // the publishers that may have a lag
 	last    atomic.Pointer[lagReport] // nil before the first measurement
 }
 
 // New returns a Watch that reports no lag until Measure is called.
 func New(cfg Config) *Watch {
-	waiting := changelog.NewSubset(cfg.Changes, cfg.Publishers, func(id peer.ID) bool {
+	waiting := changetrack.NewSubset(cfg.Changes, cfg.Publishers, func(id peer.ID) bool {
 		p := cfg.Progress(id)
 		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id)
 	})

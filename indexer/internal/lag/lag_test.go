@@ -14,7 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -23,7 +23,7 @@ type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *Watch {
 	w := New(Config{
-		Changes:    new(changelog.Log),
+		Changes:    new(changetrack.Log),
 		Count:      func() int { return len(l) },
 		Publishers: func() []peer.ID { return slices.Collect(maps.Keys(l)) },
 		Progress:   func(id peer.ID) store.Progress { return l[id] },

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/store"
 )
 

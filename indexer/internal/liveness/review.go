@@ -11,8 +11,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -23,7 +23,7 @@ const reindexRetry = time.Minute
 type schedule struct {
 	until   time.Time        // when all publishers are reviewed again
 	soon    map[peer.ID]bool // the publishers that may need an action before then, even if they do not change
-	changes changelog.Position
+	changes changetrack.Position
 }
 
 // pass holds the state of one review.

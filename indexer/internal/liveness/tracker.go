@@ -23,9 +23,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -72,7 +72,7 @@ type Config struct {
 // a call to the store or to the Syncer.
 type Tracker struct {
 	store   *store.Store
-	changes *changelog.Log
+	changes *changetrack.Log
 	syncs   Syncer
 	allow   func(peer.ID) error
 	cfg     PollConfig

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

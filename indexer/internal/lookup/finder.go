@@ -22,8 +22,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
 

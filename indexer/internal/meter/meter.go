@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

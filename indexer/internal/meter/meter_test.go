@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // TestSlowCountDoesNotDelayRequests simulates a client that requests the counts once a day, while computing them takes a minute. Each

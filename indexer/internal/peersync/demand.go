@@ -3,7 +3,7 @@ package peersync
 import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/store"
 )
 

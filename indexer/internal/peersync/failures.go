@@ -12,7 +12,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -32,7 +32,7 @@ type failureFeed struct {
 	started   time.Time
 	// candidates are the assigned publishers that have given up advertisements, or know some beyond the checkpoint. Only update
 	// uses them.
-	candidates *changelog.Subset
+	candidates *changetrack.Subset
 
 	mu      sync.Mutex
 	current failures
@@ -42,7 +42,7 @@ type failureFeed struct {
 
 func newFailureFeed(st *store.Store, downSince func(peer.ID) time.Time) *failureFeed {
 	handle := storeapi.Of(st)
-	candidates := changelog.NewSubset(handle.Changes, st.Publishers, func(id peer.ID) bool {
+	candidates := changetrack.NewSubset(handle.Changes, st.Publishers, func(id peer.ID) bool {
 		_, assigned := st.Assignment(id)
 		if !assigned {
 			return false

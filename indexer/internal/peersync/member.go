@@ -16,10 +16,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/recent"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/recent"
 )
 
 const (
@@ -137,7 +137,7 @@ func (m *member) hasWatchedSince(t time.Time) bool {
 }
 
 // takeReports returns the member's reports that are new since the last call, and those about the publishers that have changed here.
-func (m *member) takeReports(own changelog.Changes) map[peer.ID]progress {
+func (m *member) takeReports(own changetrack.Changes) map[peer.ID]progress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	publishers := slices.AppendSeq(slices.Clone(own.Publishers), maps.Keys(m.changed))

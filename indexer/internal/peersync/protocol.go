@@ -40,7 +40,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 

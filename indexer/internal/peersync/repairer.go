@@ -16,11 +16,11 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/recent"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -94,7 +94,7 @@ type Repairer struct {
 
 	// Only Run uses these fields.
 	compared map[pair]comparison // the replicas that differed
-	next     changelog.Position
+	next     changetrack.Position
 	running  map[peer.ID]bool // by publisher
 	results  chan result
 	tasks    sync.WaitGroup

@@ -13,8 +13,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/recent"
 )
 
 // handler serves an indexer's recent blocks.
@@ -76,7 +76,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetWriteDeadline(time.Now().Add(longPoll + requestTimeout))
 	w.Header().Set("Content-Type", "application/json")
-	fetched, changed := h.Cache.Changes(changelog.Position(since))
+	fetched, changed := h.Cache.Changes(changetrack.Position(since))
 	failed, failedChanged := h.failed.get()
 	hasNewFailures := func() bool {
 		known := r.FormValue("failures")
@@ -97,7 +97,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		case <-stopping:
 			response = h.emptyChanges()
 		case <-changed:
-			fetched, _ = h.Cache.Changes(changelog.Position(since))
+			fetched, _ = h.Cache.Changes(changetrack.Position(since))
 		case <-failedChanged:
 			failed, _ = h.failed.get()
 		case <-time.After(longPoll):

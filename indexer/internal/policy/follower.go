@@ -9,10 +9,10 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

@@ -22,8 +22,8 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 

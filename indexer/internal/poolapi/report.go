@@ -9,7 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/changelog"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -23,28 +23,28 @@ const unpaged = math.MaxInt
 // report keeps one entry for each of the indexer's roles, and rebuilds only those of the publishers that have changed. An entry may
 // therefore depend only on state whose changes are noted in the store's change log. A report is not safe for concurrent use.
 type report[T any] struct {
-	*changelog.Table[T]
+	*changetrack.Table[T]
 	store *store.Store
-	next  changelog.Position
+	next  changetrack.Position
 
 	hashes map[peer.ID]uint64 // of each assignment
 	sum    uint64             // XOR of the hashes
 }
 
 func newReport[T any](st *store.Store) *report[T] {
-	return &report[T]{Table: changelog.NewTable[T](), store: st, hashes: make(map[peer.ID]uint64)}
+	return &report[T]{Table: changetrack.NewTable[T](), store: st, hashes: make(map[peer.ID]uint64)}
 }
 
 // invalidate makes the next update rebuild all entries.
 func (r *report[T]) invalidate() { r.next = 0 }
 
 // changes returns the argument for update.
-func (r *report[T]) changes() changelog.Changes { return storeapi.Of(r.store).Changes.Since(r.next) }
+func (r *report[T]) changes() changetrack.Changes { return storeapi.Of(r.store).Changes.Since(r.next) }
 
 // update rebuilds the entries that have changed. entryOf may return nil to omit a role. The results are the roles that were read, and
 // the publishers that no longer have one. After an error, the report is unchanged.
 func (r *report[T]) update(
-	changes changelog.Changes, entryOf func(store.RoleState) *T,
+	changes changetrack.Changes, entryOf func(store.RoleState) *T,
 ) (states []store.RoleState, ended []peer.ID, err error) {
 	if changes.All {
 		states, ended, err = r.readAll()

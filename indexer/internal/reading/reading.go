@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -13,11 +13,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -52,7 +52,7 @@ type Reconciler struct {
 	shouldScan atomic.Bool   // there may be publishers to adopt
 	report     memo.Last[string, *admin.Unassigned]
 
-	changes  *changelog.Log
+	changes  *changetrack.Log
 	assigned func(peer.ID) bool
 	mu       wait.Mutex // guards clean; held while the store is read
 	clean    cleanState
@@ -61,7 +61,7 @@ type Reconciler struct {
 // cleanState is a state of the store that had no unassigned content. The zero value matches no state.
 type cleanState struct {
 	rolesVersion string
-	next         changelog.Position
+	next         changetrack.Position
 }
 
 // Open creates the Reconciler. In a pool, the indexer also becomes the owner of every publisher whose content

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // stalls remembers the recent periods in which commits waited unusually long for the disk. Frontends learn of an advertisement only

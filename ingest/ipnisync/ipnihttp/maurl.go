@@ -5,7 +5,7 @@ import (
 
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 // ToURL converts a multiaddr to a URL. The host and port come from the leading ip or dns component and the optional tcp

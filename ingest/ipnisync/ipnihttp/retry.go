@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // maxRetries is the maximum number of times that a fetch repeats its pass over the addresses. These retries handle

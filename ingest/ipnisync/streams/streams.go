@@ -23,7 +23,7 @@ import (
 	"github.com/multiformats/go-multistream"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/p2pdial"
+	"github.com/signpost-index/signpost/internal/network/p2pdial"
 )
 
 const (

@@ -28,7 +28,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/p2pdial"
+	"github.com/signpost-index/signpost/internal/network/p2pdial"
 )
 
 // memory is an in-memory chain with its publisher's key.

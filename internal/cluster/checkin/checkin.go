@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 func send(rs *Reports, host, report string, at time.Time) {

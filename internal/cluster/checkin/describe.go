@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // This file formats measurements as text, so that a frontend and its assigners describe a failure in the same way.

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/httpclients/redirect"
 )
 
 // Server is a client for one HTTP server. It is safe for concurrent use.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/filestamp"
+	"github.com/signpost-index/signpost/internal/base/filestamp"
 )
 
 // File reloads a pool file when it changes. It is safe for concurrent use.

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 // FileName is the name of the file in the data directory that stores the pool map, and patchFileName is that of its newest patch. The

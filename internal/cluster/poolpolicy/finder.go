@@ -9,7 +9,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // crowdedOut is listed in PartialError.Missing if an answer is truncated, and has only results of blocked providers.

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 var provider, _ = peer.Decode("12D3KooWA9dDd3UYmBzXhAKW6YV5j6Y9qSSSmQ4LVZsLsDhr3SZk")

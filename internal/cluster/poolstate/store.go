@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 // Store is the copy of the pool state that an indexer keeps. It is safe for concurrent use.

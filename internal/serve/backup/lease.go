@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/backupfile"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store/snapshot"
 )

@@ -12,8 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/backupfile"
-	"github.com/signpost-index/signpost/internal/s3client"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 )
 
 const privateKey = "the private key"

@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

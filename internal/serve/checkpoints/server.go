@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/backupfile"
+	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
 // Path is the prefix of the routes.

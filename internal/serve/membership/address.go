@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/network/host"
 )
 
 // DefaultPort is the default pool port.

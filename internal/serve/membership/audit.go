@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // callerHeader has the peer ID of the member on whose behalf another member forwards an admin request.

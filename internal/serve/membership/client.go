@@ -9,8 +9,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/network/host"
 )
 
 // ErrNoMember means that a data directory does not belong to a machine that has created or joined a pool.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/redact"
+	"github.com/signpost-index/signpost/internal/network/mount"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // announceTimeout is how long an announce waits for one assigner before it is sent to the other.

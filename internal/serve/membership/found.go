@@ -13,10 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file decides whether a machine may found a pool; see the package comment.

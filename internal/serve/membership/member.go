@@ -21,13 +21,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/mount"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/network/host"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // Config describes one machine. A frontend that runs alone has neither Dir nor Listener, and is not listed in the directory.

@@ -9,8 +9,8 @@ import (
 	"sync"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
+	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/serve/checkpoints"
 )
 

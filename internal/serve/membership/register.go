@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file keeps this machine's own entries in the directory correct.

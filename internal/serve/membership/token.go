@@ -12,9 +12,9 @@ import (
 	"os"
 	"strings"
 
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // The text of a token is tokenPrefix, followed by these bytes in base 32:

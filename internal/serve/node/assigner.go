@@ -24,11 +24,11 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/base/metrics"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
-	"github.com/signpost-index/signpost/internal/host"
-	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/base/metrics"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
-	"github.com/signpost-index/signpost/internal/metrics"
-	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // daemonLabel distinguishes the series of a machine's daemons, which have some metrics in common. The series of the first daemon do not

@@ -20,10 +20,10 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
-	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // A frontend waits for an assigner that lists the machine's indexer, but starts without one after assignerWait. A new machine waits for

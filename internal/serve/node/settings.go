@@ -12,9 +12,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // DefaultReplication is the number of replicas of a pool with enough indexers.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // transferIntents makes the intents that name a machine apply to the one that was restored from its snapshot, until ctx ends.

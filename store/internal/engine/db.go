@@ -11,8 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/signpost-index/signpost/internal/changelog"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -45,7 +45,7 @@ type DB struct {
 	RecordLog        RecordLog
 	ProviderVersions ProviderVersions
 	Watches          Watches
-	ChangeLog        changelog.Log
+	ChangeLog        changetrack.Log
 
 	load  func() error // loads the in-memory state of the layers above; called on open and after each recovery
 	tasks []*Task      // background tasks: those of the layers above, log truncation and the quota

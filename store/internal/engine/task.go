@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // Task is a background job that the engine runs while the store is open. It runs after every SyncEvery interval or

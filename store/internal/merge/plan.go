@@ -8,7 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // chooseReports chooses one report for each backend. The candidates are the backend's own last report, the report that

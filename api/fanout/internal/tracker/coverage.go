@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file decides whether an answer is complete although some backends did not respond. Its invariant is that content

@@ -10,8 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // ConfirmedFor is how long a backend's report of its content (Holdings) is considered current. During that time, a

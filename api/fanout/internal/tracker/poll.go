@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/process"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/coverage/verdicts"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
 // maxConcurrentPolls limits the number of backends that are polled at the same time.

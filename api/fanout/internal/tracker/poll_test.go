@@ -12,8 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // fixedPool is a Pool whose members do not change.

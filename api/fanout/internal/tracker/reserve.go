@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // In a replicated pool, a lookup need not query every backend. It leaves out a reserve: a set of backends whose simultaneous

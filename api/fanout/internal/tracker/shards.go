@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
 // A pool can have 100,000 publishers, of which few change between two polling rounds. Reports are therefore split into shards

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 func TestLagsFindStaleBackends(t *testing.T) {

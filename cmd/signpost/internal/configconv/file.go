@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // File converts the configuration of storetheindex or its assigner.

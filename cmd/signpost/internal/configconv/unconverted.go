@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
-	"github.com/signpost-index/signpost/internal/advice"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // This file reports the settings of storetheindex and its assigner that config import does not convert. The lists

@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // DefaultCode is the exit code for an error that does not specify one.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex/storetheindextest"
-	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
 

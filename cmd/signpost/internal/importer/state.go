@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
-	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 // begunImport is the persistent state of an import. Stamp is a fingerprint of storetheindex's files, and Part is the

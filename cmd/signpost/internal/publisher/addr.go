@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // ParseAddr parses a multiaddr or a URL. A URL is converted to a multiaddr that always includes the port. Clients built

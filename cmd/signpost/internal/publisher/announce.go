@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/httpclients/redirect"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 )
 
 // toGossip stands for the gossip topic in a list of announce receivers, whose other elements are URLs.

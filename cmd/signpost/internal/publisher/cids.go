@@ -24,7 +24,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 const (

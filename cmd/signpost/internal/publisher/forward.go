@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/publish"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // maxOrder is the maximum size of an encoded request from another run of signpost publish. It is enough for several

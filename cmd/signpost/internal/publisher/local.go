@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // LocalURLs returns those of the URLs that name this machine's loopback interface.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/publish"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // Dropping a CID from a list takes two changes. The first advertises the other CIDs of its part again, and the second removes

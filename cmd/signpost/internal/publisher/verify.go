@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/selection"
-	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // An index can have processed an advertisement and still not return its content, because it has rejected the advertisement, or its

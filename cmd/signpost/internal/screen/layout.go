@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/advice"
-	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/userinput"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // pathPlaceholder matches the usage of a flag whose value is a path.

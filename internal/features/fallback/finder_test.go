@@ -1,0 +1,216 @@
+package fallback
+
+import (
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/testutil/race"
+)
+
+func lookupPaths(name string) []string {
+	return []string{"/cid/" + cidOf(name), "/multihash/" + hash(name).B58String(), "/routing/v1/providers/" + cidOf(name)}
+}
+
+func TestEveryRouteFallsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newPair(t, Config{})
+		for _, path := range append(lookupPaths("ours"), "/routing/v1/peers/"+provider("local").String()) {
+			ix.expect(t, path, 200, "")
+		}
+		ix.expectSent(t, 0)
+		remote := provider("remote").String()
+		for _, path := range append(lookupPaths("theirs"), "/routing/v1/peers/"+remote) {
+			body := ix.expect(t, path, 200, otherURL).Body.String()
+			if !strings.Contains(body, remote) || !strings.Contains(body, "provider.invalid") || strings.Contains(body, "10.0.0.1") {
+				t.Errorf("%s: got %s, want the provider with only its public address", path, body)
+			}
+			w := ix.do(http.MethodGet, path+"?fallback=false", nil)
+			if strings.Contains(w.Body.String(), remote) || w.Header().Get("Cache-Control") != "no-store" {
+				t.Errorf("%s without the fallback: got %v %s, want a miss that cannot be cached", path, w.Header(), w.Body)
+			}
+		}
+		if local, remote := ix.fallback.RecentHits(); local != 3 || remote != 3 {
+			t.Errorf("got %d local and %d remote hits, want 3 each", local, remote)
+		}
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+		ix.expect(t, "/providers/"+remote, 404, "")
+		ix.expect(t, "/cid/"+cidOf("ours")+"?provider="+remote, 200, otherURL)
+		ix.expect(t, "/routing/v1/providers/"+cidOf("theirs")+"?filter-addrs=quic-v1", 200, "")
+		if page := ix.do(http.MethodGet, "/?q="+cidOf("theirs"), nil).Body.String(); !strings.Contains(page, otherURL) {
+			t.Errorf("the search page does not name the source:\n%s", page)
+		}
+		if page := ix.do(http.MethodGet, "/", nil).Body.String(); !strings.Contains(page, "sent to the fallback index "+otherURL) {
+			t.Errorf("the home page does not mention the fallback:\n%s", page)
+		}
+		b := ix.batch(t, "ours", "theirs", "absent")
+		if len(b.MultihashResults) != 2 || len(b.Unknown) > 0 || !slices.Equal(b.Fallback, []string{cidOf("theirs")}) {
+			t.Errorf("got the batch %+v, want one local and one remote hit", b)
+		}
+
+		for range 2 {
+			time.Sleep(hitsPeriod)
+			ix.fallback.RecentHits()
+		}
+		if local, remote := ix.fallback.RecentHits(); local+remote > 0 {
+			t.Errorf("got %d recent hits after two idle periods, want 0", local+remote)
+		}
+	})
+}
+
+func TestLocalHitAllocatesNothingExtra(t *testing.T) {
+	if race.Enabled {
+		t.Skip("sync.Pool drops items under the race detector")
+	}
+	ix, _ := newPair(t, Config{})
+	allocations := func(f find.Finder) float64 {
+		source, mh := find.SourceOf(f), hash("ours")
+		return testing.AllocsPerRun(1000, func() {
+			_, _ = source.Select(t.Context(), mh, selection.Query{}, func(find.ProviderResult) bool { return true })
+		})
+	}
+	if got, want := allocations(ix.fallback.Finder(ix)), allocations(ix); got > want {
+		t.Errorf("got %v allocations, want %v as without a fallback", got, want)
+	}
+}
+
+func TestBlocksAndDenylistApply(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "denylist")
+	lines := "multihash " + hash("denied key").B58String() + "\nprovider " + provider("denied").String() + "\n"
+	if err := os.WriteFile(file, []byte(lines), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	list, err := deny.Open(deny.Config{File: file})
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var blocked peer.ID
+		ix, other := newPair(t, Config{Denylist: list, Allows: func(id peer.ID) bool { return id != blocked }})
+		other.add("denied key", record("remote"))
+		other.add("denied provider", record("denied"))
+		other.add("mixed", record("denied"))
+		other.add("mixed", record("allowed"))
+		ix.expect(t, "/cid/"+cidOf("denied key"), 410, "")
+		ix.expect(t, "/routing/v1/peers/"+provider("denied").String(), 410, "")
+		ix.expectSent(t, 0)
+		ix.expect(t, "/cid/"+cidOf("denied provider"), 410, "")
+
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		blocked = provider("remote")
+		ix.expect(t, "/cid/"+cidOf("theirs"), 404, "")
+		ix.expect(t, "/routing/v1/peers/"+blocked.String(), 200, "")
+		b := ix.batch(t, "denied key", "denied provider", "mixed", "theirs")
+		if len(b.Denied) != 2 || len(b.MultihashResults) != 1 || len(b.MultihashResults[0].ProviderResults) != 1 {
+			t.Errorf("got the batch %+v, want two denials and one record", b)
+		}
+
+		other.missErr = &find.DeniedError{Kind: find.DenyMultihash}
+		ix.expect(t, "/cid/"+cidOf("denied there"), 410, "")
+		ix.add("mixed", record("denied"))
+		ix.expect(t, "/cid/"+cidOf("mixed"), 200, otherURL)
+		if b := ix.batch(t, "mixed"); len(b.MultihashResults) != 1 || len(b.MultihashResults[0].ProviderResults) != 1 {
+			t.Errorf("got the batch %+v, want the allowed record", b)
+		}
+
+		withoutList, _ := newPair(t, Config{})
+		withoutList.missErr = &find.DeniedError{Kind: find.DenyProvider} // by the denylist of an indexer
+		withoutList.expect(t, "/cid/"+cidOf("theirs"), 410, "")
+	})
+}
+
+func TestInconclusiveLookupIsNeverAMiss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		down := &find.PartialError{Missing: []string{"indexer"}}
+		for _, errs := range [][2]error{{down, nil}, {nil, down}} {
+			ix, other := newPair(t, Config{})
+			ix.missErr, other.missErr = errs[0], errs[1]
+			ix.expect(t, "/cid/"+cidOf("absent"), 503, "")
+			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			if b := ix.batch(t, "theirs", "absent"); !slices.Equal(b.Unknown, []string{cidOf("absent")}) {
+				t.Errorf("got the batch %+v, want one unknown key", b)
+			}
+			ix.expectSent(t, 2)
+		}
+	})
+}
+
+func TestIndexesThatNameEachOtherDoNotLoop(t *testing.T) {
+	for name, cdn := range map[string]struct {
+		dropsQuery, dropsHeader bool
+		status                  int
+	}{
+		"direct":             {false, false, 404},
+		"without the query":  {true, false, 404},
+		"without the header": {false, true, 404},
+		"without either":     {true, true, 503},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b := newPair(t, Config{})
+				for from, to := range map[*index]*index{a: b, b: a} {
+					from.fallBackTo(t, func(w http.ResponseWriter, r *http.Request) {
+						if cdn.dropsQuery && !isProbe(r) {
+							r.URL.RawQuery = ""
+						}
+						if cdn.dropsHeader {
+							r.Header.Del(loopHeader)
+						}
+						delayed(10*time.Millisecond, to)(w, r)
+					})
+				}
+				var clients sync.WaitGroup
+				clients.Go(func() { a.expect(t, "/cid/"+cidOf("absent"), cdn.status, "") })
+				clients.Go(func() { b.expect(t, "/cid/"+cidOf("absent"), cdn.status, "") })
+				clients.Wait()
+				time.Sleep(time.Minute)
+				a.expectSent(t, 1)
+				b.expectSent(t, 1)
+				a.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			})
+		})
+	}
+}
+
+func TestClientRecognizesResultsOfTheFallback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newPair(t, Config{})
+		client, err := find.NewClient("http://cdn.invalid", &http.Client{Transport: inMemory(func(w http.ResponseWriter, r *http.Request) {
+			r.URL.RawQuery = ""
+			ix.ServeHTTP(w, r)
+		})})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for localOnly, want := range map[bool][]string{false: {"", otherURL, otherURL}, true: {""}} {
+			q := selection.Query{LocalOnly: localOnly}
+			b, err := client.SelectBatch(t.Context(), []multihash.Multihash{hash("ours"), hash("theirs")}, q)
+			if err != nil {
+				t.Fatal(err)
+			}
+			var got []string
+			for _, r := range b.Results {
+				got = append(got, r.ProviderResults[0].Source)
+			}
+			_, err = client.Select(t.Context(), hash("theirs"), q, func(r find.ProviderResult) bool {
+				got = append(got, r.Source)
+				return true
+			})
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("LocalOnly %v: got the sources %q and error %v, want %q", localOnly, got, err, want)
+			}
+		}
+	})
+}

@@ -1,0 +1,32 @@
+// Package redact keeps the addresses of a pool's machines out of the error messages that its clients get.
+package redact
+
+import (
+	"errors"
+	"net"
+	"slices"
+	"strings"
+
+	"github.com/signpost-index/signpost/internal/base/text"
+)
+
+// Indexers lists the names of indexers that did not respond. It replaces those that contain an address with their number, and keeps
+// descriptions such as "lost indexer ID".
+func Indexers(names []string) string {
+	shown := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return strings.ContainsAny(name, ".:") })
+	if hidden := len(names) - len(shown); hidden > 0 {
+		shown = slices.Insert(shown, 0, text.Count(hidden, "indexer"))
+	}
+	return text.Some(shown, maxNames, ", ")
+}
+
+const maxNames = 10
+
+// ReadError returns the message of an error from reading a request, without the addresses of the connection. Behind a load balancer,
+// both are internal.
+func ReadError(err error) string {
+	if failed, ok := errors.AsType[*net.OpError](err); ok {
+		return strings.Replace(err.Error(), failed.Error(), failed.Err.Error(), 1)
+	}
+	return err.Error()
+}

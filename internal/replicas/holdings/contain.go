@@ -1,0 +1,285 @@
+package holdings
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/rejected"
+)
+
+// Scope selects the content of an indexer that others must have.
+type Scope int
+
+const (
+	// ReportedContent is the content in the indexer's report. That suffices if the indexer is known to ingest no more.
+	ReportedContent Scope = iota
+	// ConfirmedContent is the content that the pool may have reported as indexed. Some of that is newer than the report, so another
+	// indexer must also continue the chain of an owner. Lookups, upgrades and health ask about it.
+	ConfirmedContent
+	// AllContent is everything that the indexer stores, and every removal that it has read. Drains and cleanups ask about it, because
+	// they delete the replica.
+	AllContent
+)
+
+// Compare counts the replicas of needed's content on the other indexers, up to the wanted number, and says why there are too
+// few. It is the only function that decides this. Each part of the content (see extent.go) has its own evidence:
+//
+//	part        evidence
+//	off-chain   some other indexer reports the same name
+//	body        ranges of the others form the chain, and the last one has reached needed's end on the same branch
+//	tail        a growing replica has it; see tail.go
+//
+// If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
+func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
+	if scope != AllContent && needed.isEmptyHolder() {
+		return Result{Replicas: wanted} // a shortcut, because most publishers add nothing between two handoffs
+	}
+	const usualReplicas = 3
+	c := newComparison(others, needed, scope, make([]extent, 0, usualReplicas))
+	if needed.OffChain && !c.hasOffChain() {
+		return c.explainOffChain()
+	}
+	result := c.compareProgress(wanted)
+	switch {
+	case !result.Enough() && c.hasAllPieces(wanted):
+		return Result{Replicas: wanted}
+	case result.Enough() && !c.hasRanges(c.needed.layout.Uncounted, wanted):
+		return Result{Cause: Unknown}
+	}
+	return result
+}
+
+// isEmptyHolder reports whether r only follows its chain, and has no content.
+func (r *Replica) isEmptyHolder() bool {
+	if r.Role != admin.RoleHolder || r.Plain || r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0 {
+		return false
+	}
+	// Top is no sign of content, because it also covers the removals that the holder had applied beyond its checkpoint.
+	return r.Above == 0 && r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
+}
+
+// compareProgress compares the bodies and the tails.
+func (c *comparison) compareProgress(wanted int) Result {
+	if c.isUnmeasured() {
+		return Result{Cause: Unknown}
+	}
+	replicas := c.countBodies(wanted)
+	if c.needsSuccessor() {
+		replicas = min(replicas, c.countSuccessors())
+	}
+	if replicas >= wanted {
+		return Result{Replicas: replicas}
+	}
+	result := c.explainChain()
+	result.Replicas = replicas
+	return result
+}
+
+// comparison holds the arguments of Compare.
+type comparison struct {
+	others  []extent
+	leaving []extent // they only show the order of advertisements
+	needed  extent
+	scope   Scope
+}
+
+// newComparison converts the arguments of Compare. It appends the extents of the others to buf.
+func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) comparison {
+	c := comparison{others: slices.Grow(buf, len(others)), needed: extentOf(&needed), scope: scope}
+	for i := range others {
+		if others[i].Leaving {
+			c.leaving = append(c.leaving, extentOf(&others[i]))
+		} else {
+			c.others = append(c.others, extentOf(&others[i]))
+		}
+	}
+	return c
+}
+
+// isUnmeasured reports whether needed has frozen during ingest, and its report does not say where its content ends.
+func (c *comparison) isUnmeasured() bool {
+	n := &c.needed
+	return c.scope == ReportedContent && n.state == frozen && (n.tail.truncated || len(n.tail.missing) > 0)
+}
+
+// hasOffChain reports whether lookups find all of needed's off-chain parts on the other indexers.
+func (c *comparison) hasOffChain() bool {
+	var names []string
+	for i := range c.others {
+		if r := &c.others[i]; r.unusable == None {
+			names = append(names, r.offChain...)
+		}
+	}
+	return OffChainCovered(c.needed.offChain, names)
+}
+
+// objection returns why none of r's ranges count, or None.
+func (c *comparison) objection(r *extent) Cause {
+	n := &c.needed
+	switch {
+	case r.unusable != None || c.scope != AllContent:
+		return r.unusable
+	case (r.foreign || n.foreign) && !r.current:
+		return Unknown // there are no heights to compare
+	case r.foreign && r.body.checkpoint != n.body.checkpoint:
+		// After a restart, such an indexer forgets the advertisements that it has not applied, so it can appear to be current.
+		return Unknown
+	case c.hasUnexaminedFailures(r):
+		return Uncompared
+	}
+	return None
+}
+
+// hasUnexaminedFailures reports whether r's checkpoint has passed advertisements that r has given up, and that needed may have.
+func (c *comparison) hasUnexaminedFailures(r *extent) bool {
+	own, digest := &c.needed.lists, r.lists.givenUp
+	examined := digest != rejected.Unknown && (digest == own.givenUp || slices.Contains(own.examined, digest))
+	return own.canExamine && digest != "" && !examined
+}
+
+// countBodies counts the replicas of needed's ranges, up to the limit. A deletion requires whole chains of adjoining ranges.
+func (c *comparison) countBodies(limit int) int {
+	if c.hasNoBody() && !c.involvesSpans() {
+		return limit
+	}
+	parts := make([]Part, 0, len(c.others))
+	for i := range c.others {
+		if r := &c.others[i]; c.objection(r) == None {
+			parts = append(parts, c.part(r))
+		}
+	}
+	whole := Copies(parts, admin.Range{}, 0, limit)
+	if whole == limit || c.scope == AllContent {
+		return whole
+	}
+	// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
+	ranges := Part{Ranges: c.needed.body.ranges, Spans: c.needed.body.spans}.all()
+	whole = OverlappingCopies(parts, ranges, 0, limit)
+	if !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
+		return whole
+	}
+	for _, own := range ranges {
+		limit = Copies(parts, own, 0, limit)
+	}
+	return max(whole, limit)
+}
+
+// involvesSpans reports whether an indexer may have passed advertisements beyond needed's checkpoint without storing them. Its counts then
+// show that it has needed's tail only if its replica is complete.
+func (c *comparison) involvesSpans() bool {
+	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
+		return len(r.body.borrowed) > 0 || r.state == growing && len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
+	})
+}
+
+// hasNoBody reports whether lookups can find only needed's tail.
+func (c *comparison) hasNoBody() bool {
+	n := &c.needed
+	return c.scope != AllContent && !n.hasCheckpoint() && (n.state != held || n.tail.applied > 0)
+}
+
+// endsWithRanges reports whether needed has no content between its ranges and its end. Lookups then need no other part of the chain.
+func (c *comparison) endsWithRanges() bool {
+	t := &c.needed.tail
+	return t.top == 0 && !t.overtaken && !t.unreported
+}
+
+// part returns the ranges that r contributes. An open range counts only if r has caught up with needed.
+func (c *comparison) part(r *extent) Part {
+	b := &r.body
+	isOpen := slices.ContainsFunc(b.ranges, func(r admin.Range) bool { return r.To == "" })
+	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, LacksContent: b.hasHoles, Empty: isOpen && c.shortfall(r) != None}
+}
+
+// shortfall returns why r has not caught up with needed, or None.
+func (c *comparison) shortfall(r *extent) Cause {
+	switch {
+	case r.foreign && !r.current:
+		return Unknown
+	case !c.reachesEnd(r):
+		return Behind
+	case !c.isOnSameBranch(r):
+		return OtherBranch
+	case !c.hasTail(r):
+		return Behind
+	}
+	return None
+}
+
+// reachesEnd reports whether r's body is at least as long as needed's.
+func (c *comparison) reachesEnd(r *extent) bool {
+	switch {
+	case c.hasNoBody() || c.hasMatchedLists(r):
+		return true
+	case c.needed.state == held && len(c.needed.body.ranges) == 0 && len(c.needed.body.spans) > 0 && c.hasAsMany(r):
+		return true // its checkpoint only says how much it has read, and may be beyond a gap at which r is stuck
+	case r.body.empty:
+		return false
+	}
+	return r.foreign || c.height(r)+r.tolerance >= c.needed.endHeight()
+}
+
+// height returns the height of r's checkpoint. For lookups, it is raised to needed's if something else shows that r has needed's body.
+func (c *comparison) height(r *extent) uint64 {
+	if c.scope != AllContent && (c.hasSameCheckpoint(r) || c.hasLeftBranch(r) || c.hasLastContent(r)) {
+		return max(r.body.height, c.needed.body.height)
+	}
+	return r.body.height
+}
+
+// hasSameCheckpoint reports whether r's checkpoint is where needed has stopped. An estimate or a fork can make their heights differ.
+func (c *comparison) hasSameCheckpoint(r *extent) bool {
+	n, at := &c.needed, r.body.checkpoint
+	return at != "" && (at == n.body.skippedTo || at == n.body.checkpoint && !n.tail.overtaken)
+}
+
+// hasLeftBranch reports whether r has passed needed's end, and has then followed a fork to a shorter branch.
+func (c *comparison) hasLeftBranch(r *extent) bool {
+	return r.answers.HasPassed(c.needed.end)
+}
+
+// hasLastContent reports whether r has reached the newest content of a held replica, whose checkpoint can stay ahead of all owners.
+func (c *comparison) hasLastContent(r *extent) bool {
+	last := c.needed.body.lastContent
+	return last > 0 && r.body.exact && r.body.height >= last
+}
+
+// isOnSameBranch reports whether r has the advertisement at which needed ends. Only then are their heights comparable.
+func (c *comparison) isOnSameBranch(r *extent) bool {
+	n := &c.needed
+	level := r.state == growing && n.state == growing && r.body.height > 0 && r.body.height == n.body.height
+	if level && r.answers == nil && r.tolerance == 0 && c.scope == ConfirmedContent {
+		return r.body.checkpoint == n.body.checkpoint // nobody has asked r, but a branch has only one advertisement at each height
+	}
+	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
+}
+
+// endsBeforeTakeover reports whether needed is held, and its content precedes the advertisement at which r has taken the chain over. r has
+// not read those advertisements, and a holder that is too full to record new ones never reaches one that r knows.
+func (c *comparison) endsBeforeTakeover(r *extent) bool {
+	n := &c.needed
+	if c.precedesTakeover(n.end.Ad, r) {
+		return true
+	}
+	// Without ranges, the end is only the newest advertisement that needed has read.
+	isNewer := func(span admin.Range) bool { return !c.precedesTakeover(span.To, r) }
+	return len(n.body.ranges) == 0 && len(n.body.spans) > 0 && !slices.ContainsFunc(n.body.spans, isNewer)
+}
+
+// precedesTakeover reports whether needed is held, and adjoining ranges lead from one of its advertisements to the start of r's last range.
+func (c *comparison) precedesTakeover(ad string, r *extent) bool {
+	if c.needed.state != held || ad == "" || len(r.body.ranges) == 0 {
+		return false
+	}
+	older := []string{r.body.ranges[len(r.body.ranges)-1].From}
+	for next := 0; next < len(older) && older[next] != ad; next++ {
+		for i := range c.others {
+			for _, piece := range (Part{Ranges: c.others[i].body.ranges, Spans: c.others[i].body.spans}).all() {
+				if piece.To != "" && piece.To == older[next] && !slices.Contains(older, piece.From) {
+					older = append(older, piece.From)
+				}
+			}
+		}
+	}
+	return slices.Contains(older, ad)
+}

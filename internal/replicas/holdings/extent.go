@@ -1,0 +1,163 @@
+package holdings
+
+import (
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+)
+
+// This file translates a report into the terms of the comparison, which reads no report itself. The content of a replica has three parts:
+//
+//	├── body ───┤  ├───── tail ───┤
+//	✓──✓──✓──✓──✓──·──✓──✓ ? ? ✓──✓      ✓ applied    · pending    ? unread
+//	   │        └ checkpoint
+//	   └──✓──✓  off-chain
+
+// state says how the content of a replica can change.
+type state int
+
+const (
+	growing state = iota // the indexer owns the publisher, and stores its new advertisements
+	frozen               // it owns the publisher, but stores nothing new
+	held                 // it has handed the publisher over; its checkpoint still advances, but without content
+)
+
+// extent describes the content of one replica.
+type extent struct {
+	state    state
+	body     body
+	tail     tail
+	offChain []string // the names of the off-chain parts; a part without a name is ""
+	lists    lists
+	layout   admin.Layout // zero if the indexer has reported none
+
+	hasOffChain bool
+	filled      bool // see Replica.Filled
+
+	end     branch.End
+	answers branch.Known // what the indexer has said about the advertisements of others
+	// unusable is why the content does not count, or None.
+	unusable Cause
+	// foreign is true if the indexer does not run Signpost. It reports only its checkpoint, and whether it is current.
+	foreign, current bool
+	tolerance        uint64
+}
+
+// body is the content in a replica's ranges.
+type body struct {
+	ranges []admin.Range
+	// spans are closed ranges that it has in addition. Unless it has filled them, they are also part of its tail. borrowed are the parts
+	// of the open range that it relies on others for.
+	spans, borrowed []admin.Range
+
+	hasHoles   bool // some content of the ranges is on another indexer
+	empty      bool // the open range has no content yet
+	checkpoint string
+	height     uint64
+	exact      bool // the height is not an estimate
+	// skippedTo is the newest advertisement that the indexer has processed without storing its content, if there is one.
+	skippedTo string
+	// lastContent is the height of a held replica's newest content, or 0 if that is unknown.
+	lastContent uint64
+}
+
+// tail is the content beyond a replica's ranges. It exists because advertisements finish out of order, and some cannot be fetched.
+type tail struct {
+	// applied and waiting count the advertisements beyond the checkpoint. applied is only an upper bound if uncounted is true.
+	applied, waiting uint64
+	uncounted        bool
+	// top is the height that covers the whole tail of a replica that has stopped growing, or 0.
+	top uint64
+	// newestHeight is the height of the newest applied advertisement before the first unread section, or 0.
+	newestHeight uint64
+	// overtaken is true if the indexer had a tail when it handed the publisher over. Its checkpoint may have passed that content since.
+	// unreported is true if the report would not show that.
+	overtaken, unreported bool
+	// missing has the newest advertisement of each unread section, and then the pending advertisements, oldest first. unread and
+	// pending are those two parts. The lists are incomplete if truncated is true.
+	missing, unread, pending []string
+	truncated                bool
+	// reading is true if a walk is in progress. An unread section is otherwise a gap at which the indexer is stuck.
+	reading bool
+	// offsets says, for the first few of missing, how far beyond the checkpoint they are. Unread advertisements do not count.
+	offsets []uint64
+}
+
+// lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/peersync.
+type lists struct {
+	// givenUp and retried are the advertisements that the indexer cannot fetch, and tail those that a held replica has beyond its ranges.
+	givenUp, retried, tail string
+	// examined has the other indexers' failures that this one has looked up. It reports those that it has as off-chain content.
+	// canExamine is false for an older release.
+	examined   []string
+	canExamine bool
+	// matched has the other indexers' tails that this one has applied.
+	matched []string
+}
+
+func extentOf(r *Replica) extent {
+	e := extent{
+		state: r.state(), body: bodyOf(r), tail: tailOf(r), offChain: r.OffChainParts,
+		lists: lists{
+			givenUp: r.GivenUp, retried: r.Retried, tail: r.ExtraAds,
+			examined: r.Compared, canExamine: r.Compares, matched: r.HasExtraAds,
+		},
+		end: r.End, answers: r.Known, foreign: r.Plain, current: r.Current, tolerance: r.Tolerance,
+		hasOffChain: r.OffChain || len(r.OffChainParts) > 0, filled: r.Filled,
+	}
+	if r.Layout != nil {
+		e.layout = *r.Layout
+	}
+	switch {
+	case r.Unavailable:
+		e.unusable = Unavailable
+	case r.Damaged:
+		e.unusable = Damaged
+	}
+	return e
+}
+
+func (r *Replica) state() state {
+	switch {
+	case r.Role != admin.RoleOwner:
+		return held
+	case r.Frozen:
+		return frozen
+	}
+	return growing
+}
+
+func bodyOf(r *Replica) body {
+	part := r.part(0)
+	b := body{
+		ranges: part.Ranges, spans: part.Spans, borrowed: part.Borrowed, hasHoles: part.LacksContent, empty: part.Empty,
+		checkpoint: r.Mark, height: r.Height, exact: r.ExactHeight, skippedTo: r.Passed,
+	}
+	if r.Top <= r.EndHeight {
+		b.lastContent = r.EndHeight
+	}
+	return b
+}
+
+func tailOf(r *Replica) tail {
+	sections := uint64(len(r.Gaps))
+	if !r.Unsure {
+		sections -= min(r.PendingAds, sections)
+	}
+	return tail{
+		applied: r.Above, waiting: r.PendingAds, uncounted: r.Unsure, top: r.Top, newestHeight: r.AboveHeight,
+		overtaken: len(r.Also) > 0, unreported: r.FromAssigner,
+		missing: r.Gaps, unread: r.Gaps[:sections], pending: r.Gaps[sections:], truncated: r.More, offsets: r.GapOffsets,
+		reading: r.Reading,
+	}
+}
+
+// endHeight returns the height that another replica's checkpoint must reach.
+func (e *extent) endHeight() uint64 { return max(e.body.height, e.tail.top) }
+
+func (e *extent) hasCheckpoint() bool { return e.body.checkpoint != "" || e.endHeight() > 0 }
+
+// processed returns an upper bound of the number of advertisements that the indexer has applied.
+func (e *extent) processed() uint64 { return max(e.body.height+e.tail.applied, e.tail.top) }
+
+// read returns the number of advertisements that the indexer has read. It has applied the removals among them.
+func (e *extent) read() uint64 { return e.body.height + e.tail.applied + e.tail.waiting }

@@ -1,0 +1,103 @@
+package holdings
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+)
+
+// Replica is what one indexer has reported about one publisher's chain.
+type Replica struct {
+	*admin.CoveredPublisher
+	Frozen bool
+	Zone   string // the indexer's zone; see [DomainOf]
+	// FromAssigner is true if the assigner has built the report, which then omits some content beyond the ranges.
+	FromAssigner bool
+	End          branch.End   // End.Indexer identifies the indexer
+	Known        branch.Known // the ends of other indexers that are on this indexer's branch
+	// PendingAds is the number of advertisements that the indexer has read, but has yet to apply.
+	PendingAds uint64
+
+	// The remaining fields are not part of a coverage report. Frontends set only Leaving.
+
+	// The content of an indexer does not count if it is Unavailable, Damaged or Leaving. Leaving means that the pool does not
+	// expect the indexer to get the content either. Its ranges still show the order of advertisements.
+	Unavailable, Damaged, Leaving bool
+	// Tolerance is the number of advertisements by which the indexer may lag, because it is expected to catch up.
+	Tolerance uint64
+	// Plain is true if the indexer has no roles API, and therefore reports neither ranges nor heights. TookOver is true if it
+	// got the publisher by a handoff.
+	Plain, TookOver bool
+	// Current is true if the indexer has applied all advertisements that it knows, and Stalled if it cannot reach the publisher.
+	Current, Stalled bool
+	// HasOnlyTail is true if the indexer has content but no checkpoint, and has fetched all that it can.
+	HasOnlyTail bool
+	// Filled and GivenUp are the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
+	Filled   bool
+	GivenUp  string
+	Compares bool
+}
+
+// ReplicasOf returns one Replica for each publisher in a coverage report.
+func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
+	replicas := make([]Replica, len(c.Publishers))
+	for i := range c.Publishers {
+		p := &c.Publishers[i]
+		replicas[i] = Replica{
+			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, Known: known,
+			End:        branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap),
+			PendingAds: p.Ahead - min(p.Above, p.Ahead),
+		}
+	}
+	return replicas
+}
+
+// Without returns a copy of the replicas in which the content of the omitted ones does not count.
+func Without(replicas []Replica, omit func(Replica) bool) []Replica {
+	replicas = slices.Clone(replicas)
+	for i, r := range replicas {
+		replicas[i].Leaving = r.Leaving || omit(r)
+	}
+	return replicas
+}
+
+// part returns what the indexer contributes to a replica of the given height.
+func (r *Replica) part(height uint64) Part {
+	if r.Plain && r.Current && !r.TookOver && !r.Frozen {
+		return Part{Ranges: []admin.Range{{}}, Height: height}
+	}
+	empty := r.Plain || r.Mark == "" && max(r.Height, r.Top) == 0 && !r.HasOnlyTail
+	return Part{
+		Ranges: r.Ranges, Spans: r.Spans, Borrowed: r.Borrowed,
+		Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0,
+	}
+}
+
+// Count returns the number of complete replicas of a chain that reach the given height, up to the limit. It looks only at ranges
+// and heights, so it is no substitute for [Compare].
+func Count(replicas []Replica, height uint64, limit int) int {
+	var parts []Part
+	for i := range replicas {
+		if r := &replicas[i]; !r.Leaving {
+			parts = append(parts, r.part(height))
+		}
+	}
+	return Copies(parts, admin.Range{}, height, limit)
+}
+
+// Progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
+func Progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
+
+// Walked returns the number of a chain's advertisements that an indexer has read. An indexer applies a removal as soon as it
+// has read it, even if it is frozen or still has older advertisements to apply.
+func Walked(p *admin.CoveredPublisher) uint64 { return p.Height + max(p.Above, p.Ahead) }
+
+// MayMissRemovals reports whether the indexer of own has read less of the chain than that of other.
+func MayMissRemovals(own, other *admin.CoveredPublisher) bool {
+	if own.Mark == other.Mark && own.Passed == "" && other.Passed == "" {
+		// Equal replicas can disagree about their height, because it may be an estimate.
+		return Walked(own)-own.Height < Walked(other)-other.Height
+	}
+	return Walked(own) < Walked(other)
+}

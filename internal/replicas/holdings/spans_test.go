@@ -1,0 +1,61 @@
+package holdings
+
+import (
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/replicas/branch"
+)
+
+// TestBorrowedRangesNeedALender compares replicas of a chain whose first advertisement is missing, so that none has a checkpoint. The
+// counts of an owner include the advertisements that it has borrowed.
+func TestBorrowedRangesNeedALender(t *testing.T) {
+	lent := []admin.Range{{From: "gap", To: "x"}}
+	lender := Replica{CoveredPublisher: &admin.CoveredPublisher{Role: admin.RoleHolder, Spans: lent, Above: 9, Also: []string{"x"}}}
+	owner := Replica{CoveredPublisher: &admin.CoveredPublisher{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Borrowed: lent, Above: 9}}
+	for _, test := range []struct {
+		name   string
+		others []Replica
+		needed Replica
+		want   int
+	}{
+		{"the borrower does not replace its lender", []Replica{owner}, lender, 0},
+		{"nor does it replace another owner", []Replica{owner}, owner, 0},
+		{"it does together with a lender", []Replica{owner, lender}, lender, 1},
+		{"one lender completes only one replica", []Replica{owner, owner, lender}, lender, 1},
+		{"two lenders complete two", []Replica{owner, owner, lender, lender}, lender, 2},
+	} {
+		if got := Compare(test.others, test.needed, ConfirmedContent, 2).Replicas; got != test.want {
+			t.Errorf("%s: got %d replicas, want %d", test.name, got, test.want)
+		}
+	}
+}
+
+// TestHolderThatHasStoppedReading compares a holder whose checkpoint is older than every advertisement that the owner knows.
+func TestHolderThatHasStoppedReading(t *testing.T) {
+	replica := func(role admin.Role, from, to, mark string, height uint64) Replica {
+		ranges := []admin.Range{{From: from, To: to}}
+		return Replica{
+			CoveredPublisher: &admin.CoveredPublisher{Role: role, Ranges: ranges, Mark: mark, Height: height, ExactHeight: true},
+			End:              branch.EndOf("indexer", ranges, mark, "", height), Known: branch.Known{},
+		}
+	}
+	others := []Replica{
+		replica(admin.RoleHolder, "", "a", "c", 30), replica(admin.RoleHolder, "a", "b", "c", 30), replica(admin.RoleOwner, "b", "", "c", 30),
+	}
+	for end, want := range map[string]int{"a": 1, "on an abandoned branch": 0} {
+		if got := Compare(others, replica(admin.RoleHolder, "", end, end, 10), AllContent, 1).Replicas; got != want {
+			t.Errorf("for a holder that ends at %q: got %d replicas, want %d", end, got, want)
+		}
+	}
+}
+
+func TestLenderCompletesTheBorrowerThatHasTheRest(t *testing.T) {
+	lent := []admin.Range{{From: "gap", To: "x"}}
+	broken, whole := Part{Ranges: []admin.Range{{From: "a"}}, Borrowed: lent}, Part{Ranges: []admin.Range{{}}, Borrowed: lent}
+	for _, parts := range [][]Part{{broken, whole, {Spans: lent}}, {whole, broken, {Spans: lent}}} {
+		if got := Copies(parts, admin.Range{}, 0, 2); got != 1 {
+			t.Errorf("got %d replicas of %+v, want 1", got, parts)
+		}
+	}
+}
