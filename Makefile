@@ -175,8 +175,9 @@ race: ## run the unit tests with -short under the race detector
 	$(UNIT) $(PLAIN) -race -short -timeout 20m $(UNTIMED)
 	$(TEST) $(PLAIN) -race -short $(SERIAL)
 
-checks: ## run the tests in the subpackages of e2e: the promised interfaces, the OpenAPI document, the benchmark's tools
-	cd e2e && $(UNIT) -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim)?$$')
+# Their results are not cached, because the go command ignores changes to files outside their module.
+checks: ## run the tests in the subpackages of e2e: the docs, the promised interfaces, the OpenAPI document, the benchmark's tools
+	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim)?$$')
 
 simulator: ## test whole pools in virtual time, with fixed seeds
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
@@ -355,14 +356,14 @@ vuln: ## check dependencies and the release toolchain for known vulnerabilities;
 	  test -d "$$dir" || { rm -rf "$$dir.tmp"; $(GO) run golang.org/x/vulndb/cmd/indexdb@$$(at Version) -vulns "$$(at Dir)/data/osv" -out "$$dir.tmp"; mv "$$dir.tmp" "$$dir"; }; \
 	}; echo "checking for the vulnerabilities in $$db, with $(TOOLCHAIN)"; \
 	GOTOOLCHAIN=$(TOOLCHAIN) $(GO) run golang.org/x/vuln/cmd/govulncheck@$(VULN) -db "$$db" -format json ./... >bin/vuln.json
-	$(GO) test -count 1 -run '^TestKnownHoles' ./doc -vuln $(CURDIR)/bin/vuln.json
+	$(GO) test -C e2e -count 1 -run '^TestKnownHoles' ./repository -vuln $(CURDIR)/bin/vuln.json
 
 golden: ## regenerate the golden files in dependency order; review the diff afterwards
 	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 ./openapi
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./cmd/signpost
 	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 ./surface
 	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 -run '^TestKustomizeFilesAreTheChart$$'
-	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./doc
+	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 ./repository
 
 ci: test-all ## run what CI runs: all tests, then a check that the working tree is clean
 	@test -z "$$(git status --porcelain)" || { git status --porcelain; echo 'the tree is not clean after the tests'; exit 1; }

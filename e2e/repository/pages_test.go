@@ -1,4 +1,4 @@
-package doc
+package repository
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 	"unicode"
 )
 
-// pages returns the paths of all documentation pages, relative to this directory. They include commands.md, which cmd/signpost
+// pages returns the paths of all documentation pages, relative to doc. They include commands.md, which cmd/signpost
 // generates.
 func pages(t *testing.T) []string {
 	t.Helper()
