@@ -57,7 +57,7 @@ func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
 	return s
 }
 
-// TestSecondSite runs the procedure "Start a second site" from doc/manual/follow.md. The second site must catch up with the first
+// TestSecondSite runs the procedure "Start a second site" from doc/reference/following.md. The second site must catch up with the first
 // after a network partition, and keep working after the first is lost. With SIGNPOST_SOAK=1, the partition lasts ten minutes.
 func TestSecondSite(t *testing.T) {
 	t.Parallel()

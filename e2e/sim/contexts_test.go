@@ -81,7 +81,7 @@ func (s script) withVariedContexts() script {
 }
 
 // noteRejections is called before each step. While a provider is blocked, indexers reject what other publishers advertise for it, and
-// their checkpoints pass those advertisements. doc/reference/pools.md does not promise that all replicas apply them later. The caller must
+// their checkpoints pass those advertisements. doc/reference/policy.md does not promise that all replicas apply them later. The caller must
 // hold world.mu.
 func (w *world) noteRejections() {
 	isPending := func(a *ad) bool { return a != nil && a.reported.IsZero() }
