@@ -54,7 +54,7 @@ type Layout struct {
 	Complete bool `json:",omitzero"`
 	// Uncounted lists the spans that the indexer has copied without being able to process their ads. Height and Above omit them.
 	Uncounted []Range `json:",omitempty"`
-	// Heights has the exact heights of some ads at which ranges and spans start or end. None is newer than the newest processed ad.
+	// Heights has the exact heights of some ads at which ranges and spans start or end. None is newer than both Mark and Passed.
 	Heights map[string]uint64 `json:",omitempty"`
 	// Forked is true if the chain has forked before the start of the last range, which is therefore not an ancestor of its end.
 	Forked bool `json:",omitzero"`

@@ -29,3 +29,31 @@ func TestRemovalsInABacklogAreNoSpans(t *testing.T) {
 		t.Errorf("got %d spans and the layout %+v, want the two with content, and a complete layout", len(role.Spans), role.Layout)
 	}
 }
+
+// Other members conclude that each ad in Layout.Heights is an ancestor of the newest ad in the report. After an unfreeze, the reported
+// checkpoint stays behind the mark until the skipped ads have been reprocessed.
+func TestLayoutHasNoHeightsBeyondTheReportedCheckpoint(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)...)
+	chain := storetest.NewChain("pub", "prov")
+	storetest.Write(t, s, chain.Next("first", "m"), storetest.Content, storetest.MH(1))
+	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Write(t, s, chain.Next("skipped", "m"), storetest.Skipped)
+	storetest.Must(t, roles.On(s).Unfreeze())
+	pending := chain.Next("pending", "m")
+	storetest.Write(t, s, chain.Next("newest", "m"), storetest.Content, storetest.MH(2))
+	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+	storetest.Write(t, s, pending, storetest.Skipped)
+	storetest.Must(t, s.Sync())
+
+	role, _, err := roles.On(s).RoleState("pub")
+	storetest.Must(t, err)
+	if len(role.Spans) != 1 {
+		t.Fatalf("got the spans %v, want one with the newest ad", role.Spans)
+	}
+	for ad, height := range role.Layout.Heights {
+		if newest := max(role.Height, role.Passed.Height); height > newest {
+			t.Errorf("the layout has %s at height %d, but the report ends at height %d", ad, height, newest)
+		}
+	}
+}

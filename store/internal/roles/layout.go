@@ -31,8 +31,8 @@ type chainRows struct {
 	scans      []rows.Scan
 }
 
-// layout returns the value of RoleState.Layout. stand is the checkpoint that the store reports.
-func (c chainRows) layout(known *state.Publisher, stand rows.Stand) (*Layout, error) {
+// layout returns the value of RoleState.Layout. stand and passed are the values of RoleState.Stand and RoleState.Passed.
+func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*Layout, error) {
 	a := c.assignment
 	frozen, err := engine.Has(c.r, []byte(rows.KeyFrozen))
 	if err != nil {
@@ -44,7 +44,7 @@ func (c chainRows) layout(known *state.Publisher, stand rows.Stand) (*Layout, er
 	if err != nil || ingests && known.Info.LastError == "" && len(uncounted) == 0 && !forked {
 		return nil, err
 	}
-	l := &Layout{Uncounted: uncounted, Heights: c.heights(known.Runs), Forked: forked}
+	l := &Layout{Uncounted: uncounted, Heights: c.heights(known.Runs, max(stand.Pos, passed.Pos)), Forked: forked}
 	if a.Role == rows.RoleOwner {
 		for _, r := range closedAt(a, stand).Ranges {
 			if !slices.Contains(a.Ranges, r) {
@@ -139,11 +139,12 @@ func (c chainRows) uncountedSpans() (uncounted []rows.Range, err error) {
 	return uncounted, nil
 }
 
-// heights returns the value of Layout.Heights. It has the ads whose positions the assignment records.
-func (c chainRows) heights(places rows.Runs) map[cid.Cid]uint64 {
+// heights returns the value of Layout.Heights. It has the ads whose positions the assignment records, up to the newest position
+// in the report. That can be below the mark, and other members take each of these ads for an ancestor of the one at that position.
+func (c chainRows) heights(places rows.Runs, newest rows.Position) map[cid.Cid]uint64 {
 	heights := make(map[cid.Cid]uint64)
 	heightAt := func(pos rows.Position) uint64 {
-		if pos <= c.progress.Epoch || pos > c.progress.Mark.Pos {
+		if pos <= c.progress.Epoch || pos > newest {
 			return 0
 		}
 		return places.At(pos).Height

@@ -295,7 +295,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 	}
 	chain := chainRows{r: r, assignment: a, progress: w, request: request, scans: scans}
-	st.Layout, err = chain.layout(known, st.Stand)
+	st.Layout, err = chain.layout(known, st.Stand, st.Passed)
 	return st, err
 }
 
