@@ -17,14 +17,11 @@ import (
 func TestHelpListsEachItemOnceInAGroup(t *testing.T) {
 	check := func(args, names []string, lastHeading string, ungrouped ...string) {
 		t.Helper()
-		var out bytes.Buffer
-		if code := run(slices.Concat([]string{"signpost", "help"}, args), &out, io.Discard); code != 0 {
-			t.Fatalf("help %q: exit code %d", args, code)
-		}
-		_, last, _ := strings.Cut(out.String(), lastHeading)
+		help := fullHelp(t, args...)
+		_, last, _ := strings.Cut(help, lastHeading)
 		for _, name := range names {
 			item := regexp.MustCompile(`(?m)^   ` + name + `( [A-Zv]|  )`)
-			if n := len(item.FindAllString(out.String(), -1)); n != 1 {
+			if n := len(item.FindAllString(help, -1)); n != 1 {
 				t.Errorf("help %q lists %s %d times, want once", args, name, n)
 			}
 			if item.MatchString(last) && !slices.Contains(ungrouped, name) {

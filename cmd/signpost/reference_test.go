@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,6 +45,17 @@ func helpOutput(t *testing.T, args ...string) string {
 		t.Fatalf("%q: exit code %d, %s", args, code, &errs)
 	}
 	return trimLines(out.String())
+}
+
+// fullHelp returns the output of signpost help. It needs its own process, because package cli shares that command between all
+// applications, and makes it its own subcommand when it runs. TestMain has put signpost in PATH.
+func fullHelp(t *testing.T, command ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), "signpost", append([]string{"help"}, command...)...).CombinedOutput()
+	if err != nil {
+		t.Fatalf("help %q: %v, %s", command, err, out)
+	}
+	return trimLines(string(out))
 }
 
 // sharedFlags returns the flags that many commands have. Of several with the same name, it returns the most frequent one.
@@ -101,7 +113,7 @@ func TestHelpIsInTheDocs(t *testing.T) {
 			t.Errorf("%s --help shows no example", name)
 		}
 	}
-	helps["serve"] = helpOutput(t, "help", "serve")
+	helps["serve"] = fullHelp(t, "serve")
 	shared := sharedFlags(helps)
 
 	var page strings.Builder
