@@ -9,8 +9,9 @@ import (
 )
 
 // The quota bounds the data directory at all times, whether content or tiny advertisements fill it.
+//
+// The test does not run in parallel with others. It keeps two CPUs busy, and takes ten times as long if it has to share them.
 func TestServeStaysWithinItsDiskQuota(t *testing.T) {
-	t.Parallel()
 	for name, tc := range map[string]struct {
 		quota, ads, perAd int
 		replication       string // if set, a second machine provides room, instead of a larger quota
