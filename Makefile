@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -245,6 +245,9 @@ ifneq ($(OTHER),)
 	rm -rf bin/other
 endif
 	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
+
+capacity: ## measure the lookup and ingest capacity of serve on one to six machines
+	@$(MAKE) side-by-side SYSTEMS=serve FLAGS='-capacity 1,2,3,6,6-zones,3-full,3-down $(FLAGS)'
 
 rehearsal: export CGO_ENABLED := 0
 rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a machine; FLAGS=-h lists the options

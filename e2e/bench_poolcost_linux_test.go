@@ -24,6 +24,8 @@ import (
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 const (
@@ -278,7 +280,7 @@ func (r *costRow) appendTarget(b []byte, stored []multihash.Multihash, hit bool)
 	if r.route == multihashRoute {
 		return append(b, mh.B58String()...)
 	}
-	return append(appendCID(b, mh), r.route.query...)
+	return append(rig.AppendCID(b, mh), r.route.query...)
 }
 
 // cpu returns the CPU time that the row's daemons have used so far.

@@ -38,6 +38,8 @@ type options struct {
 	rest               time.Duration
 	profiles           string
 	serial             bool
+	capacity           string
+	crowd              int
 }
 
 func main() {
@@ -57,6 +59,8 @@ func main() {
 	flag.DurationVar(&o.rest, "rest", 70*time.Second, "idle time before disk use is measured")
 	flag.StringVar(&o.profiles, "profiles", "", "`directory` for CPU profiles of Signpost's indexers")
 	flag.BoolVar(&o.serial, "serial", false, "instead of comparing systems, estimate how much of the work of serve is serial")
+	flag.StringVar(&o.capacity, "capacity", "", "instead of comparing systems, measure the capacity of this `list` of pools of serve")
+	flag.IntVar(&o.crowd, "crowd", 2000, "with -capacity, the `connections` per machine in the overload; 0 skips it")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
 
@@ -146,6 +150,9 @@ func (o *options) run(ctx context.Context) error {
 	}
 	if o.serial {
 		return o.measureSerial(ctx)
+	}
+	if o.capacity != "" {
+		return o.measureCapacity(ctx)
 	}
 	dir, err := os.MkdirTemp("", "signpost-side-by-side-")
 	if err != nil {

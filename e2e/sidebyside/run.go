@@ -199,6 +199,19 @@ func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 	return cpu, nil
 }
 
+// ingestAll announces the whole workload, and waits until it has been ingested.
+func (r *run) ingestAll(ctx context.Context) error {
+	for n := range r.workload.Ads {
+		r.publishers.Publish(n)
+	}
+	for _, p := range r.publishers.All {
+		if err := r.announce(ctx, p); err != nil {
+			return err
+		}
+	}
+	return r.awaitHeads(ctx)
+}
+
 // awaitHeads waits until the system reports the head of every chain. It queries the system only while no blocks are
 // being fetched, so that the queries add little to the measured CPU time.
 func (r *run) awaitHeads(ctx context.Context) error {

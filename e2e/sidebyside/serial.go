@@ -57,11 +57,7 @@ func (o *options) measureSerial(ctx context.Context) error {
 			return err
 		}
 		// A store of this size would not yet compact its postings into pages during ingest, as a large one does.
-		compact := rig.Command(dir, binary, "store", "compact", "--data", r.system.data("machine1"))
-		if output, err := compact.CombinedOutput(); err != nil {
-			return fmt.Errorf("store compact: %w\n%s", err, output)
-		}
-		return nil
+		return r.system.compact(binary)
 	})
 	if err != nil {
 		return err
@@ -72,19 +68,9 @@ func (o *options) measureSerial(ctx context.Context) error {
 	})
 }
 
-// ingestWithLookups announces the whole workload, and sends lookups until it has been ingested.
+// ingestWithLookups is like ingestAll, and sends lookups in the meantime.
 func (r *run) ingestWithLookups(ctx context.Context) error {
-	for n := range r.workload.Ads {
-		r.publishers.Publish(n)
-	}
-	ingest := func() error {
-		for _, p := range r.publishers.All {
-			if err := r.announce(ctx, p); err != nil {
-				return err
-			}
-		}
-		return r.awaitHeads(ctx)
-	}
+	ingest := func() error { return r.ingestAll(ctx) }
 	return repeatDuring(ingest, func() error {
 		r.checker.SendLookups(ctx, r.rnd, backlogLookupRate, time.Second/backlogLookupRate, mix.Phase{To: len(r.workload.Ads)})
 		return nil

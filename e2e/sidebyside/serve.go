@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/rig"
@@ -13,12 +14,15 @@ import (
 )
 
 // startServe starts one process of signpost serve for each machine, and waits until they have formed a pool. With more than one
-// machine, the pool has the default of two replicas.
-func (s *system) startServe(ctx context.Context, binary string, machines int) error {
+// machine, the pool has the default of two replicas. Machine n also gets the flags extra[n % len(extra)].
+func (s *system) startServe(ctx context.Context, binary string, machines int, extra ...string) error {
 	var joinFlags []string
 	for n := range machines {
 		name := fmt.Sprint("machine", n+1)
 		args := []string{"serve", "--data", s.data(name), "--allow-private", "--freeze-at", "-1", "--listen", anyPort, "--listen-pool", anyPort}
+		if len(extra) > 0 {
+			args = append(args, strings.Fields(extra[n%len(extra)])...)
+		}
 		ready, err := s.startSignpost(ctx, name, binary, append(args, joinFlags...)...)
 		if err != nil {
 			return err
@@ -65,4 +69,15 @@ func (s *system) poolIsReady(ctx context.Context, binary string) (bool, error) {
 		}
 	}
 	return active == len(s.daemons), nil
+}
+
+// compact compacts the store of each machine into pages.
+func (s *system) compact(binary string) error {
+	for _, d := range s.daemons {
+		dir := s.data(d.Name())
+		if output, err := rig.Command(dir, binary, "store", "compact", "--data", dir).CombinedOutput(); err != nil {
+			return fmt.Errorf("store compact: %w\n%s", err, output)
+		}
+	}
+	return nil
 }
