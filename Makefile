@@ -327,7 +327,7 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 	fi
 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
-	@cd e2e && $(TEST) -count 1 -timeout 30m -parallel 12 -skip '$(PROCESS_TESTS)' .
+	@cd e2e && $(TEST) -count 1 -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
 
 kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
 	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v
