@@ -23,15 +23,37 @@ var doubleMaxProcs = sync.OnceValue(func() (processors int) {
 	return processors
 })
 
-// gcPercent is the GOGC value that limitMemory sets. With a small heap under lookup load, it reduces garbage
-// collections from about thirty per second to a few. With a large heap, the memory limit determines their frequency
-// instead.
-const gcPercent = 400
+// The cost of a garbage collection depends on the memory that contains pointers. Most of an indexer's heap consists of buffers and caches
+// without any, so a fixed GOGC would either waste several times their size, or collect a small heap thirty times per second.
+const (
+	// The heap may grow by minGarbage plus garbagePerScanned times the memory that a collection scans.
+	minGarbage        = 32 << 20
+	garbagePerScanned = 3
+	// The resulting GOGC stays in this range.
+	minGCPercent, maxGCPercent = 25, 400
+)
 
-// limitMemory sets the Go runtime's soft memory limit and gcPercent. The variables GOGC and GOMEMLIMIT take precedence.
+// gcPercentFor returns the GOGC value for a live heap of the given size, given the bytes that a collection scans.
+func gcPercentFor(live, scanned uint64) int {
+	garbage := minGarbage + garbagePerScanned*scanned
+	return int(min(max(100*garbage/max(live, 1), minGCPercent), maxGCPercent))
+}
+
+// paceCollections adjusts GOGC now, and after every later garbage collection. At other times, the metrics would include garbage.
+func paceCollections() {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	metrics.Read(samples)
+	debug.SetGCPercent(gcPercentFor(samples[0].Value.Uint64(), samples[1].Value.Uint64()))
+	// The next collection frees this object. It contains a pointer, so that the runtime does not combine it with other allocations.
+	runtime.AddCleanup(new(*byte), func(struct{}) { paceCollections() }, struct{}{})
+}
+
+var startPacingCollections = sync.OnceFunc(paceCollections)
+
+// limitMemory sets the Go runtime's soft memory limit, and adapts GOGC from now on. The variables GOGC and GOMEMLIMIT take precedence.
 func limitMemory(bytes int64) {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
+		startPacingCollections()
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(bytes)
