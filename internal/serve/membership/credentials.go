@@ -22,6 +22,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/host"
 )
 
@@ -223,7 +224,7 @@ func (c *credentials) dial(ctx context.Context, from host.Host, network, addr st
 	cfg := c.clientConfig()
 	cfg.NextProtos = append([]string{"http/1.1"}, protocols...)
 	cfg.ServerName, _, _ = net.SplitHostPort(addr) // a proxy may route by this name; the dial has checked the address
-	conn := tls.Client(raw, cfg)
+	conn := tls.Client(fastpath.RawConn(raw), cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
