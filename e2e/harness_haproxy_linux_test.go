@@ -4,11 +4,34 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"testing"
 )
+
+const balancerPage = "../doc/manual/balancer.md"
+
+// manualHAProxyConfig returns the manual's configuration, without the servers.
+func manualHAProxyConfig(t testing.TB) string {
+	page, err := os.ReadFile(balancerPage)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, block, _ := strings.Cut(string(page), "```haproxy\n")
+	config, _, ok := strings.Cut(block, "    server ")
+	if !ok {
+		t.Fatalf("%s has no configuration for HAProxy", balancerPage)
+	}
+	return config
+}
 
 // startHAProxy runs HAProxy on the machine.
 func (m *netMachine) startHAProxy(config string) *netDaemon {
-	t := m.net.t
+	haproxy, args := prepareHAProxy(m.net.t, m.net.dir, config)
+	return &netDaemon{netMachine: m, proc: m.spawn(haproxy, args...)}
+}
+
+// prepareHAProxy writes the configuration to dir, and returns the command that runs it.
+func prepareHAProxy(t testing.TB, dir, config string) (haproxy string, args []string) {
 	t.Helper()
 	haproxy, err := exec.LookPath("haproxy")
 	if err != nil {
@@ -17,9 +40,9 @@ func (m *netMachine) startHAProxy(config string) *netDaemon {
 	if err != nil {
 		t.Fatalf("HAProxy is missing; run make tools: %v", err)
 	}
-	file := filepath.Join(m.net.dir, "haproxy.cfg")
+	file := filepath.Join(dir, "haproxy.cfg")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return &netDaemon{netMachine: m, proc: m.spawn(haproxy, "-db", "-f", file)}
+	return haproxy, []string{"-db", "-f", file}
 }

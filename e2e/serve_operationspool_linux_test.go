@@ -15,8 +15,6 @@ import (
 	"time"
 )
 
-const balancerPage = "../doc/manual/balancer.md"
-
 // operatedPool is a pool of signpost serve behind HAProxy, with the actions of its operator. It implements loadTarget.
 type operatedPool struct {
 	*testNetwork
@@ -35,14 +33,7 @@ type operatedPool struct {
 func newOperatedPool(t *testing.T, binary string, machines int) *operatedPool {
 	p := &operatedPool{testNetwork: newNetwork(t), binary: binary}
 	p.outside = p.addMachine("outside")
-	page, err := os.ReadFile(balancerPage)
-	p.must(err)
-	_, block, _ := strings.Cut(string(page), "```haproxy\n")
-	config, _, ok := strings.Cut(block, "    server ")
-	if !ok {
-		t.Fatalf("%s has no configuration for HAProxy", balancerPage)
-	}
-	config += "    log stderr format iso daemon\n    option httplog\n"
+	config := manualHAProxyConfig(t) + "    log stderr format iso daemon\n    option httplog\n"
 	for n := range machines {
 		m := p.addMachine(fmt.Sprint("m", n+1))
 		p.spare = append(p.spare, m)

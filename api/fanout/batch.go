@@ -27,6 +27,11 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 
 // SelectBatch is like FindBatch, but passes a query to the backends. Signpost's own components use it.
 func (f *Finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (find.Batch, error) {
+	admitted, ok := f.queue.enter(ctx)
+	if !ok {
+		return find.Batch{Unknown: keys, Missing: []string{selection.Overloaded}}, context.Cause(ctx)
+	}
+	defer admitted.leave()
 	known := f.links.Load()
 	rt := known.router.Load()
 	if len(known.all) == 0 {

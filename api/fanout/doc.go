@@ -22,6 +22,8 @@
 //     content (SetHoldings).
 //   - In a replicated pool, a lookup queries only backends that together have all confirmed content, preferably in Config.Zone.
 //     It queries the others if one of those fails or is slow.
+//   - The number of lookups that query backends concurrently is limited. Others wait for up to two seconds, and then end with a
+//     *find.PartialError.
 //   - A replicated backend that cannot apply changes, or has lagged for 30 seconds, is not queried while the others have its content.
 //   - A key on the denylist of one backend is denied even if other backends have results (find.DeniedError). A denial
 //     is a valid response, not a failure.

@@ -32,7 +32,15 @@ func (f *Finder) Select(
 		yieldAll(known, yield)
 		return selection.Nothing, nil
 	}
-	toCache, omitted, err := f.find(ctx, mh, q, yield)
+	admitted, ok := f.queue.enter(ctx)
+	if !ok {
+		return selection.Nothing, partialError(ctx, []string{selection.Overloaded})
+	}
+	defer admitted.leave()
+	toCache, omitted, err := f.find(ctx, mh, q, func(r find.ProviderResult) bool {
+		admitted.leave() // a slow consumer must not keep other lookups waiting
+		return yield(r)
+	})
 	if len(toCache) > 0 && len(toCache) <= maxCachedResults && omitted == selection.Nothing && err == nil {
 		answers.add(mh, toCache)
 	}
@@ -50,9 +58,7 @@ func (f *Finder) readLocally(mh multihash.Multihash) lookup {
 	if started == nil || !started.Wait() {
 		return nil
 	}
-	took := started.Elapsed()
-	f.pace.update(l.addLatency(took))
-	f.observe(l.Name, took, nil)
+	f.observeAnswer(l, started.Elapsed())
 	return started
 }
 

@@ -3,12 +3,15 @@ package fanout
 import (
 	"cmp"
 	"log/slog"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sony/gobreaker/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
@@ -25,6 +28,7 @@ type Finder struct {
 	filters     Filters
 	answers     atomic.Pointer[answerCache]
 	spotChecks  spotChecker
+	queue       *queue
 	poller      *tracker.Poller
 	log         *slog.Logger
 	updateMu    sync.Mutex      // serializes updates of links, coverage and answers
@@ -59,6 +63,9 @@ func New(cfg Config) *Finder {
 		filters: cfg.Filters,
 		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 	}
+	running := lookupsPerThread * runtime.GOMAXPROCS(0)
+	f.queue = newQueue(running, f.metrics)
+	f.hedges = rate.NewLimiter(rate.Limit(running), running) // enough for all lookups that a hung backend can hold up
 	f.spotChecks = newSpotChecker(cfg.Filters, &f.meter)
 	f.poller = tracker.NewPoller(polledPool{f})
 	f.links.Store(new(links))
@@ -91,6 +98,7 @@ func (f *Finder) SetMembers(members Members) {
 	working := slices.ContainsFunc(before, (*link).HasResponded)
 	for _, b := range members.Backends {
 		l := newLink(b, f.onBreakerChange)
+		l.seconds = sync.OnceValue(func() prometheus.Observer { return f.metrics.seconds.WithLabelValues(b.Name) })
 		if working || slices.Contains(members.Joining, b.Name) {
 			l.AddedAt = time.Now()
 		}
@@ -164,6 +172,7 @@ func (f *Finder) updateCoverage(set *links) {
 	if len(reserves) > 0 {
 		rt.reserves.Store(&reserves)
 	}
+	rt.evaluateLocal(set.members, now)
 	if c.RulesDiffer() && !before.RulesDiffer() {
 		f.log.Info("the indexers' policies, denylists or --allow-private settings differ, so lookups query all replicas")
 	}

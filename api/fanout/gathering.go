@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/multiformats/go-multihash"
-	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
@@ -93,7 +92,7 @@ type lookup = pending.Lookup[find.ProviderResult]
 // callback does.
 func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	if len(g.backends) == 1 && g.backends[0].client != nil {
-		return g.askInline(0, mh, nil, give)
+		return g.askInline(0, mh, give)
 	}
 	defer func() {
 		if g.cancel != nil {
@@ -119,6 +118,12 @@ func (g *gathering) queryWithReserve(mh multihash.Multihash, give func(find.Prov
 		hedge := time.NewTimer(g.meter.hedgeDelay() - time.Since(began))
 		defer hedge.Stop()
 		if !g.receive(give, hedge.C, g.hasFailure) {
+			return false
+		}
+	}
+	if g.open > 0 && !g.hasFailure() && !g.meter.hedges.Allow() {
+		// So many lookups are slow that more requests would only add to the load.
+		if !g.receive(give, nil, g.hasFailure) {
 			return false
 		}
 	}
@@ -155,6 +160,11 @@ func (g *gathering) checkSufficient() bool {
 func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	started := make([]lookup, to)
 	for i := from; i < to; i++ {
+		if err := g.backends[i].rejection(); err != nil {
+			g.meter.observe(g.backends[i].Name, 0, err)
+			g.errs[i] = err
+			continue
+		}
 		started[i] = g.startPending(i, mh)
 		if started[i] == nil {
 			g.askInBackground(i, mh, nil)
@@ -164,9 +174,9 @@ func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.P
 	for i, s := range started {
 		switch {
 		case s == nil:
-		case !s.Wait():
+		case !pending.Await(s, g.meter.inlineWait()):
 			g.askInBackground(i, mh, s)
-		case !g.askInline(i, mh, s, give):
+		case !g.readAnswer(i, s, give):
 			return false
 		}
 	}
@@ -176,14 +186,13 @@ func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.P
 // startPending starts a lookup at backend i that needs no goroutine of its own. It returns nil if that is not possible.
 func (g *gathering) startPending(i int, mh multihash.Multihash) lookup {
 	l := g.backends[i]
-	// A direct read bypasses the find API, which delays lookups until a starting indexer knows the pool's policy. If there is a reserve,
-	// all backends have reported the same policy.
-	if g.first < len(g.backends) && l.isLocal() {
+	// A direct read bypasses the find API, which delays lookups until a starting indexer knows the pool's policy.
+	if g.router.readsDirectly.Load() && l.isLocal() {
 		if started := l.reader.Start(mh, l.source); started != nil {
 			return started
 		}
 	}
-	if l.client == nil || l.breaker.State() != gobreaker.StateClosed {
+	if l.client == nil || l.tripped.Load() {
 		return nil
 	}
 	return l.client.Start(g.ctx, mh)
@@ -212,30 +221,47 @@ func (g *gathering) receive(give func(find.ProviderResult) bool, timeout <-chan 
 			if done() {
 				return true
 			}
-		case g.withhold(e.backend, e.result):
-		case !give(e.result):
+		case !g.pass(e.backend, e.result, give):
 			return false
-		default:
-			g.recordResult(e.backend, e.result)
 		}
 	}
 	return true
 }
 
-// askInline queries backend i in the calling goroutine. It returns false if the callback does. inFlight is a lookup
-// that was already sent to that backend, or nil.
-func (g *gathering) askInline(i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool) bool {
+// askInline queries backend i in the calling goroutine. It returns false if the callback does.
+func (g *gathering) askInline(i int, mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	more := true
-	omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
-		if g.withhold(i, r) {
-			return true
-		}
-		g.recordResult(i, r)
-		more = give(r)
+	omitted, err := g.queryBackend(i, mh, nil, func(r find.ProviderResult) bool {
+		more = g.pass(i, r, give)
 		return more
 	})
 	g.recordOutcome(i, omitted, err)
 	return more
+}
+
+// readAnswer passes on the results of backend i, whose whole answer has arrived. It returns false as soon as the callback does.
+func (g *gathering) readAnswer(i int, answered lookup, give func(find.ProviderResult) bool) bool {
+	l := g.backends[i]
+	l.noteSuccess()
+	g.meter.observeAnswer(l, answered.Elapsed())
+	g.arrived.Add(1)
+	g.finished.Add(1)
+	g.errs[i] = nil
+	for _, r := range answered.Results() {
+		if !g.pass(i, r, give) {
+			return false
+		}
+	}
+	return true
+}
+
+// pass passes a result of backend i to the callback, unless it is suspect. It returns false if the callback does.
+func (g *gathering) pass(i int, r find.ProviderResult, give func(find.ProviderResult) bool) bool {
+	if g.withhold(i, r) {
+		return true
+	}
+	g.recordResult(i, r)
+	return give(r)
 }
 
 // askInBackground queries backend i in a new goroutine, which reports to g.events. inFlight is a lookup that was
@@ -374,7 +400,7 @@ func (g *gathering) streamResults(
 		if inTime && !isBackendFailure(err) {
 			g.arrived.Add(1)
 			if first && !w.large.Load() { // a large answer would distort the latency estimate
-				g.meter.pace.update(l.addLatency(took))
+				g.meter.observeLatency(l, took)
 			}
 		}
 		first = false

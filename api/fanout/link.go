@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
@@ -27,6 +28,8 @@ type link struct {
 	// reader reads the indexer in this process, which may be another backend; see isLocal. It is nil if there is none.
 	reader *direct.Reader
 	absent bool // there is no server; see Members
+	// seconds returns the backend's series of finderMetrics.seconds. It is nil for another frontend, and if there is no server.
+	seconds func() prometheus.Observer
 	*state
 }
 
@@ -36,9 +39,15 @@ func (l *link) isLocal() bool { return l.reader.Reads(l.Name) }
 // state tracks the recent health and latency of a backend.
 type state struct {
 	breaker  *gobreaker.TwoStepCircuitBreaker[struct{}]
-	failure  atomic.Pointer[error]     // the last failure reported to the breaker
+	tripped  atomic.Bool               // the breaker is not closed; cheaper to read than its state
+	failure  atomic.Pointer[failure]   // the last failure reported to the breaker
 	lastSlow atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
 	mean     atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
+}
+
+type failure struct {
+	err error
+	at  time.Time
 }
 
 // addLatency adds a latency sample to the backend's exponential moving average, and returns the new average. Concurrent
@@ -77,9 +86,12 @@ func newLink(b Backend, trips func(name string, from, to gobreaker.State, failur
 			return c.ConsecutiveFailures >= tripAfter ||
 				c.Requests >= tripMinRequests && float64(c.TotalFailures) >= tripShare*float64(c.Requests)
 		},
-		OnStateChange: func(name string, from, to gobreaker.State) { trips(name, from, to, *s.failure.Load()) },
-		IsSuccessful:  func(err error) bool { return !isBackendFailure(err) },
-		IsExcluded:    func(err error) bool { return errors.Is(err, context.Canceled) },
+		OnStateChange: func(name string, from, to gobreaker.State) {
+			s.tripped.Store(to != gobreaker.StateClosed)
+			trips(name, from, to, s.failure.Load().err)
+		},
+		IsSuccessful: func(err error) bool { return !isBackendFailure(err) },
+		IsExcluded:   func(err error) bool { return errors.Is(err, context.Canceled) },
 	})
 	client, _ := b.Finder.(*find.Client)
 	identifier, _ := b.Finder.(tracker.Identifier)
@@ -112,7 +124,7 @@ func (l *link) callWithBreaker(do func() error) error {
 		return err
 	}
 	if isBackendFailure(err) {
-		l.failure.Store(&err)
+		l.failure.Store(&failure{err, time.Now()})
 		if returned { // the failure of a request from before the return is outdated
 			l.NoteFailure()
 		}
@@ -123,13 +135,39 @@ func (l *link) callWithBreaker(do func() error) error {
 	return err
 }
 
+// noteSuccess records a successful request that has bypassed callWithBreaker. The breaker is expensive, and needs to hear of successes only
+// while it remembers a failure.
+func (l *link) noteSuccess() {
+	if last := l.failure.Load(); last != nil && time.Since(last.at) < tripWindow {
+		if done, err := l.breaker.Allow(); err == nil {
+			done(nil)
+		}
+	}
+	if !l.HeardWithin(time.Millisecond) {
+		l.NoteAnswer()
+	}
+}
+
+// awaitsProbe reports whether the backend responds again, but its breaker still needs a lookup to close.
+func (l *link) awaitsProbe() bool {
+	return l.tripped.Load() && l.HeardWithin(time.Since(l.failure.Load().at))
+}
+
+// rejection returns the error of a request that would not be sent now, and otherwise nil.
+func (l *link) rejection() error {
+	switch {
+	case l.absent:
+		return errAbsent
+	case l.tripped.Load() && l.breaker.State() == gobreaker.StateOpen && !l.HasReturned():
+		return errOpen
+	}
+	return nil
+}
+
 // callUnrecorded is like callWithBreaker, but does not report the outcome to the circuit breaker.
 func (l *link) callUnrecorded(do func() error) error {
-	if l.absent {
-		return errAbsent
-	}
-	if l.breaker.State() == gobreaker.StateOpen && !l.HasReturned() {
-		return errOpen
+	if err := l.rejection(); err != nil {
+		return err
 	}
 	err := do()
 	if !isBackendFailure(err) {

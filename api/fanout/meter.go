@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // The timeout for a backend adapts to the pool. It is the median latency of all backends multiplied by timeoutFactor,
@@ -22,6 +24,9 @@ const (
 	hedgeFactor   = 4
 	minHedgeDelay = 20 * time.Millisecond
 )
+
+// maxInlineWait limits how long a lookup waits for one backend before it attends to the others, and to its context.
+const maxInlineWait = 500 * time.Millisecond
 
 // latencyEstimate is a running estimate of typical backend latency, in nanoseconds: the median of the backends' mean
 // latencies. It is 0 until the first measurement.
@@ -45,6 +50,21 @@ type meter struct {
 	timeout time.Duration // see Config.Timeout
 	pace    latencyEstimate
 	metrics *finderMetrics
+	hedges  *rate.Limiter // limits the lookups that query their reserve although no backend has failed
+}
+
+// observeLatency records how long a backend took to start its answer. A read in this process says nothing about the other backends, so it
+// only provides the first estimate.
+func (m *meter) observeLatency(l *link, took time.Duration) {
+	if m.pace.Load() == 0 || !l.isLocal() {
+		m.pace.update(l.addLatency(took))
+	}
+}
+
+// observeAnswer records a complete answer that arrived in one piece.
+func (m *meter) observeAnswer(l *link, took time.Duration) {
+	m.observeLatency(l, took)
+	l.seconds().Observe(took.Seconds())
 }
 
 // observe records one request to a backend in the metrics. It ignores a request that was cancelled because the client
@@ -76,4 +96,10 @@ func (m *meter) adaptiveTimeout() time.Duration {
 // hedgeDelay returns how long a lookup waits before it also queries its reserve.
 func (m *meter) hedgeDelay() time.Duration {
 	return max(hedgeFactor*time.Duration(m.pace.Load()), minHedgeDelay)
+}
+
+// inlineWait returns how long a lookup waits for a backend before it starts a goroutine and a timer for it. They cost more than the
+// query, so a pool that is merely busy must not need them.
+func (m *meter) inlineWait() time.Duration {
+	return min(hedgeFactor*time.Duration(m.pace.Load()), maxInlineWait, m.timeout/2)
 }

@@ -15,6 +15,8 @@ type finderMetrics struct {
 	spare    prometheus.Gauge
 	reserve  prometheus.Gauge
 	hedged   prometheus.Counter
+	delayed  prometheus.Counter
+	refused  prometheus.Counter
 	spared   prometheus.Counter
 	doubted  prometheus.Counter
 	again    *prometheus.CounterVec
@@ -59,6 +61,14 @@ func newFinderMetrics(reg prometheus.Registerer) *finderMetrics {
 		hedged: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_fanout_hedged_total",
 			Help: "Lookups that also queried the replicas that they had left out, because an indexer failed or was slow.",
+		}),
+		delayed: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_fanout_delayed_total",
+			Help: "Lookups that had to wait because too many others were querying the indexers.",
+		}),
+		refused: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_fanout_refused_total",
+			Help: "Lookups that were refused because too many others were waiting to query the indexers.",
 		}),
 		spared: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_fanout_spared_total",

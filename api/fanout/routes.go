@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/multiformats/go-multihash"
-	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 )
@@ -18,10 +17,11 @@ const routesFor = 100 * time.Millisecond
 // avoidFor is how long lookups prefer to keep a backend in reserve after it has failed or has been slow.
 const avoidFor = time.Second
 
-// routes says which backends lookups leave out. It is immutable. At most one of its lists is not empty.
+// routes says which backends lookups leave out. It is immutable. It never has both stale backends and reserves.
 type routes struct {
 	stale    []string          // backends that may return removed content
 	reserves []tracker.Reserve // each lookup leaves out one of these
+	verified []tracker.Reserve // the reserves that lookups can do without until the routes expire, unless a backend restarts
 	local    *link             // the backend in this process, if lookups need no other
 	until    time.Time
 }
@@ -43,17 +43,40 @@ type router struct {
 
 	reserves atomic.Pointer[[]tracker.Reserve] // nil if there are none, or if they are not computed yet
 	routes   atomic.Pointer[routes]            // caches the result of currentRoutes
+
+	// evaluateLocal sets these fields.
+	readsDirectly atomic.Bool                     // the backend in this process knows the pool's policy
+	remote        atomic.Pointer[tracker.Reserve] // all other backends, if the one in this process has a replica of everything
+}
+
+// evaluateLocal determines how far lookups can rely on the backend in this process, if there is one.
+func (rt *router) evaluateLocal(members []*tracker.Member, now time.Time) {
+	i := slices.IndexFunc(rt.links, (*link).isLocal)
+	if i < 0 {
+		return
+	}
+	name := rt.links[i].Name
+	rt.readsDirectly.Store(rt.IsSettled(name, now))
+	if others := rt.ReplacedBy(name, members, now); others != nil {
+		rt.remote.Store(&others)
+	}
+	rt.routes.Store(nil)
 }
 
 // currentRoutes returns the routes that lookups should use now.
 func (rt *router) currentRoutes() *routes {
-	if len(rt.Stale()) == 0 && rt.reserves.Load() == nil {
+	if len(rt.Stale()) == 0 && rt.reserves.Load() == nil && rt.remote.Load() == nil {
 		return &noRoutes
 	}
 	now := time.Now()
 	r := rt.routes.Load()
 	if r == nil || !now.Before(r.until) {
 		r = &routes{stale: rt.dispensableStale(now), reserves: rt.preferredReserves(now), until: now.Add(routesFor)}
+		for _, reserve := range r.reserves {
+			if rt.CompleteWithout(reserve, r.until) {
+				r.verified = append(r.verified, reserve)
+			}
+		}
 		r.local = rt.sufficientLocal(r.reserves, r.until)
 		rt.routes.Store(r)
 	}
@@ -65,8 +88,10 @@ var noRoutes routes
 
 // avoid records that a backend has failed or has been slower than the reserve.
 func (rt *router) avoid(l *link) {
-	l.lastSlow.Store(new(time.Now()))
-	rt.routes.Store(nil)
+	now := time.Now()
+	if last := l.lastSlow.Swap(&now); last == nil || now.Sub(*last) >= avoidFor {
+		rt.routes.Store(nil)
+	}
 }
 
 // dispensableStale returns the names of as many stale backends as lookups can do without.
@@ -76,7 +101,7 @@ func (rt *router) dispensableStale(now time.Time) []string {
 	}
 	var failing []string
 	for _, l := range rt.links {
-		if l.breaker.State() != gobreaker.StateClosed {
+		if l.tripped.Load() {
 			failing = append(failing, l.Name)
 		}
 	}
@@ -95,7 +120,7 @@ func (rt *router) preferredReserves(now time.Time) []tracker.Reserve {
 		if rt.HasMoved(l.Name) {
 			continue
 		}
-		if l.breaker.State() != gobreaker.StateClosed {
+		if l.tripped.Load() {
 			return nil
 		}
 		if at := l.lastSlow.Load(); at != nil && now.Sub(*at) < avoidFor {
@@ -126,6 +151,9 @@ func (rt *router) sufficientLocal(preferred []tracker.Reserve, until time.Time) 
 	if i < 0 {
 		return nil
 	}
+	if others := rt.remote.Load(); others != nil && len(preferred) == 0 && !slices.ContainsFunc(rt.links, (*link).awaitsProbe) {
+		preferred = []tracker.Reserve{*others}
+	}
 	for _, r := range preferred {
 		if len(r) == len(rt.links)-1 && !slices.Contains(r, rt.links[i].Name) && rt.CompleteWithout(r, until) {
 			return rt.links[i]
@@ -137,6 +165,11 @@ func (rt *router) sufficientLocal(preferred []tracker.Reserve, until time.Time) 
 // completeWithoutReserve reports whether the named backends all belong to one reserve that lookups can still do without. Unlike
 // CompleteWithout, it never has to compare the contents of a new combination of backends.
 func (rt *router) completeWithoutReserve(names []string, now time.Time) bool {
+	if current := rt.routes.Load(); current != nil && now.Before(current.until) && !rt.HasRestarts() {
+		if slices.ContainsFunc(current.verified, func(r tracker.Reserve) bool { return r.Includes(names) }) {
+			return true
+		}
+	}
 	reserves := rt.reserves.Load()
 	return reserves != nil && slices.ContainsFunc(*reserves, func(r tracker.Reserve) bool {
 		return r.Includes(names) && rt.CompleteWithout(r, now)

@@ -25,6 +25,9 @@ const (
 	// lineNudge is the longest time for which a lookup waits for its answer without also watching its context. A select
 	// statement that includes the context costs as much as the rest of the lookup, so only slow lookups use one.
 	lineNudge = 20 * time.Millisecond
+	// maxBypassed is the number of lookups that use HTTP while a connection is being dialed. Further ones wait for the connection, because
+	// hundreds of simultaneous TLS handshakes would make a busy server look dead.
+	maxBypassed = 16
 )
 
 // errByHTTP reports that a lookup must be retried over HTTP.
@@ -50,6 +53,9 @@ type lineKeeper struct {
 	dialing bool
 	after   time.Time // earliest time of the next dial
 	closed  bool
+
+	dialed   chan struct{} // closed when the last dial has ended
+	bypassed int           // lookups that have found no connection during that dial
 }
 
 // get returns the current connection. If there is none, it starts to dial and returns nil. It never blocks.
@@ -61,6 +67,23 @@ func (k *lineKeeper) get() *line {
 	}
 	k.startDial(nil)
 	return nil
+}
+
+// awaitDial waits until the current dial or ctx has ended, if there is no connection and enough lookups already use HTTP instead.
+func (k *lineKeeper) awaitDial(ctx context.Context) {
+	if k.get() != nil {
+		return
+	}
+	k.mu.Lock()
+	k.bypassed++
+	dialed, waits := k.dialed, k.dialing && k.bypassed > maxBypassed
+	k.mu.Unlock()
+	if waits {
+		select {
+		case <-dialed:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // replace starts to dial a replacement for an unresponsive connection.
@@ -82,7 +105,7 @@ func (k *lineKeeper) startDial(silent *line) bool {
 	if k.dialing || k.closed || time.Now().Before(k.after) {
 		return false
 	}
-	k.dialing = true
+	k.dialing, k.dialed, k.bypassed = true, make(chan struct{}), 0
 	go k.dial(silent)
 	return true
 }
@@ -94,6 +117,7 @@ func (k *lineKeeper) dial(silent *line) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.dialing = false
+	close(k.dialed)
 	switch {
 	case errors.Is(err, errLineRefused):
 		k.after = time.Now().Add(lineRetry)
@@ -183,6 +207,11 @@ type line struct {
 	nudging bool                   // a timer will wake the pending lookups (see line.nudge)
 	over    bool
 
+	// See linebatch.go.
+	unsent    int // requests since the last flush
+	holding   bool
+	holdTimer *time.Timer
+
 	heard      bool // an answer has arrived since the monitor's last tick
 	quietTicks int  // consecutive ticks without an answer
 	retired    bool // new lookups no longer use this connection
@@ -220,18 +249,21 @@ func (l *line) end() {
 	}
 }
 
-// nudge wakes all pending lookups, so that they start to watch their contexts. It also writes any queued requests,
+// nudge wakes all pending lookups, so that slow ones start to watch their contexts. It also writes any queued requests,
 // because the lookup that is responsible for writing them may be blocked on another connection.
 func (l *line) nudge() {
 	l.mu.Lock()
-	l.nudging = false
+	l.nudging = len(l.waiting) > 0
+	if l.nudging {
+		time.AfterFunc(lineNudge, l.nudge)
+	}
 	for _, p := range l.waiting {
 		if len(p.signals) == 0 {
 			p.signals <- false
 		}
 	}
 	l.mu.Unlock()
-	l.out.flush()
+	l.flush()
 }
 
 // giveUp stops waiting for the answer to a lookup.
@@ -253,6 +285,7 @@ func (l *line) register(p *lineLookup) bool {
 	}
 	p.id = l.next
 	l.waiting[p.id] = p
+	l.unsent++
 	if !l.nudging {
 		l.nudging = true
 		time.AfterFunc(lineNudge, l.nudge)
@@ -281,6 +314,7 @@ func (l *line) read() {
 		p := l.waiting[id]
 		delete(l.waiting, id)
 		l.heard = true
+		l.endHold()
 		l.mu.Unlock()
 		if p != nil {
 			p.deliver(b)

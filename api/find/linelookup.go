@@ -21,8 +21,12 @@ func (c *Client) Start(ctx context.Context, mh multihash.Multihash) pending.Look
 	return nil
 }
 
+func (c *Client) usesLine(ctx context.Context) bool {
+	return c.line != nil && (c.byHTTP == nil || !c.byHTTP(ctx))
+}
+
 func (c *Client) start(ctx context.Context, mh multihash.Multihash, now time.Time) *lineLookup {
-	if c.line == nil || c.byHTTP != nil && c.byHTTP(ctx) {
+	if !c.usesLine(ctx) {
 		return nil
 	}
 	l := c.line.get()
@@ -38,6 +42,9 @@ func (c *Client) start(ctx context.Context, mh multihash.Multihash, now time.Tim
 
 // sendOnLine starts a lookup and writes its request. It returns nil if the lookup must use HTTP.
 func (c *Client) sendOnLine(ctx context.Context, mh multihash.Multihash) *lineLookup {
+	if c.usesLine(ctx) {
+		c.line.awaitDial(ctx)
+	}
 	p := c.start(ctx, mh, time.Time{})
 	if p != nil {
 		pending.Send[ProviderResult](p)
@@ -76,7 +83,8 @@ func (l *line) start(mh multihash.Multihash, now time.Time) *lineLookup {
 		return nil
 	}
 	head := binary.BigEndian.AppendUint32(make([]byte, 0, 64), p.id)
-	p.leads = l.out.queue(append(binary.BigEndian.AppendUint16(head, uint16(len(mh))), mh...))
+	first := l.out.queue(append(binary.BigEndian.AppendUint16(head, uint16(len(mh))), mh...))
+	p.leads = first && !l.hold()
 	return p
 }
 
@@ -105,10 +113,10 @@ func (p *lineLookup) receive(done bool) {
 
 func (p *lineLookup) Leads() bool { return p.leads }
 
-func (p *lineLookup) Flush() { p.line.out.flush() }
+func (p *lineLookup) Flush() { p.line.flush() }
 
 func (p *lineLookup) Wait() bool {
-	if !p.done && !p.nudged {
+	if !p.done {
 		p.receive(<-p.signals)
 	}
 	for !p.done && len(p.signals) > 0 {
@@ -116,6 +124,10 @@ func (p *lineLookup) Wait() bool {
 	}
 	return p.done && p.err == nil
 }
+
+func (p *lineLookup) Ended() bool { return p.done }
+
+func (p *lineLookup) Results() []ProviderResult { return p.results }
 
 func (p *lineLookup) Elapsed() time.Duration {
 	if p.done {
@@ -133,7 +145,9 @@ func (p *lineLookup) Select(
 // finish waits for the answer until ctx ends. If it fails for any reason other than the end of ctx, the caller must
 // retry over HTTP.
 func (p *lineLookup) finish(ctx context.Context) ([]ProviderResult, error) {
-	p.Wait()
+	if !p.nudged {
+		p.Wait()
+	}
 	for !p.done {
 		select {
 		case done := <-p.signals:

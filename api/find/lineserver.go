@@ -170,10 +170,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			continue
 		}
 		// No other lookups are waiting, so answering inline is cheaper than using a worker.
-		start := time.Now()
-		l.answer(ctx, finds)
 		before := slow
-		slow = time.Since(start) > slowBatch
+		slow = l.answer(ctx, finds) > slowBatch
 		if slow && before {
 			toOffload = offloadedLookups
 		}
@@ -220,8 +218,10 @@ func readRequests(r *bufio.Reader, limit int) ([]byte, error) {
 
 var answerBuffers = sync.Pool{New: func() any { return new([maxLineBatch * 256]byte) }}
 
-// answer responds to the lookups and heartbeats that readRequests returned, with one write if the answers are short.
-func (l *servedLine) answer(ctx context.Context, finds []byte) {
+// answer responds to the lookups and heartbeats that readRequests returned, with one write if the answers are short. It returns the
+// time until the last write. That write wakes the client, which often takes the CPU if it runs on the same machine.
+func (l *servedLine) answer(ctx context.Context, finds []byte) (took time.Duration) {
+	start := time.Now()
 	buffer := answerBuffers.Get().(*[maxLineBatch * 256]byte)
 	defer answerBuffers.Put(buffer)
 	b := buffer[:0]
@@ -236,10 +236,12 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 		}
 		finds = finds[end:]
 		if len(b) > maxLineAnswer || len(finds) == 0 {
+			took = time.Since(start)
 			l.send(b)
 			b = b[:0]
 		}
 	}
+	return took
 }
 
 // appendAnswer performs one lookup and appends its answer frame to the given buffer.

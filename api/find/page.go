@@ -188,6 +188,9 @@ func describeMissing(partial *PartialError) string {
 	if partial != nil && partial.Header() == selection.FallbackBackend {
 		return "the fallback index, which may know more, did not answer"
 	}
+	if partial != nil && partial.Header() == selection.Overloaded {
+		return "the index is overloaded, and did not search"
+	}
 	if partial == nil || len(partial.Missing) < 2 {
 		return "an indexer that may know more did not answer"
 	}

@@ -34,6 +34,7 @@ func (f *Frontend) newBoard() *health.Board {
 	}
 	checks := []health.Check{
 		{Code: health.LookupsFailing, Look: f.failingLookups},
+		{Code: health.Overloaded, Look: f.overload},
 		f.fallback.Check(),
 		{Code: health.BackendFailing, Look: f.failingIndexers},
 		{Code: health.BackendDown, Look: func(now time.Time) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/base/metrics"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -116,5 +117,23 @@ func TestHealthReportsFilterFailureWithCause(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestHealthReportsOnlySustainedOverload(t *testing.T) {
+	for _, tc := range []struct {
+		outcomes metrics.Outcomes
+		want     string
+	}{
+		{metrics.Outcomes{}, ""},
+		{metrics.Outcomes{Requests: 1000, Delayed: 100, Refused: 5}, ""},
+		{metrics.Outcomes{Requests: 1000, Delayed: 900}, "90 % of lookups are delayed, and 0 % are refused"},
+		{metrics.Outcomes{Requests: 1000, Refused: 20}, "0 % of lookups are delayed, and 2 % are refused"},
+	} {
+		var f Frontend
+		f.quality.Store(&quality{Outcomes: tc.outcomes})
+		if got := f.overload(time.Now()); got != tc.want {
+			t.Errorf("%+v: got %q, want %q", tc.outcomes, got, tc.want)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package frontend
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -26,6 +27,10 @@ const (
 	// and this count.
 	failingShare = 0.01
 	failingCount = 3
+
+	// The Overloaded condition is raised if as many lookups are refused, or if this fraction of them is delayed. A pause of one indexer
+	// delays fewer.
+	delayedShare = 0.25
 
 	// A sample is bad for an indexer if its failure rate reaches badShare, or its mean latency reaches badLatency. The
 	// indexer is reported as failing after badSamples consecutive bad samples, not counting samples without lookups. A
@@ -129,6 +134,16 @@ func (f *Frontend) failingLookups(now time.Time) string {
 	}
 	failed, partial := q.failureRates()
 	return checkin.DescribeFailures(failed, partial, cause)
+}
+
+// overload is the check for health.Overloaded.
+func (f *Frontend) overload(time.Time) string {
+	q := f.currentQuality()
+	requests := max(q.Requests, q.Refused+q.Delayed)
+	if q.Refused < max(failingShare*requests, failingCount) && q.Delayed < max(delayedShare*requests, failingCount) {
+		return ""
+	}
+	return fmt.Sprintf("%.0f %% of lookups are delayed, and %.0f %% are refused", 100*q.Delayed/requests, 100*q.Refused/requests)
 }
 
 // failingIndexers is the check for health.BackendFailing.

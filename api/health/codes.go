@@ -62,6 +62,7 @@ const (
 // The conditions of a frontend.
 const (
 	LookupsFailing Code = "lookups-failing"
+	Overloaded     Code = "overloaded"
 	BackendFailing Code = "backend-failing"
 	BackendDown    Code = "backend-down"
 	NoQuorum       Code = "no-quorum"
@@ -162,6 +163,8 @@ var definitions = []Definition{
 		"fix the cause in the detail, such as a full disk or a busy port; the machine retries automatically"},
 	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",
 		"restart or reconnect the indexers that the detail names"},
+	{Overloaded, Warning, "frontend", "lookups arrive faster than the pool can answer them, so they wait or get 503",
+		"give the machines more CPUs, or add machines and raise --replication with them; --client-rate limits single clients"},
 	{BackendFailing, Warning, "frontend", "lookups at an indexer are slow or fail",
 		"check the indexer's load and disk, and the network between it and the frontend"},
 	{BackendDown, Warning, "frontend", "an indexer is not responding, so lookups may be incomplete",

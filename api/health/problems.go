@@ -25,8 +25,8 @@ type Problem struct {
 var possibleCauses = map[Code][]Code{
 	NoQuorum:         {PoolNodeSilent},
 	BackendDown:      {PoolNodeSilent, NoQuorum},
-	BackendFailing:   {PoolNodeSilent, NoQuorum, BackendDown},
-	LookupsFailing:   {PoolNodeSilent, NoQuorum, BackendDown, BackendFailing},
+	BackendFailing:   {PoolNodeSilent, NoQuorum, BackendDown, Overloaded},
+	LookupsFailing:   {PoolNodeSilent, NoQuorum, BackendDown, BackendFailing, Overloaded},
 	AssignerSilent:   {AssignerDown},
 	NoSpace:          {Frozen},
 	AssignerNoRoom:   {Frozen, PoolNodeSilent},

@@ -64,6 +64,8 @@ func effectOnLookups(p *Pool) string {
 	switch {
 	case p.FailedShare > 0 || p.Standings[judge.Silent] > 0 || has(health.LookupsFailing, health.NoQuorum, health.FallbackFailing):
 		return "some lookups fail"
+	case has(health.Overloaded):
+		return "lookups are slow"
 	case p.Unread > 0 || slices.ContainsFunc(p.Problems, isCritical) || has(health.FrontendDown, health.BackendDown, health.StoreRestored):
 		return "lookups may be affected"
 	}

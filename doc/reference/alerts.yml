@@ -232,6 +232,15 @@ groups:
           doc: doc/reference/health.md#lookups-failing
           summary: "clients get errors or partial results for at least 1 % of their lookups"
           remedy: "restart or reconnect the indexers that the detail names"
+      - alert: SignpostOverloaded
+        expr: signpost_health_condition{code="overloaded"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: overloaded
+          doc: doc/reference/health.md#overloaded
+          summary: "lookups arrive faster than the pool can answer them, so they wait or get 503"
+          remedy: "give the machines more CPUs, or add machines and raise --replication with them; --client-rate limits single clients"
       - alert: SignpostBackendFailing
         expr: signpost_health_condition{code="backend-failing"} == 1
         for: 2m

@@ -99,7 +99,11 @@ func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome s
 	if partial, ok := errors.AsType[isPartial](err); ok {
 		names := partial.Header()
 		header.Set(HeaderPartial, names)
-		text += ": no answer from " + redact.Indexers(strings.Split(names, ", "))
+		if names == selection.Overloaded {
+			text += ": the index is overloaded"
+		} else {
+			text += ": no answer from " + redact.Indexers(strings.Split(names, ", "))
+		}
 	}
 	api.Error(w, http.StatusServiceUnavailable, text)
 	if header.Get(HeaderPartial) == selection.FallbackBackend {

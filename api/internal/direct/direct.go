@@ -51,18 +51,20 @@ func NewReader(index find.Finder, url func() string) *Reader {
 
 // StartWorkers starts the workers, which exit when ctx ends.
 func (r *Reader) StartWorkers(ctx context.Context) {
-	for range workersPerCPU * runtime.GOMAXPROCS(0) {
+	workers := workersPerCPU * runtime.GOMAXPROCS(0)
+	for range workers {
 		go func() {
-			for {
-				select {
-				case l := <-r.lookups:
-					l.read(ctx, r.index)
-				case <-ctx.Done():
-					return
-				}
+			// A nil lookup stops the worker. A select statement with ctx would make all workers contend for its lock.
+			for l := <-r.lookups; l != nil; l = <-r.lookups {
+				l.read(ctx, r.index)
 			}
 		}()
 	}
+	context.AfterFunc(ctx, func() {
+		for range workers {
+			r.lookups <- nil
+		}
+	})
 }
 
 // Reads reports whether r reads the member with the given URL. A nil Reader reads none.
@@ -70,9 +72,9 @@ func (r *Reader) Reads(url string) bool { return r != nil && r.url() == url }
 
 // Start starts a lookup, or returns nil if no worker is idle. api is a client for the find API of the same indexer.
 func (r *Reader) Start(mh multihash.Multihash, api selector) pending.Lookup[find.ProviderResult] {
-	l := &lookup{api: api, started: time.Now(), done: make(chan struct{})}
+	l := &lookup{reader: r, api: api, started: time.Now(), done: make(chan struct{})}
 	l.expired = r.timeoutFor(l.started).expired
-	l.key = append(l.key, mh...) // the read can outlast the caller
+	l.key = append(l.keyBuffer[:0], mh...) // the read can outlast the caller
 	select {
 	case r.lookups <- l:
 		return l
@@ -94,10 +96,12 @@ func (r *Reader) timeoutFor(now time.Time) *timeout {
 
 // lookup implements pending.Lookup.
 type lookup struct {
-	key     multihash.Multihash
-	api     selector
-	started time.Time
-	expired <-chan struct{}
+	reader    *Reader
+	key       multihash.Multihash
+	keyBuffer [40]byte // saves an allocation for the usual hashes
+	api       selector
+	started   time.Time
+	expired   <-chan struct{}
 
 	done     chan struct{} // closed once the worker has set the fields below
 	results  []find.ProviderResult
@@ -119,7 +123,7 @@ func (l *lookup) read(ctx context.Context, index selector) {
 	l.complete = err == nil && omitted == selection.Nothing && len(l.results) <= maxResults
 }
 
-func (l *lookup) isDone() bool {
+func (l *lookup) Ended() bool {
 	select {
 	case <-l.done:
 		return true
@@ -134,16 +138,22 @@ func (l *lookup) Leads() bool { return false }
 func (l *lookup) Flush() {}
 
 func (l *lookup) Wait() bool {
+	if l.Ended() {
+		return l.complete
+	}
 	select {
 	case <-l.done:
 		return l.complete
 	case <-l.expired:
-		return l.isDone() && l.complete
+		l.expired = l.reader.timeoutFor(time.Now()).expired
+		return l.Ended() && l.complete
 	}
 }
 
+func (l *lookup) Results() []find.ProviderResult { return l.results }
+
 func (l *lookup) Elapsed() time.Duration {
-	if l.isDone() {
+	if l.Ended() {
 		return l.took
 	}
 	return time.Since(l.started)
@@ -152,7 +162,7 @@ func (l *lookup) Elapsed() time.Duration {
 func (l *lookup) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
-	if !l.isDone() { // ctx.Done is expensive in the contexts of package fanout
+	if !l.Ended() { // ctx.Done is expensive in the contexts of package fanout
 		select {
 		case <-l.done:
 		case <-ctx.Done():

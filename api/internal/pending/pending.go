@@ -3,7 +3,7 @@
 //
 //  1. It starts a lookup at each indexer with find.Client.Start.
 //  2. It calls [Send].
-//  3. It calls Wait on each lookup, and then Select. Only a lookup that is not ready needs a goroutine for Select.
+//  3. It calls [Await] for each lookup, and then Results. Only a lookup that is not ready needs a goroutine for Select.
 package pending
 
 import (
@@ -25,8 +25,13 @@ type Lookup[R any] interface {
 	Leads() bool
 	// Flush writes the queued requests of the lookup's connection.
 	Flush()
-	// Wait waits for the answer, for at most 20 to 40 ms. It reports whether Select will return without blocking.
+	// Wait waits for the answer, for at most 20 to 40 ms. It reports whether Select will return without blocking. It may be called
+	// again to wait longer.
 	Wait() bool
+	// Ended reports whether further calls of Wait are pointless, because the request has succeeded or failed.
+	Ended() bool
+	// Results returns the whole answer, after Wait has returned true. It is cheaper than Select.
+	Results() []R
 	// Select is like selection.Selector.Select. It may be called once, with the multihash of the lookup.
 	Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(R) bool) (selection.Omitted, error)
 	// Elapsed returns the time that the server took to answer, or has taken so far. It is valid after Wait.
@@ -46,4 +51,14 @@ func Send[R any](lookups ...Lookup[R]) {
 			l.Flush()
 		}
 	}
+}
+
+// Await calls Wait until the lookup has ended or is older than the given age, and returns the last result.
+func Await[R any](l Lookup[R], age time.Duration) bool {
+	for !l.Wait() {
+		if l.Ended() || l.Elapsed() >= age {
+			return false
+		}
+	}
+	return true
 }

@@ -13,6 +13,7 @@ import (
 type Counters struct {
 	at                        time.Time
 	requests, failed, partial float64
+	delayed, refused          float64
 	backends                  map[string]backendCounters // by find URL
 }
 
@@ -27,6 +28,8 @@ type Outcomes struct {
 	Requests float64
 	Failed   float64                   // answered with 503 or 500
 	Partial  float64                   // answered with incomplete results
+	Delayed  float64                   // delayed by an overload
+	Refused  float64                   // refused because of an overload
 	Backends map[string]BackendOutcome // by find URL; only indexers that a lookup needed
 }
 
@@ -72,6 +75,10 @@ func (c *Counters) add(name string, m *dto.Metric) {
 		case "partial":
 			c.partial += value
 		}
+	case "signpost_fanout_delayed_total":
+		c.delayed = value
+	case "signpost_fanout_refused_total":
+		c.refused = value
 	case "signpost_fanout_backend_seconds":
 		b := c.backends[label]
 		h := m.GetHistogram()
@@ -96,6 +103,7 @@ func (c *Counters) add(name string, m *dto.Metric) {
 func (c Counters) Since(before Counters) Outcomes {
 	o := Outcomes{Failed: c.failed - before.failed, Partial: c.partial - before.partial, Backends: make(map[string]BackendOutcome)}
 	o.Requests = max(c.requests-before.requests, o.Failed+o.Partial) // a snapshot is not atomic
+	o.Delayed, o.Refused = c.delayed-before.delayed, c.refused-before.refused
 	for name, b := range c.backends {
 		old := before.backends[name]
 		if b.latency.count < old.latency.count || b.failures < old.failures || b.skipped < old.skipped {

@@ -58,6 +58,9 @@ func ForwardingNotice(finder any) string {
 // FallbackBackend is listed in find.PartialError.Missing if the fallback index did not respond.
 const FallbackBackend = "fallback"
 
+// Overloaded is listed in find.PartialError.Missing if a frontend has refused to query the indexers.
+const Overloaded = "overloaded"
+
 // Cacheable reports whether answers may be reused.
 type Cacheable interface {
 	CacheState() CacheState

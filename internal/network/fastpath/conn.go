@@ -12,8 +12,9 @@ import (
 const (
 	// readBufferSize is the size of a connection's read buffer. Longer requests are left to net/http.
 	readBufferSize = 4 << 10
-	// watchAfter is how long a request runs before the server starts to watch for a client disconnect.
-	watchAfter = 20 * time.Millisecond
+	// watchAfter is how long a request runs before the server starts to watch for a client disconnect. Watching costs as much as
+	// a lookup, so it must not start merely because the server is busy.
+	watchAfter = time.Second
 	// deadlineSlack is how far a connection's deadline may deviate from the nominal timeout. The tolerance saves most
 	// requests the cost of updating the deadline.
 	deadlineSlack = 5 * time.Second

@@ -29,7 +29,7 @@
 //     modify the header, or use any of them after it returns.
 //   - All requests on a connection share one context, so it is not canceled when the handler returns. It has no values
 //     for [http.ServerContextKey] and [http.LocalAddrContextKey].
-//   - A client disconnect cancels the context only after the handler has run for 20 ms, and not at all if the client
+//   - A client disconnect cancels the context only after the handler has run for a second, and not at all if the client
 //     has already sent the start of another request.
 //   - "Pragma: no-cache" does not add a Cache-Control header to the request.
 //

@@ -57,8 +57,8 @@ type Coverage struct {
 	unreported []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
-	// disturbed is when a backend was last away or left the pool.
-	disturbed time.Time
+	// disturbed is when a backend was last away or left the pool, and resized when the number of backends last changed.
+	disturbed, resized time.Time
 	// reporters lists the backends whose reports are recent.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
@@ -83,6 +83,9 @@ func (c *Coverage) restarted() (names []string) {
 	}
 	return names
 }
+
+// HasRestarts reports whether a backend has responded from another process since its report.
+func (c *Coverage) HasRestarts() bool { return len(c.restarted()) > 0 }
 
 // requirement is the condition for a lookup to be complete without one backend, apart from the condition that other backends
 // have its content.

@@ -92,7 +92,7 @@ func newCoverage(all []Holdings, before *Coverage, now time.Time) *Coverage {
 		versions: make(map[string]string),
 		frozen:   make(map[string]requirement), replicated: make(map[string]requirement),
 	}
-	c.disturbed = before.disturbed
+	c.disturbed, c.resized = before.disturbed, before.resized
 	for i := range c.reports {
 		h := &c.reports[i]
 		h.expired = now.After(h.until())
@@ -106,7 +106,7 @@ func newCoverage(all []Holdings, before *Coverage, now time.Time) *Coverage {
 		c.addBackend(*h, now)
 	}
 	if len(c.reports) != len(before.reports) {
-		c.disturbed = now
+		c.disturbed, c.resized = now, now
 	}
 	changed := changedShards(before.reports, c.reports)
 	for n, shard := range before.shards {

@@ -64,14 +64,51 @@ func (c *Coverage) isUniform(all []*Member) bool {
 			return false
 		}
 	}
-	for _, h := range c.reports {
-		sound := !h.silent && !h.expired && !h.Rough && !h.Coverage.Damaged && !h.Coverage.Incomplete
-		if !sound || h.Coverage.Releasing || h.Coverage.Rules == "" {
-			return false
+	if slices.ContainsFunc(c.reports, func(h Holdings) bool { return !h.isSound() }) {
+		return false
+	}
+	return len(c.stale) == 0 && !c.hidesLive() && !c.RulesDiffer()
+}
+
+// isSound reports whether lookups can rely on the report instead of querying other replicas.
+func (h Holdings) isSound() bool {
+	current := !h.silent && !h.expired && !h.Rough
+	return current && !h.Coverage.Damaged && !h.Coverage.Incomplete && !h.Coverage.Releasing && h.Coverage.Rules != ""
+}
+
+// hidesLive reports whether a backend hides a publisher as dead, although another can reach it.
+func (c *Coverage) hidesLive() bool {
+	return slices.ContainsFunc(c.shards[:], func(shard *contents) bool { return shard != nil && shard.hidesLive })
+}
+
+// IsSettled reports whether the named backend is a sound replica that has not been away recently, and applies the same rules as the others.
+func (c *Coverage) IsSettled(name string, now time.Time) bool {
+	return !c.RulesDiffer() && slices.ContainsFunc(c.reports, func(h Holdings) bool {
+		return h.Backend == name && h.isSound() && h.Coverage.Replicas > 1 && now.Sub(h.lastAway) >= holdings.ReportedAfter
+	})
+}
+
+// ReplacedBy returns all other members if the named one can answer lookups alone, and otherwise nil. That requires a pool with a
+// replica on every member. The pool then confirms no content early that this member lacks, so it does not matter whether the others are down
+// or have restarted.
+func (c *Coverage) ReplacedBy(name string, all []*Member, now time.Time) (others Reserve) {
+	if c.replicated[name].replicas < len(all) || now.Sub(c.resized) < holdings.ReportedAfter {
+		return nil
+	}
+	hasUnknownRules := func(h Holdings) bool { return !h.silent && h.Coverage.Rules == "" }
+	if !c.IsSettled(name, now) || slices.Contains(c.stale, name) || c.hidesLive() || slices.ContainsFunc(c.reports, hasUnknownRules) {
+		return nil
+	}
+	for _, m := range all {
+		if m.Name != name {
+			others = append(others, m.Name)
 		}
 	}
-	hidesLive := slices.ContainsFunc(c.shards[:], func(shard *contents) bool { return shard != nil && shard.hidesLive })
-	return len(c.stale) == 0 && !hidesLive && !c.RulesDiffer()
+	slices.Sort(others)
+	if !c.CompleteWithout(others, now) {
+		return nil
+	}
+	return others
 }
 
 // RulesDiffer reports whether two replicated backends have reported different policies or denylists.

@@ -1,0 +1,167 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
+)
+
+// TestServeInAnOverload sends twice the capacity of three machines, directly and through the manual's HAProxy. It then kills a machine at
+// 70 % of the capacity. It needs an otherwise idle host, so it runs only with SIGNPOST_SOAK=1.
+func TestServeInAnOverload(t *testing.T) {
+	if !soak() {
+		t.Skip("SIGNPOST_SOAK=1 is not set")
+	}
+	p := startSlowPool(t)
+	direct, balanced := rig.Load{Conns: 2800}, rig.Load{URLs: rig.BaseURLs{p.url}, Conns: 3800}
+	for _, m := range p.machines {
+		direct.URLs = append(direct.URLs, m.HTTP)
+	}
+	busy := rig.Load{URLs: balanced.URLs, Conns: 600}
+	p.send("warm-up", busy, 0, 10*time.Second)
+	capacity := p.send("capacity", busy, 0, 5*time.Second).PerSecond(rig.Complete)
+
+	if p.overload("through HAProxy", balanced, capacity).Percentile(rig.Refused, 50) > 100*time.Millisecond {
+		t.Error("want prompt refusals")
+	}
+	if log, err := os.ReadFile(p.balancerLog); err != nil || strings.Contains(string(log), "is DOWN") {
+		t.Errorf("HAProxy has taken a machine out: %.1000s, %v", log, err)
+	}
+	p.overload("directly", direct, capacity)
+
+	kill := time.AfterFunc(3*time.Second, func() { _ = p.machines[2].cmd.Process.Kill() })
+	defer kill.Stop()
+	result := p.send("loss of a machine", balanced, 0.7*capacity, 15*time.Second)
+	if result.PerSecond(rig.Complete) < capacity/2 { // two machines have two thirds of it
+		t.Error("want complete answers at half of the capacity or more after the loss of a machine")
+	}
+}
+
+// overload sends twice the capacity, and checks the pool during and after that time.
+func (p *slowPool) overload(phase string, load rig.Load, capacity float64) *rig.LoadResult {
+	t := p.t
+	var result *rig.LoadResult
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	sending.Go(func() { result = p.send("twice the capacity, "+phase, load, 2*capacity, 30*time.Second) })
+	time.Sleep(20 * time.Second)
+	health := p.machines[0].run(t, "health").stdout
+	if !strings.Contains(health, "overloaded") || strings.Contains(health, "restart") {
+		t.Errorf("want health to report the overload, and to advise no restart; got:\n%s", health)
+	}
+	c := newChain(t, phase)
+	c.add(phase, multihashes(phase, 1))
+	c.announce(load.URLs[0])
+	untilIndexed(t, p.machines[0].HTTP, c.head)
+	sending.Wait()
+
+	if result.PerSecond(rig.Complete) < capacity/2 || result.Count(rig.Inconclusive) > result.Count(rig.Complete)/100 {
+		t.Error("want complete answers at half of the capacity or more, and hardly any inconclusive ones")
+	}
+	if result.Count(rig.Refused) == 0 {
+		t.Error("want the excess to be refused")
+	}
+	for _, m := range p.machines {
+		if peak := peakMemory(t, m.process); peak > 512<<20 {
+			t.Errorf("%s has used %d MiB, want at most 512", m.name, peak>>20)
+		}
+		if log := m.log(); strings.Contains(log, "code=pool-node-silent") || strings.Contains(log, "code=backend-down") {
+			t.Errorf("%s has considered a machine down; see %s", m.name, m.stderr)
+		}
+	}
+	load.Conns = 200
+	after := p.send("afterward", load, 0.7*capacity, 5*time.Second)
+	if after.Count(rig.Refused)+after.Count(rig.Inconclusive) > 0 {
+		t.Error("want only complete answers once the overload has ended")
+	}
+	return result
+}
+
+// slowPool is a pool of signpost serve behind HAProxy. Its machines are slowed down, so that clients on the same host can overload them.
+type slowPool struct {
+	t                *testing.T
+	machines         []*served
+	content          []multihash.Multihash
+	url, balancerLog string
+}
+
+func startSlowPool(t *testing.T) *slowPool {
+	dir, addr := workDir(t), freeAddr(t)
+	p := &slowPool{t: t, url: "http://" + addr, balancerLog: filepath.Join(dir, "haproxy.log")}
+	config := strings.Replace(manualHAProxyConfig(t), "bind :3000", "bind "+addr, 1)
+	flags := []string{"--allow-private"}
+	for n := range 3 {
+		m := startServed(t, dir, fmt.Sprint("m", n+1), flags...)
+		p.machines, flags = append(p.machines, m), m.joinFlags()
+		config += fmt.Sprintf("    server %s %s\n", m.name, hostport(m.HTTP))
+	}
+	p.machines[0].awaitActive(t, len(p.machines))
+	time.Sleep(15 * time.Second) // for this long after a machine has joined, lookups query all machines
+
+	haproxy, args := prepareHAProxy(t, dir, config)
+	balancer, err := rig.StartDaemon("haproxy", exec.Command(haproxy, args...), p.balancerLog)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(balancer.Kill)
+	eventually(t, "HAProxy serves lookups", func() error { return miss(p.url, multihashes("absent", 1)[0], http.StatusNotFound, "") })
+
+	for n := range 6 {
+		name := fmt.Sprint("publisher ", n)
+		c, mhs := newChain(t, name), multihashes(name, 10_000)
+		c.add(name, mhs)
+		c.announce(p.url)
+		untilIndexed(t, p.url, c.head)
+		p.content = append(p.content, mhs...)
+	}
+	var throttle sync.WaitGroup
+	throttle.Go(func() { slowDown(t.Context(), p.machines) })
+	t.Cleanup(throttle.Wait)
+	return p
+}
+
+// slowDown lets the machines run for only a part of the time, until ctx ends.
+func slowDown(ctx context.Context, machines []*served) {
+	signalAll := func(s syscall.Signal) {
+		for _, m := range machines {
+			_ = m.cmd.Process.Signal(s) // fails if the test has killed it
+		}
+	}
+	for start, paused := time.Now(), time.Duration(0); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+		signalAll(syscall.SIGSTOP)
+		stopped := time.Now()
+		ran := stopped.Sub(start) - paused
+		time.Sleep(2*ran - paused)
+		paused += time.Since(stopped)
+		signalAll(syscall.SIGCONT)
+	}
+}
+
+// send sends lookups, and logs the result. A rate of 0 is unlimited.
+func (p *slowPool) send(phase string, load rig.Load, rate float64, duration time.Duration) *rig.LoadResult {
+	load.Rate = int(rate)
+	load.Stored = func(rnd *rand.Rand) multihash.Multihash { return slices.Clone(p.content[rnd.IntN(len(p.content))]) }
+	r, err := load.Run(p.t.Context(), duration)
+	if err != nil {
+		p.t.Errorf("%s: %v", phase, err)
+		return new(rig.LoadResult)
+	}
+	p.t.Logf("%s: %.0f complete answers per second (p50 %v, p99 %v), %.0f refusals per second (p50 %v), %d inconclusive answers", phase,
+		r.PerSecond(rig.Complete), r.Percentile(rig.Complete, 50), r.Percentile(rig.Complete, 99),
+		r.PerSecond(rig.Refused), r.Percentile(rig.Refused, 50), r.Count(rig.Inconclusive))
+	return r
+}
