@@ -27,7 +27,7 @@ const (
 	// The pools take turns, so that their ratios stay valid on a noisy host.
 	turnsPerRun = 3
 	turnTime    = 1500 * time.Millisecond
-	crowdTime   = 8 * time.Second
+	crowdTime   = 20 * time.Second // long enough to amortize the new connections
 )
 
 // poolShape describes a pool of signpost serve.
@@ -166,7 +166,7 @@ func (p *measuredPool) measureLatency(ctx context.Context) (err error) {
 	if _, err := p.load(p.system.find, 4).Run(ctx, turnTime); err != nil {
 		return err
 	}
-	p.alone, err = p.load(p.system.find[:1], 1).Run(ctx, turnTime/3)
+	p.alone, err = p.load(p.system.find[:1], 1).Run(ctx, turnTime)
 	return err
 }
 

@@ -89,8 +89,8 @@ func (c *Coverage) IsSettled(name string, now time.Time) bool {
 }
 
 // ReplacedBy returns all other members if the named one can answer lookups alone, and otherwise nil. That requires a pool with a
-// replica on every member. The pool then confirms no content early that this member lacks, so it does not matter whether the others are down
-// or have restarted.
+// replica on every member. The pool then confirms no content early that this member lacks, so it does not matter whether the others are
+// down or have restarted.
 func (c *Coverage) ReplacedBy(name string, all []*Member, now time.Time) (others Reserve) {
 	if c.replicated[name].replicas < len(all) || now.Sub(c.resized) < holdings.ReportedAfter {
 		return nil
