@@ -1,5 +1,5 @@
 # Signpost. `make` lists the targets.
-GO      ?= go
+export GO ?= go
 # The commit's tag, or else its hash. A binary from plain go build reports the same version.
 VERSION ?= $(shell git describe --tags --exact-match --dirty 2>/dev/null || git describe --always --exclude '*' --abbrev=12 --dirty 2>/dev/null || echo dev)
 # This is expanded only where it is used. git describe changes the modification time of .git, which would
@@ -96,9 +96,7 @@ release: ## build all release artifacts reproducibly, in bin/release: make relea
 	cd '$(RELEASE)' && sha256sum signpost* >SHA256SUMS
 
 units: ## verify the systemd units; requires systemd
-	@dir=$$(mktemp -d) && trap 'rm -r "$$dir"' EXIT && \
-	for unit in cmd/signpost/deploy/systemd/*.service; do sed 's#/usr/bin/signpost#/bin/true#' $$unit >"$$dir"/$${unit##*/}; done && \
-	systemd-analyze verify --man=no "$$dir"/*.service
+	@e2e/scripts/units.sh
 
 chart: ## check and render the Helm chart with Helm; building Helm first takes a few minutes
 	@test -x bin/helm-$(HELM) || { tmp=$$(mktemp -d) && GOBIN=$$tmp $(GO) install helm.sh/helm/v4/cmd/helm@$(HELM) && \
@@ -203,19 +201,8 @@ lint: ## run gofmt, vet and staticcheck
 	$(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
 	cd e2e && $(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
 
-# Prints a flag of go mod edit for each requirement of go.mod that has another version in e2e/go.mod.
-E2E_VERSIONS = awk '{ sub(/^require /, "") } $$2 !~ /^v[0-9]/ { next } NR == FNR { root[$$1] = $$2; next } \
-  ($$1 in root) && root[$$1] != $$2 { print "-require=" $$1 "@" $$2 }' go.mod e2e/go.mod
-
-# Tidying e2e raises its requirements to those of the root module, so any version that still differs is newer in e2e.
 tidy: ## tidy the root and e2e modules, and give each library that they share the newer of its two versions
-	@set -e; while :; do \
-	  $(GO) mod tidy; \
-	  $(GO) mod tidy -C e2e; \
-	  newer=$$($(E2E_VERSIONS)); \
-	  test -n "$$newer" || break; \
-	  $(GO) mod edit $$newer; \
-	done
+	@e2e/scripts/tidy.sh
 
 fuzz: ## run each fuzz test for FUZZTIME
 	@for pkg in $$($(GO) list ./...); do \
@@ -308,23 +295,7 @@ sim: ## simulate full-size pools in virtual time, for the tables and plots of do
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/sim -plots $(CURDIR)/doc/reference
 
 tools: ## install the programs that e2e needs, or print how to: Chromium, curl, nginx, HAProxy, promtool; as root, also iproute2 and nftables
-	@has() { for name; do command -v $$name >/dev/null && return; done; false; }; need=; \
-	has chromium chromium-browser google-chrome || need="$$need chromium"; \
-	has curl || need="$$need curl"; \
-	has haproxy /usr/sbin/haproxy || need="$$need haproxy"; \
-	has nginx /usr/sbin/nginx || need="$$need nginx"; \
-	has promtool || need="$$need prometheus"; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-	  has ip || need="$$need iproute2"; \
-	  has nft || need="$$need nftables"; \
-	fi; \
-	test -n "$$need" || exit 0; install="apt-get install -y -qq --no-install-recommends$$need"; \
-	if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then \
-	  apt-get update -qq && DEBIAN_FRONTEND=noninteractive $$install >/dev/null || exit 1; \
-	  for name in $$need; do case $$name in haproxy|nginx|prometheus) systemctl disable --now $$name 2>/dev/null || service $$name stop >/dev/null 2>&1 || true;; esac; done; \
-	else \
-	  echo "e2e needs the programs of these packages in PATH:$$need; on Debian, as root: $$install"; exit 1; \
-	fi
+	@e2e/scripts/tools.sh
 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
 	@cd e2e && $(TEST) -count 1 -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
@@ -341,24 +312,14 @@ interop: helia ## test the reference implementation and Helia against Signpost (
 	cd e2e/interop && $(GO) vet ./... && SIGNPOST_HELIA=$$(ls $(CURDIR)/bin/helia-$(HELIA).js 2>/dev/null) $(TEST) -count 1 -timeout 20m -parallel 6 ./...
 
 helia: # bundle Helia for the browser test; without npm, that test is skipped
-	@test -f bin/helia-$(HELIA).js || ! command -v npm >/dev/null || { mkdir -p bin && tmp=$$(mktemp -d) && cp e2e/interop/testdata/helia.js $$tmp && cd $$tmp && \
-	  npm install --silent --fetch-retries=5 --legacy-peer-deps --ignore-scripts --no-audit --no-fund --before=$(HELIA) helia@7 @helia/http@4 @helia/verified-fetch@8 esbuild@0 && \
-	  node_modules/.bin/esbuild helia.js --bundle --format=esm --log-level=warning --outfile=$(CURDIR)/bin/helia-$(HELIA).js && rm -rf $$tmp; }
+	@e2e/scripts/helia.sh $(HELIA)
 
 kubo: ## test Kubo against a frontend; building Kubo first takes a few minutes
-	@test -x bin/ipfs-$(KUBO) || { mkdir -p bin && tmp=$$(mktemp -d) && cd $$tmp && \
-	  from=$$($(GO) mod download -json github.com/ipfs/kubo@$(KUBO) | sed -n 's/^.*"Dir": "\(.*\)".*$$/\1/p') && \
-	  cp -r "$$from" src && chmod -R u+w src && cd src && $(GO) build -o $(CURDIR)/bin/ipfs-$(KUBO) ./cmd/ipfs && rm -rf $$tmp; }
+	@e2e/scripts/kubo.sh $(KUBO)
 	cd e2e/interop && SIGNPOST_KUBO=$(CURDIR)/bin/ipfs-$(KUBO) $(GO) test -count 1 -run Kubo -v .
 
 vuln: ## check dependencies and the release toolchain for known vulnerabilities; the database is a Go module unless GOVULNDB is set
-	@mkdir -p bin; db=$$GOVULNDB; test -n "$$db" || { \
-	  set -e; info=$$($(GO) mod download -json golang.org/x/vulndb@$(VULNDB)); \
-	  at() { printf '%s' "$$info" | sed -n "s/^.*\"$$1\": \"\(.*\)\".*$$/\1/p"; }; \
-	  dir=bin/vulndb-$$(at Version); db=file://$(CURDIR)/$$dir; \
-	  test -d "$$dir" || { rm -rf "$$dir.tmp"; $(GO) run golang.org/x/vulndb/cmd/indexdb@$$(at Version) -vulns "$$(at Dir)/data/osv" -out "$$dir.tmp"; mv "$$dir.tmp" "$$dir"; }; \
-	}; echo "checking for the vulnerabilities in $$db, with $(TOOLCHAIN)"; \
-	GOTOOLCHAIN=$(TOOLCHAIN) $(GO) run golang.org/x/vuln/cmd/govulncheck@$(VULN) -db "$$db" -format json ./... >bin/vuln.json
+	@e2e/scripts/vuln.sh $(VULN) $(VULNDB) $(TOOLCHAIN)
 	$(GO) test -C e2e -count 1 -run '^TestKnownHoles' ./repository -vuln $(CURDIR)/bin/vuln.json
 
 golden: ## regenerate the golden files in dependency order; review the diff afterwards

@@ -109,11 +109,12 @@ func TestTidyAlignsTheModules(t *testing.T) {
 		t.Run(updated, func(t *testing.T) {
 			dir := t.TempDir()
 			err := os.CopyFS(dir, fstest.MapFS{
-				"Makefile":   {Data: []byte(read(t, "../Makefile"))},
-				"lib/go.mod": {Data: []byte("module example.com/lib\ngo 1.26\n")},
-				"lib/lib.go": {Data: []byte("package lib")},
-				"root.go":    {Data: []byte(`package root; import _ "example.com/lib"`)},
-				"e2e/e2e.go": {Data: []byte(`package e2e; import _ "example.com/root"`)},
+				"Makefile":            {Data: []byte(read(t, "../Makefile"))},
+				"e2e/scripts/tidy.sh": {Data: []byte(read(t, "../e2e/scripts/tidy.sh")), Mode: 0o755},
+				"lib/go.mod":          {Data: []byte("module example.com/lib\ngo 1.26\n")},
+				"lib/lib.go":          {Data: []byte("package lib")},
+				"root.go":             {Data: []byte(`package root; import _ "example.com/lib"`)},
+				"e2e/e2e.go":          {Data: []byte(`package e2e; import _ "example.com/root"`)},
 				"go.mod": {Data: []byte(`module example.com/root
 					go 1.26
 					require example.com/lib v1.0.0
