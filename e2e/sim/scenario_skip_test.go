@@ -73,6 +73,16 @@ func TestSkipOfAGapIsRefusedIfTheMergeFails(t *testing.T) {
 	})
 }
 
+// The indexer must merge once it has room again. If it skipped ahead instead, it would never apply the removal that it has missed.
+func TestMergeIsRepeatedAfterTheDiskWasFull(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		skipAt := w.loseAdWhileDown("i1")
+		w.do("disk i1 full; wait 1s")
+		w.must(isRefusal(skipAt("i1"), "merging it has failed"))
+		w.do("disk i1 healthy; wait 2m; settle")
+	})
+}
+
 // An indexer does not merge the chain of a blocked publisher. It must not skip the gap as if the replicas were equal.
 func TestSkipOfAGapIsRefusedWhileThePublisherIsBlocked(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {

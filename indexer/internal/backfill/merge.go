@@ -50,6 +50,8 @@ type stall struct {
 	status MergeStatus
 	// obstacle is why the last merge has left a difference, or "".
 	obstacle string
+	// awaitsRoom is true if the last merge has found the disk full. It is repeated as soon as there is any room.
+	awaitsRoom bool
 }
 
 // MergeStatus tells the assigner what merges cannot do for a publisher.
@@ -193,6 +195,9 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 			}
 			s = &stall{summary: summary, since: time.Now(), stuck: stuck}
 		}
+		if s.awaitsRoom && mergeBudget(c.cfg.Space()) != 0 {
+			s.awaitsRoom, s.merged = false, nil
+		}
 		c.merger.stalls[id] = s
 		left := stalledAfter - time.Since(s.since)
 		s.growing = left > 0
@@ -240,7 +245,8 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 	c.progress.Store(progress)
 	defer c.progress.Store(nil)
 	var stopped []peer.ID
-	results, err := c.client.Merge(ctx, url, own, mergeBudget(c.cfg.Space()), progress, func(publisher peer.ID) {
+	budget := mergeBudget(c.cfg.Space())
+	results, err := c.client.Merge(ctx, url, own, budget, progress, func(publisher peer.ID) {
 		c.cfg.Liveness.Forget(publisher)
 		stopped = append(stopped, publisher)
 	})
@@ -267,7 +273,14 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		s.status.Stranded = s.status.Stranded || r.Obstacle == storeapi.OtherRange || r.Obstacle == storeapi.NoRoom
+		// A stranded owner skips ahead, and misses the removals in between. A full disk is no reason for that: either it gets room
+		// again, or the indexer freezes and another takes over.
+		switch {
+		case r.Obstacle == storeapi.NoRoom && budget == 0:
+			s.awaitsRoom = true
+		case r.Obstacle == storeapi.NoRoom, r.Obstacle == storeapi.OtherRange:
+			s.status.Stranded = true
+		}
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
 			c.tryOtherAddrs(r.Publisher, r.Addrs)
