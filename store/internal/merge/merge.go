@@ -77,12 +77,25 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
+	// A copy omits the ledger entries of the ads that a walk has yet to read. Nothing then shows that a source with skipped content has ever
+	// had the copied range.
+	unproven := make(map[*plan][]rows.Span)
+	for _, p := range m.catchingUp() {
+		for _, span := range p.before.Assignment.Spans {
+			if span.Copied && p.source.Stand != p.checkpoint.Ad {
+				unproven[p] = append(unproven[p], span)
+			}
+		}
+	}
 	err := m.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
 		p := m.active[publisher]
 		if p == nil || p.checkpoint == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
 			return
 		}
 		if _, confirmed := slices.BinarySearch(p.source.Applied, keyPrefix(key)); confirmed {
+			if p.before.Progress.Scans == 0 {
+				unproven[p] = slices.DeleteFunc(unproven[p], func(span rows.Span) bool { return span.Has(entry.Pos) })
+			}
 			return
 		}
 		p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos))
@@ -97,6 +110,9 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 		}
 	}, m.pause)
 	for _, p := range m.catchingUp() {
+		for _, span := range unproven[p] {
+			p.unconfirmed = append(p.unconfirmed, uint64(span.Last))
+		}
 		slices.Sort(p.unconfirmed)
 	}
 	return err
