@@ -6,6 +6,8 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -138,4 +140,50 @@ func TestAlertsWhenAnIndexerFailsOnlyForFrontends(t *testing.T) {
 		t.Errorf("the pool page has no vital sign for failed lookups:\n%s", page)
 	}
 	f.fires(t, dir, map[string][]string{"SignpostLookupsFailing": {"frontend"}, "SignpostBackendFailing": {"frontend"}})
+}
+
+// TestAlertsWhenLookupsQueueUp sends more concurrent lookups than a small frontend admits, to an indexer that answers slowly.
+func TestAlertsWhenLookupsQueueUp(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer")
+	target, err := url.Parse(ix.Find)
+	if err != nil {
+		t.Fatal(err)
+	}
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.Transport = client.Transport
+	link := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/multihash/") {
+			wait.For(r.Context(), 400*time.Millisecond)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	t.Cleanup(link.Close)
+	file := writePoolLines(t, dir, strings.Replace(poolLine(ix), ix.Find, link.URL, 1))
+	frontend := &process{
+		t: t, name: "frontend", stderr: filepath.Join(dir, "frontend.log"),
+		args:    []string{"frontend", "--listen", anyPort, "--listen-metrics", anyPort, "--pool", file},
+		prepare: func(cmd *exec.Cmd) { cmd.Env = append(cmd.Env, "GOMAXPROCS=1") },
+	}
+	fe := frontend.start().ready()
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"frontend": fe.Metrics}}
+	o.untilHealthy()
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer cancel()
+	overload := func() {
+		for _, mh := range multihashes("absent", 150) {
+			load.Go(func() {
+				for wait.For(ctx, 100*time.Millisecond) {
+					_, _ = get(fe.HTTP+"/multihash/"+mh.B58String(), asJSON) // the test checks the frontend's own counts
+				}
+			})
+		}
+	}
+	f := o.after(overload, map[string]string{"frontend": "overloaded"})
+	cancel()
+	f.fires(t, dir, map[string][]string{"SignpostOverloaded": {"frontend"}})
 }
