@@ -136,9 +136,10 @@ func (l *link) callWithBreaker(do func() error) error {
 }
 
 // noteSuccess records a successful request that has bypassed callWithBreaker. The breaker is expensive, and needs to hear of successes only
-// while it remembers a failure.
+// while it has tripped or remembers a failure.
 func (l *link) noteSuccess() {
-	if last := l.failure.Load(); last != nil && time.Since(last.at) < tripWindow {
+	last := l.failure.Load()
+	if l.tripped.Load() || last != nil && time.Since(last.at) < tripWindow {
 		if done, err := l.breaker.Allow(); err == nil {
 			done(nil)
 		}

@@ -481,3 +481,22 @@ func TestBreakerAdmitsABackendThatHasReturned(t *testing.T) {
 		})
 	}
 }
+
+// A direct read bypasses the breaker, and may be the first request for a long time.
+func TestDirectReadClosesBreakerAfterQuietPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends, _ := dials("a")
+		l := New(Config{Backends: backends}).links.Load().all[0]
+		for range tripAfter {
+			_ = l.callWithBreaker(func() error { return errLate })
+		}
+		if !l.tripped.Load() {
+			t.Fatal("the breaker is closed after repeated failures")
+		}
+		time.Sleep(2 * tripWindow)
+		l.noteSuccess()
+		if l.tripped.Load() {
+			t.Error("the breaker has not closed after a successful read")
+		}
+	})
+}
