@@ -93,6 +93,22 @@ func (t *tally) needsAnotherReplica(source placement, name string) bool {
 	return replicas < desired
 }
 
+// keepsOffChainReplicas reports whether each off-chain part of c has the desired replicas without c and the indexers that are gone.
+func (t *tally) keepsOffChainReplicas(c placement, gone map[peer.ID]bool) bool {
+	for _, name := range c.OffChainParts {
+		replicas := 0
+		for _, other := range t.placements[c.Publisher] {
+			if other.on != c.on && !gone[other.on.ID] && other.countsAsReplica() && other.hasOffChainPart(c, name) {
+				replicas++
+			}
+		}
+		if replicas < t.desiredReplicas(c.Publisher) {
+			return false
+		}
+	}
+	return true
+}
+
 func isHidden(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Hidden })
 }

@@ -54,3 +54,23 @@ func TestOffChainContentIsReplicated(t *testing.T) {
 		}
 	}
 }
+
+func TestCleanupKeepsTheReplicasOfOffChainContent(t *testing.T) {
+	indexer := func(id peer.ID, role admin.Role, r admin.Range, parts ...string) Indexer {
+		h := Held{Publisher: "p", Role: role, Ranges: []admin.Range{r}, Mark: "9", Height: 9, Current: true}
+		h.OffChain, h.OffChainParts = len(parts) > 0, parts
+		return Indexer{ID: id, Reachable: true, Held: []Held{h}}
+	}
+	v := View{Replication: 2, Indexers: []Indexer{
+		indexer("A", admin.RoleOwner, admin.Range{}, "x"),
+		indexer("B", admin.RoleOwner, admin.Range{}),
+		indexer("C", admin.RoleHolder, admin.Range{To: "5"}, "x"),
+	}}
+	if steps := Surplus(v); len(steps) > 0 {
+		t.Errorf("with two replicas of the part: got the steps %v, want none", steps)
+	}
+	v.Indexers[1] = indexer("B", admin.RoleOwner, admin.Range{}, "x")
+	if steps := Surplus(v); len(steps) != 1 || steps[0].Indexer != "C" {
+		t.Errorf("with three replicas of the part: got the steps %v, want a release by C", steps)
+	}
+}
