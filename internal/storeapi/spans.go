@@ -34,7 +34,9 @@ type Spans interface {
 	Hold(publisher peer.ID, from ReadPoint, addrs []string, at time.Time) error
 	// SkipAhead moves the checkpoint of an owned publisher to that of another store. The open range ends at the old checkpoint, a new one
 	// starts, and the content in between becomes spans. The store still requests the removals that it may have missed.
-	SkipAhead(publisher peer.ID, to ReadPoint, at time.Time) error
+	//
+	// order compares the new checkpoint with the store's Landmarks. If the store needs it and it is inconclusive, the error is ErrUnplaced.
+	SkipAhead(publisher peer.ID, to ReadPoint, order Order, at time.Time) error
 	// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
 	RequestFill(publisher peer.ID, request FillRequest) error
 	// Landmarks returns the advertisements whose order a request needs if the store has not read its range. The first is the checkpoint.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -39,13 +40,22 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 			unknown = append(unknown, question)
 		}
 	}
-	points := c.furthestReadPoints(ctx, unknown)
 	offers := c.bestOffers(ctx, OpenTimeout, stranded)
+	for publisher, o := range offers {
+		if question, ok := c.orderQuestion(fill.Request{Publisher: publisher, Top: o.Mark}); ok {
+			unknown = append(unknown, question)
+		}
+	}
+	points := c.furthestReadPoints(ctx, unknown)
+	mayMerge := c.mayMergeNow(ctx, offers)
 	errs := make(map[peer.ID]error, len(requests))
 	for _, r := range requests {
-		if r.SkipsAhead {
-			errs[r.Publisher] = c.skipAhead(r.Publisher, offers[r.Publisher])
-		} else {
+		switch {
+		case r.SkipsAhead && mayMerge[r.Publisher]:
+			errs[r.Publisher] = storeapi.ErrChainBusy
+		case r.SkipsAhead:
+			errs[r.Publisher] = c.skipAhead(r.Publisher, offers[r.Publisher], points[r.Publisher].Order)
+		default:
 			errs[r.Publisher] = c.requestFill(r, points[r.Publisher])
 		}
 	}
@@ -139,7 +149,7 @@ func parseFill(r fill.Request) (storeapi.FillRequest, error) {
 var errNotBehind = fmt.Errorf("%w: no responding member has a higher checkpoint", admin.ErrBadRequest)
 
 // skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. The offer is nil if no member has one.
-func (c *Copier) skipAhead(publisher peer.ID, o memberOffer) error {
+func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Order) error {
 	own, _, err := c.cfg.Store.RoleState(publisher)
 	if err != nil {
 		return err
@@ -151,5 +161,25 @@ func (c *Copier) skipAhead(publisher peer.ID, o memberOffer) error {
 	if err != nil {
 		return err
 	}
-	return c.cfg.Handover.SkipAhead(takeover, info)
+	return c.cfg.Handover.SkipAhead(takeover, order, info)
+}
+
+// mayMergeNow returns the publishers whose offer comes from a member that has got other ranges since the last attempt to merge its
+// replica. The next attempt may succeed, and unlike skipping ahead, it applies the removals that this indexer has missed.
+func (c *Copier) mayMergeNow(ctx context.Context, offers map[peer.ID]memberOffer) map[peer.ID]bool {
+	find, sources := c.cfg.PoolMap.Members(), make(map[peer.ID]string)
+	for _, o := range offers {
+		sources[o.from] = find[o.from]
+	}
+	changed := make(map[peer.ID]bool)
+	members, answers, _ := c.askSummaries(ctx, sources, slices.Collect(maps.Keys(offers))) // a silent member cannot be merged
+	for i, member := range members {
+		for _, now := range answers[i] {
+			before, tried := c.MergeStatus(now.Publisher).tried[member]
+			if tried && before.Other != now.Other {
+				changed[now.Publisher] = true
+			}
+		}
+	}
+	return changed
 }

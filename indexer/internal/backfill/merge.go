@@ -62,6 +62,13 @@ type MergeStatus struct {
 	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
 	mark  cid.Cid
 	above uint64
+	// tried is a copy of stall.merged. It is set only with Stranded.
+	tried map[peer.ID]storeapi.ChainSummary
+}
+
+// reportsSame reports whether the assigner learns the same from both statuses.
+func (s MergeStatus) reportsSame(other MergeStatus) bool {
+	return s.Stranded == other.Stranded && s.Exhausted == other.Exhausted && s.mark == other.mark && s.above == other.above
 }
 
 // merger holds the state of the merges. Only Copier.Run uses it, apart from the field statuses.
@@ -158,14 +165,17 @@ func (c *Copier) MergeStatus(publisher peer.ID) MergeStatus {
 func (c *Copier) publishStatuses() {
 	current := make(map[peer.ID]MergeStatus)
 	for publisher, s := range c.merger.stalls {
-		if s.status != (MergeStatus{}) {
+		if s.status.Stranded {
+			s.status.tried = maps.Clone(s.merged)
+		}
+		if s.status.Stranded || s.status.Exhausted {
 			current[publisher] = s.status
 		}
 	}
 	before := *cmp.Or(c.merger.statuses.Swap(&current), new(map[peer.ID]MergeStatus))
 	for _, statuses := range []map[peer.ID]MergeStatus{before, current} {
 		for publisher := range statuses {
-			if before[publisher] != current[publisher] {
+			if !before[publisher].reportsSame(current[publisher]) {
 				storeapi.Of(c.cfg.Store).Changes.Note(publisher)
 			}
 		}

@@ -109,11 +109,11 @@ func (h *Handover) Follow(publisher peer.AddrInfo) {
 }
 
 // SkipAhead is like TakeOver for a publisher that the indexer already owns. Its range then starts at the new checkpoint.
-func (h *Handover) SkipAhead(t store.Takeover, info peer.AddrInfo) error {
+func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, info peer.AddrInfo) error {
 	h.cfg.Ingester.Forget(t.Publisher)
 	defer h.Follow(info)
 	point := storeapi.ReadPoint{Ad: t.Mark.Ad, Height: t.Height, Chain: t.Place.Chain, ChainHeight: t.Place.Height}
-	if err := storeapi.Of(h.cfg.Store).Bulk.SkipAhead(t.Publisher, point, t.Time); err != nil {
+	if err := storeapi.Of(h.cfg.Store).Bulk.SkipAhead(t.Publisher, point, order, t.Time); err != nil {
 		return err
 	}
 	h.cfg.Log.Info("continuing from the checkpoint of another replica", "publisher", t.Publisher, "height", t.Height)

@@ -70,9 +70,9 @@ func LedgerAt(t *state.Tx, key []byte) (w rows.Ledger, by peer.ID, ok bool, err 
 	return w, by, true, nil
 }
 
-// ledgerIfUnknown writes a ledger entry unless the ad already has a final outcome, which may come from another
+// LedgerIfUnknown writes a ledger entry unless the ad already has a final outcome, which may come from another
 // publisher's chain.
-func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) error {
+func LedgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) error {
 	w, _, ok, err := Ledger(t, ad.Ad)
 	if err != nil || ok && (w.Verdict != rows.Pending || v == rows.Pending) {
 		return err

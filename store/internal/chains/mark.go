@@ -200,7 +200,7 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 	if err := moveMark(t, pub, mark, time.Now()); err != nil {
 		return err
 	}
-	if err := ledgerIfUnknown(t, pub, mark, rows.MarkedDone); err != nil {
+	if err := LedgerIfUnknown(t, pub, mark, rows.MarkedDone); err != nil {
 		return err
 	}
 	return DropCursors(t, pub, mark.Pos)

@@ -71,7 +71,7 @@ func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, rowExists bool) error {
 	if err := setRow(t, rows.PrefixPending, pub, ad.Pos, rowExists, &rows.PendingAd{AdRef: ad}); err != nil {
 		return err
 	}
-	return ledgerIfUnknown(t, pub, ad, rows.Pending)
+	return LedgerIfUnknown(t, pub, ad, rows.Pending)
 }
 
 // AddAgain implements store.Store.AddAgain.

@@ -1,10 +1,12 @@
 package roles
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -15,24 +17,26 @@ import (
 )
 
 // SkipAhead implements storeapi.Spans.
-func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, at time.Time) error {
+func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, order storeapi.Order, at time.Time) error {
 	o := takeoverAt(publisher, to, at)
 	if err := o.check(); err != nil {
 		return err
 	}
-	var runs []Run
-	var epoch rows.Position
-	err := c.s.ReadSnapshot("find the content beyond the checkpoint of", publisher, func(r engine.Reader) error {
-		w, _, err := engine.Get[rows.Progress](r, publisher)
-		end, known, endErr := engine.GetRow(r, c.s.KeySecret.LedgerKey(to.Ad), rows.Decode[rows.Ledger])
-		if err := errors.Join(err, endErr); err != nil {
+	var end, epoch rows.Position
+	err := c.s.Change("place the new checkpoint of", publisher, func(t *state.Tx) (err error) {
+		if err := checkMaySkip(t.Publisher(publisher)); err != nil {
 			return err
 		}
-		if !known || end.Pos <= w.Epoch {
-			end.Pos = rows.MaxPosition
-		}
-		epoch = w.Epoch
-		runs, _, err = largestRuns(c.s, r, publisher, end.Pos)
+		epoch = t.Progress(publisher).Epoch
+		end, err = checkpointPosition(t, publisher, to.Ad, order)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var runs []Run
+	err = c.s.ReadSnapshot("find the content beyond the checkpoint of", publisher, func(r engine.Reader) (err error) {
+		runs, _, err = largestRuns(c.s, r, publisher, cmp.Or(end, rows.MaxPosition))
 		return err
 	})
 	if err != nil {
@@ -40,27 +44,48 @@ func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, at time.Time)
 	}
 	return On(c.s).extendRanges("skip ahead in", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
 		p := t.Publisher(publisher)
-		switch w := p.Revisit; {
-		case p.Assignment.Role != rows.RoleOwner:
-			return engine.ErrNotFound
-		case w.Fill || w.All || p.Progress.Epoch != epoch:
-			return storeapi.ErrChainBusy
+		if err := checkMaySkip(p); err != nil || p.Progress.Epoch != epoch {
+			return cmp.Or(err, storeapi.ErrChainBusy)
 		}
 		if p.Progress.Multihashes == 0 {
 			runs = nil
 		}
-		return skipAhead(t, withRuns(p, runs, t.Stand(publisher)), o)
+		return skipAhead(t, withRuns(p, runs, t.Stand(publisher)), o, end)
 	})[0]
 }
 
-// skipAhead implements SkipAhead. a is the owner's assignment, with the spans that it keeps.
-func skipAhead(t *state.Tx, a rows.Assignment, o Takeover) error {
-	pub, stand, isEmpty := a.Publisher, t.Stand(a.Publisher), t.Progress(a.Publisher).Multihashes == 0
-	entry, known, err := chains.LedgerEntry(t, pub, o.Mark.Ad)
-	if err != nil {
-		return err
+func checkMaySkip(p *state.Publisher) error {
+	switch {
+	case p.Assignment.Role != rows.RoleOwner:
+		return engine.ErrNotFound
+	case p.Revisit.Fill || p.Revisit.All:
+		return storeapi.ErrChainBusy
 	}
-	if known && entry.Pos <= stand.Pos {
+	return nil
+}
+
+// checkpointPosition returns the position of the ad to which an owner skips, or 0 if the owner can start again with new positions.
+//
+// It cannot if it has content beyond its checkpoint. It would read those ads again, and the removals among them would then take
+// precedence over all of that content, even over what is newer.
+func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
+	entry, known, err := chains.LedgerEntry(t, pub, ad)
+	if err != nil || known {
+		return entry.Pos, err
+	}
+	p := t.Publisher(pub)
+	isBeyond := func(s rows.Span) bool { return s.Last > p.Progress.Mark.Pos }
+	if p.Progress.Multihashes == 0 || p.Progress.Above == 0 && !slices.ContainsFunc(p.Assignment.Spans, isBeyond) {
+		return 0, nil
+	}
+	return placeUnread(t, pub, ad, order)
+}
+
+// skipAhead implements SkipAhead. a is the owner's assignment, with the spans that it keeps. pos is the result of checkpointPosition.
+func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) error {
+	pub, stand, isEmpty := a.Publisher, t.Stand(a.Publisher), t.Progress(a.Publisher).Multihashes == 0
+	known := pos != 0
+	if known && pos <= stand.Pos {
 		return engine.ErrStop
 	}
 	a = closedAt(a, stand)
@@ -80,16 +105,19 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover) error {
 	if err != nil {
 		return err
 	}
-	to := rows.AdRef{Ad: o.Mark.Ad, Pos: entry.Pos}
+	to := rows.AdRef{Ad: o.Mark.Ad, Pos: pos}
 	followsContent := func(scan rows.Scan) bool {
 		precedes := func(s rows.Span) bool { return s.First < scan.Pos }
-		return scan.Pos < to.Pos && (len(a.Ranges) > 0 || slices.ContainsFunc(a.Spans, precedes))
+		return scan.Pos <= to.Pos && (len(a.Ranges) > 0 || slices.ContainsFunc(a.Spans, precedes))
 	}
 	if slices.ContainsFunc(scans, followsContent) {
 		unread := rows.Revisit{Follow: true, Since: to, Until: rows.AdRef{Ad: stand.Ad, Pos: stand.Pos}}
 		if err := chains.NoteRevisit(t, pub, unread); err != nil {
 			return err
 		}
+	}
+	if err := chains.LedgerIfUnknown(t, pub, to, rows.MarkedDone); err != nil {
+		return err
 	}
 	a.Time = o.Time
 	return errors.Join(t.Assign(a.WithRange(rows.Range{From: to.Ad}, to.Pos)), chains.JumpMark(t, pub, to, o.Height, o.Place))
