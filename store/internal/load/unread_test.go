@@ -7,10 +7,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
+	"github.com/signpost-index/signpost/store/internal/merge"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -87,4 +91,58 @@ func TestSpanExcludesSkippedAds(t *testing.T) {
 	if err != nil || part.From != c[8].Ad {
 		t.Errorf("got a part that starts after %s and error %v, want one that starts after ad 8", part.From, err)
 	}
+}
+
+// The copy of an unread range has no ledger entries, which would show that the source of a merge has never had its records.
+func TestMergeKeepsAnUnreadRangeThatItsSourceLacks(t *testing.T) {
+	c := newTestChain(10)
+	for name, omitRange := range map[string]func(*testing.T, *state.State){
+		"frozen": func(t *testing.T, source *state.State) {
+			storetest.Must(t, roles.On(source).Freeze(storetest.Time))
+			c.apply(t, source, 5, 6)
+		},
+		"rejected": func(t *testing.T, source *state.State) {
+			for _, ad := range c[5:7] {
+				storetest.Write(t, source, ad, records.Effect{Kind: records.EffectNone, Verdict: rows.Rejected})
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			target := ownerWithGap(t, c)
+			order := &storeapi.Order{Newer: []cid.Cid{c[8].Ad}}
+			storetest.Must(t, load.On(target).RequestFill("pub", storeapi.FillRequest{Top: c[6].Ad, Height: 10, Order: order}))
+			fill(t, frozenOwner(t, vfs.NewMem(), c), target, c[6].Ad)
+			storetest.Must(t, roles.On(target).Freeze(storetest.Time))
+
+			source := openMember(t, vfs.NewMem())
+			storetest.Must(t, roles.On(source).Open([]peer.ID{"pub"}, storetest.Time)...)
+			c.walk(t, source, 0, 10)
+			register := storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: []string{"/dns/provider"}})
+			storetest.Write(t, source, c[1], register, storetest.MH(entriesPerAd))
+			omitRange(t, source)
+			c.apply(t, source, 2, 3, 4, 7, 8, 9, 10)
+
+			mergeRemovals(t, merge.On(source), merge.On(target))
+			if target.Known("pub").Progress.Mark.Ad != c[10].Ad {
+				t.Error("the target has not caught up")
+			}
+			checkList(t, "content", c.found(t, target), 5, 6, 9, 10)
+		})
+	}
+}
+
+// mergeRemovals merges a chain into a store that accepts no content.
+func mergeRemovals(t *testing.T, source, target storeapi.Merger) {
+	t.Helper()
+	ctx, noPause := t.Context(), func() error { return nil }
+	summary, _, err := target.Summary("pub")
+	storetest.Must(t, err)
+	described, err := source.Describe(ctx, []storeapi.ChainSummary{summary}, noPause)
+	storetest.Must(t, err)
+	m, err := target.Begin(ctx, described, func(_, _ peer.ID) bool { return true }, noPause)
+	storetest.Must(t, err)
+	storetest.Must(t, source.Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+		return errors.Join(m.AddRecords(records, make(map[uint64]uint64)), m.AddProviders(providers))
+	}))
+	storetest.Must(t, m.Commit(ctx, []storeapi.ChainSummary{described[0].ChainSummary}))
 }

@@ -77,12 +77,13 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// A copy omits the ledger entries of the ads that a walk has yet to read. Nothing then shows that a source with skipped content has
-	// ever had the copied range.
+	// A copy omits the ledger entries of the ads that a walk has yet to read. Nothing then shows that a source with skipped or
+	// rejected ads has ever had the copied range.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {
-			if span.Copied && p.source.Stand != p.checkpoint.Ad {
+			mayHaveGivenUp := !p.source.Lossless && span.Last > p.before.Progress.Mark.Pos
+			if span.Copied && (p.source.Stand != p.checkpoint.Ad || mayHaveGivenUp) {
 				unproven[p] = append(unproven[p], span)
 			}
 		}
