@@ -137,6 +137,9 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 				t.Log("remedies:", w.remedies)
 			}
 			check(t, name, w.violations)
+			if t.Failed() {
+				w.saveLog(t)
+			}
 		})
 	}
 }
