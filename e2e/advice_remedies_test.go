@@ -236,7 +236,7 @@ func remedyFromAlert(t *testing.T, d *deployment) {
 		}
 		for _, daemon := range daemons {
 			for _, c := range daemon.Conditions {
-				if daemon.PID == ix.cmd.Process.Pid && c.Code == health.Frozen {
+				if daemon.PID == ix.daemon.PID() && c.Code == health.Frozen {
 					remedy = c.Remedy
 					return nil
 				}

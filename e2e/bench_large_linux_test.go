@@ -40,7 +40,7 @@ func TestBenchLarge(t *testing.T) {
 			t.Fatalf("%v\n%s", err, out)
 		}
 		untilIdle(t, ix.process)
-		targets = append(targets, sideTarget{name, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.cmd.Process.Pid})
+		targets = append(targets, sideTarget{name, load{addr: hostport(ix.Find), stocks: []stock{held}}, ix.daemon.PID()})
 	}
 	runtime.GC()
 	release := holdInCache(t, filepath.Join(dir, targets[0].program), ix.dir)
@@ -57,7 +57,7 @@ func TestBenchLarge(t *testing.T) {
 	ix.stop()
 	eachFile(t, ix.dir, func(f *os.File) error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 	ix.restart()
-	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), fmt.Append(nil, ix.cmd.Process.Pid), 0); err != nil {
+	if err := os.WriteFile(filepath.Join(group, "cgroup.procs"), fmt.Append(nil, ix.daemon.PID()), 0); err != nil {
 		t.Fatal(err)
 	}
 	large := targets[1]

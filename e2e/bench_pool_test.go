@@ -235,7 +235,7 @@ func (b *benchPool) pools() (out []poolTarget) {
 	all := poolTarget{}
 	for _, nd := range b.nodes {
 		all.stocks = append(all.stocks, nd.stock)
-		all.servers = append(all.servers, nd.cmd.Process.Pid)
+		all.servers = append(all.servers, nd.daemon.PID())
 	}
 	for i, v := range poolVariants {
 		all.name, all.frontend = v.name, b.frontends[i]
@@ -247,7 +247,7 @@ func (b *benchPool) pools() (out []poolTarget) {
 
 func (b *benchPool) direct() poolTarget {
 	nd := b.nodes[0]
-	return poolTarget{name: rowDirect, addr: hostport(nd.Find), stocks: []stock{nd.stock}, servers: []int{nd.cmd.Process.Pid}}
+	return poolTarget{name: rowDirect, addr: hostport(nd.Find), stocks: []stock{nd.stock}, servers: []int{nd.daemon.PID()}}
 }
 
 // static starts a static server that replays the first indexer's responses for a hit and a miss.

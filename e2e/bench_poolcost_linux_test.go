@@ -293,7 +293,7 @@ func (r *costRow) cpu(t *testing.T) (frontend, indexers time.Duration) {
 
 // preciseCPU reads the CPU clock of a process. The times in /proc are too coarse for one turn.
 func preciseCPU(t *testing.T, p *process) time.Duration {
-	clock := int32(^p.cmd.Process.Pid<<3 | 2) // as clock_getcpuclockid(3) computes it
+	clock := int32(^p.daemon.PID()<<3 | 2) // as clock_getcpuclockid(3) computes it
 	var now unix.Timespec
 	if err := unix.ClockGettime(clock, &now); err != nil {
 		t.Fatalf("CPU time of %s: %v", p.name, err)

@@ -354,7 +354,7 @@ func fetchAndDiscard(ctx context.Context, url, accept string) error {
 // thread.
 func exactCPU(t *testing.T, p *process) (total time.Duration) {
 	t.Helper()
-	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.cmd.Process.Pid))
+	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.daemon.PID()))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%s has no scheduler statistics: %v", p.name, err)
 	}

@@ -266,20 +266,20 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 			}
 			if len(restarts) == 2 && restarts[ix.ID] == 1 {
 				cmd.signal(syscall.SIGKILL)
-				<-cmd.exited
+				<-cmd.daemon.Exited()
 				a.done <- ""
 				cmd = p.upgrade(t, "upgrade-2", append([]string{"--resume"}, flags[:2]...)...)
 				continue
 			}
 			a.done <- ""
-		case <-cmd.exited:
+		case <-cmd.daemon.Exited():
 			over = true
 		case <-deadline:
 			t.Fatalf("not over; %s\n%s", command(t, "pool", "tasks", "--admin", p.admin).stdout, cmd.logTail())
 		}
 	}
-	if cmd.err != nil {
-		t.Fatalf("the upgrade has ended with %v: %s", cmd.err, cmd.logTail())
+	if err := cmd.daemon.Wait(); err != nil {
+		t.Fatalf("the upgrade has ended with %v: %s", err, cmd.logTail())
 	}
 	load.stop()
 	if all := load.hits.Load() + load.misses.Load(); load.late.Load()*50 > all {
@@ -324,9 +324,9 @@ func TestUpgradeStopsAtFirstFailure(t *testing.T) {
 		t.Errorf("the first to be restarted is %s", a.id)
 	}
 	a.done <- "no such version"
-	<-cmd.exited
-	if log := cmd.log(); cmd.err == nil || !strings.Contains(log, "no such version") || !strings.Contains(log, "--resume") {
-		t.Fatalf("a command that fails: %v\n%s", cmd.err, log)
+	exit := cmd.daemon.Wait()
+	if log := cmd.log(); exit == nil || !strings.Contains(log, "no such version") || !strings.Contains(log, "--resume") {
+		t.Fatalf("a command that fails: %v\n%s", exit, log)
 	}
 	if r := command(t, "pool", "upgrade", "--admin", p.admin); r.code != 1 || !strings.Contains(r.stderr, "upgrade-1 is failed") {
 		t.Errorf("another upgrade: %d %s", r.code, r.stderr)

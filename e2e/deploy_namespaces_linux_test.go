@@ -17,7 +17,7 @@ func TestHealthIgnoresOtherNetworkNamespaces(t *testing.T) {
 
 	var daemons []struct{ PID int }
 	out := here.run(signpost, "health", "--json", "--admin-token-file", p.token)
-	if err := json.Unmarshal([]byte(out), &daemons); err != nil || len(daemons) != 1 || daemons[0].PID != here.proc.cmd.Process.Pid {
-		t.Errorf("got %s, want only process %d", out, here.proc.cmd.Process.Pid)
+	if err := json.Unmarshal([]byte(out), &daemons); err != nil || len(daemons) != 1 || daemons[0].PID != here.proc.daemon.PID() {
+		t.Errorf("got %s, want only process %d", out, here.proc.daemon.PID())
 	}
 }

@@ -107,7 +107,7 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	r.load.stop()
 	for _, d := range r.pool.daemons() {
 		if !d.proc.running() {
-			t.Errorf("%s has exited: %v\n%s", d.name, d.proc.err, d.proc.logTail())
+			t.Errorf("%s has exited: %v\n%s", d.name, d.proc.daemon.Wait(), d.proc.logTail())
 		}
 	}
 	return r.judge()

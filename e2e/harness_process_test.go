@@ -1,14 +1,11 @@
 package e2e
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -21,6 +18,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 const (
@@ -35,25 +34,12 @@ const (
 	leastPause, mostPause = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
-// signpost is the path of the binary under test, built by TestMain.
+// signpost is the path of the binary under test, built by runTests.
 var signpost string
 
-func TestMain(m *testing.M) { os.Exit(testMain(m)) }
-
-func testMain(m *testing.M) int {
-	if spec := os.Getenv(hostileEnv); spec != "" {
-		flag.Parse()
-		return runHostiles(spec)
-	}
-	if len(os.Args) > 1 && os.Args[1] == restartWord {
-		return askForRestart(os.Args[2:])
-	}
-	if os.Getenv(staticEnv) != "" {
-		return serveStatic()
-	}
-	if os.Getenv(apartEnv) != "" {
-		return runApart()
-	}
+// runTests builds the binary, runs the tests, checks for leaked goroutines, and returns the exit code. root is the path of the
+// repository.
+func runTests(m *testing.M, root string) int {
 	if err := useTestBuckets(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -65,7 +51,7 @@ func testMain(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	signpost = filepath.Join(dir, "signpost")
-	if err := errors.Join(touchSources(), build()); err != nil {
+	if err := errors.Join(touchSources(root), build(root)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
@@ -98,7 +84,7 @@ func useTestBuckets() error {
 
 // build builds the binary with the same flags as "make dist", except for the version. If SIGNPOST_BENCH_BINARY names a binary,
 // the benchmarks measure that one instead.
-func build() error {
+func build(root string) error {
 	if other := os.Getenv("SIGNPOST_BENCH_BINARY"); other != "" {
 		if !filepath.IsAbs(other) {
 			return fmt.Errorf("SIGNPOST_BENCH_BINARY=%s: give the whole path, as tests run in a directory of their own", other)
@@ -106,7 +92,7 @@ func build() error {
 		return os.Symlink(other, signpost)
 	}
 	cmd := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", signpost, "./cmd/signpost")
-	cmd.Dir, cmd.Env = "..", append(os.Environ(), "CGO_ENABLED=0")
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the binary: %w\n%s", err, out)
 	}
@@ -115,9 +101,9 @@ func build() error {
 
 // touchSources reads every directory of the module. This tells the go command that these tests depend on sources that they do not
 // import, so that it does not reuse a cached result after those sources change.
-func touchSources() error {
-	return filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && path != ".." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "bin") {
+func touchSources(root string) error {
+	return filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && path != root && (strings.HasPrefix(d.Name(), ".") || d.Name() == "bin") {
 			return fs.SkipDir
 		}
 		return err
@@ -164,10 +150,8 @@ type process struct {
 	// prepare, if set, modifies the command before it is started.
 	prepare func(*exec.Cmd)
 
-	cmd    *exec.Cmd
+	daemon *rig.Daemon
 	lines  *lineLog
-	exited chan struct{} // closed after the process has exited and err is set
-	err    error
 }
 
 // spawn starts signpost. If the process is still running when the test ends, it is stopped and must exit with code 0.
@@ -192,31 +176,17 @@ func (p *process) start() *process {
 // launch starts or restarts the process with p.args.
 func (p *process) launch() {
 	p.t.Helper()
-	log, err := os.OpenFile(p.stderr, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	defer log.Close()
-	fmt.Fprintf(log, "\n$ signpost %s\n", strings.Join(p.args, " "))
-	p.cmd = exec.Command(signpost, p.args...)
-	p.cmd.Env = cleanEnv()
-	p.cmd.Stderr = log
+	p.lines = newLineLog()
+	cmd := exec.Command(signpost, p.args...)
+	cmd.Env, cmd.Stdout = cleanEnv(), p.lines
 	if p.prepare != nil {
-		p.prepare(p.cmd)
+		p.prepare(cmd)
 	}
-	out, err := p.cmd.StdoutPipe()
+	daemon, err := rig.StartDaemon(p.name, cmd, p.stderr)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.lines, p.exited = newLineLog(), make(chan struct{})
-	go func(cmd *exec.Cmd, lines *lineLog, exited chan struct{}) {
-		lines.readFrom(out)
-		p.err = cmd.Wait()
-		close(exited)
-	}(p.cmd, p.lines, p.exited)
+	p.daemon = daemon
 }
 
 // cleanEnv returns the environment without any inherited SIGNPOST_ settings. It also changes three defaults, which flags can still
@@ -227,14 +197,8 @@ func cleanEnv() []string {
 	return append(env, "SIGNPOST_FREEZE_AT=-1", "SIGNPOST_CACHE_FOR=0", "SIGNPOST_DRAIN_FOR=0")
 }
 
-func (p *process) running() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
+// running reports whether the process has yet to exit.
+func (p *process) running() bool { return p.daemon.Alive() == nil }
 
 // await returns the first stdout line, starting at index n, for which want returns true.
 func (p *process) await(n int, what string, want func(line []byte) bool) []byte {
@@ -242,7 +206,7 @@ func (p *process) await(n int, what string, want func(line []byte) bool) []byte 
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	for ; ; n++ {
-		line, err := p.lines.wait(ctx, n)
+		line, err := p.lines.wait(ctx, n, p.daemon)
 		if err != nil {
 			p.t.Fatalf("%s: no %s on stdout: %v; see %s\n%s", p.name, what, err, p.stderr, p.logTail())
 		}
@@ -288,7 +252,7 @@ func (p *process) events(name string) []map[string]any {
 
 func (p *process) signal(s syscall.Signal) {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
+	if err := p.daemon.Signal(s); err != nil {
 		p.t.Fatalf("%s: signal %v: %v", p.name, s, err)
 	}
 }
@@ -297,7 +261,7 @@ func (p *process) signal(s syscall.Signal) {
 func (p *process) kill() {
 	p.t.Helper()
 	p.signal(syscall.SIGKILL)
-	<-p.exited
+	<-p.daemon.Exited()
 }
 
 // stop sends SIGTERM and checks that the process exits with code 0.
@@ -314,16 +278,16 @@ func (p *process) stop() {
 func (p *process) succeeds() {
 	p.t.Helper()
 	select {
-	case <-p.exited:
+	case <-p.daemon.Exited():
 	case <-time.After(stopPatience):
 		// SIGQUIT makes the Go runtime write all stacks to the log.
-		_ = p.cmd.Process.Signal(syscall.SIGQUIT)
-		<-p.exited
+		_ = p.daemon.Signal(syscall.SIGQUIT)
+		<-p.daemon.Exited()
 		p.t.Errorf("%s has not ended after %v; see %s", p.name, stopPatience, p.stderr)
 		return
 	}
-	if p.err != nil {
-		p.t.Errorf("%s ended with %v, want status 0; see %s\n%s", p.name, p.err, p.stderr, p.logTail())
+	if err := p.daemon.Wait(); err != nil {
+		p.t.Errorf("%s ended with %v, want status 0; see %s\n%s", p.name, err, p.stderr, p.logTail())
 	}
 }
 
@@ -403,54 +367,53 @@ func within(t testing.TB, limit time.Duration, what string, check func() error) 
 type lineLog struct {
 	mu    sync.Mutex
 	lines [][]byte
-	ended bool
-	more  chan struct{} // closed and replaced whenever a line is added or the stream ends, to wake up readers
+	rest  []byte        // the start of the next line
+	more  chan struct{} // closed and replaced whenever output arrives, to wake up readers
 }
 
 func newLineLog() *lineLog { return &lineLog{more: make(chan struct{})} }
 
-func (l *lineLog) readFrom(r io.Reader) {
-	in := bufio.NewReader(r)
-	for {
-		line, err := in.ReadBytes('\n')
-		l.mu.Lock()
-		if len(line) > 0 {
-			l.lines = append(l.lines, bytes.TrimSuffix(line, []byte("\n")))
-		}
-		l.ended = err != nil
-		close(l.more)
-		l.more = make(chan struct{})
-		l.mu.Unlock()
-		if err != nil {
-			return
-		}
-	}
+// Write implements io.Writer.
+func (l *lineLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	parts := bytes.Split(slices.Concat(l.rest, b), []byte("\n"))
+	last := len(parts) - 1
+	l.lines, l.rest = append(l.lines, parts[:last]...), parts[last]
+	close(l.more)
+	l.more = make(chan struct{})
+	return len(b), nil
 }
 
-// wait blocks until line n is available and returns it.
-func (l *lineLog) wait(ctx context.Context, n int) ([]byte, error) {
+// wait blocks until the writer has printed line n, and returns it.
+func (l *lineLog) wait(ctx context.Context, n int, writer *rig.Daemon) ([]byte, error) {
 	for {
+		ended := writer.Alive()
 		l.mu.Lock()
-		more, ended := l.more, l.ended
-		if n < len(l.lines) {
-			line := l.lines[n]
-			l.mu.Unlock()
-			return line, nil
-		}
+		lines, more := l.lines, l.more
 		l.mu.Unlock()
-		if ended {
-			return nil, errors.New("stdout has ended")
+		if n < len(lines) {
+			return lines[n], nil
+		}
+		if ended != nil {
+			return nil, ended
 		}
 		select {
 		case <-more:
+		case <-writer.Exited():
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
 }
 
+// all returns the lines so far, including an unfinished one.
 func (l *lineLog) all() [][]byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.lines)
+	lines := slices.Clone(l.lines)
+	if len(l.rest) > 0 {
+		lines = append(lines, l.rest)
+	}
+	return lines
 }

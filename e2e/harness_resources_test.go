@@ -1,22 +1,15 @@
 package e2e
 
 import (
-	"bufio"
-	"bytes"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
-)
 
-// ticksPerSecond is the number of clock ticks in a second. /proc reports CPU times in ticks, whose length is the same on all Linux systems
-// that Go supports.
-const ticksPerSecond = 100
+	"github.com/signpost-index/signpost/e2e/internal/rig"
+)
 
 // diskUse returns the number of bytes that the files below dir occupy on disk.
 func diskUse(t *testing.T, dir string) int64 {
@@ -52,28 +45,17 @@ func ignoreGone(err error) error {
 // cpuTime returns the user and system time that the process has used.
 func cpuTime(t *testing.T, p *process) time.Duration {
 	t.Helper()
-	return cpuOf(t, p.cmd.Process.Pid)
+	return cpuOf(t, p.daemon.PID())
 }
 
 // cpuOf is like cpuTime for any process ID.
 func cpuOf(t *testing.T, pid int) time.Duration {
 	t.Helper()
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	used, err := rig.CPUOf(pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The command name is in parentheses and may contain any character, so skip to the last ")". utime and stime are the 12th and 13th
-	// fields after it.
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	var ticks int64
-	for _, text := range fields[11:13] {
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * time.Second / ticksPerSecond
+	return used
 }
 
 // ownCPU returns the user and system time that the test process has used.
@@ -101,19 +83,9 @@ func peakMemory(t *testing.T, p *process) int64 {
 // procNumber returns the number that follows name in one of the process's files in /proc.
 func procNumber(t *testing.T, p *process, file, name string) int64 {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.cmd.Process.Pid, file))
+	n, err := p.daemon.ProcNumber(file, name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
-		if value, ok := strings.CutPrefix(lines.Text(), name); ok {
-			n, err := strconv.ParseInt(strings.Fields(value)[0], 10, 64)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return n
-		}
-	}
-	t.Fatalf("no %s in /proc", name)
-	return 0
+	return n
 }

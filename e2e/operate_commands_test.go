@@ -146,7 +146,7 @@ func TestHealthLocalFindsDaemons(t *testing.T) {
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")
 	// Give the command a substitute for /proc that lists only this daemon, so that it does not find the daemons of other tests.
-	pid, proc := ix.cmd.Process.Pid, filepath.Join(dir, "proc")
+	pid, proc := ix.daemon.PID(), filepath.Join(dir, "proc")
 	if err := errors.Join(os.Mkdir(proc, 0o755), os.Symlink(fmt.Sprint("/proc/", pid), filepath.Join(proc, strconv.Itoa(pid)))); err != nil {
 		t.Fatal(err)
 	}

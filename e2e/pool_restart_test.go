@@ -65,7 +65,7 @@ func TestGracefulShutdownIsBounded(t *testing.T) {
 	settled(t, frontends)
 	first.launch()
 	first.signal(syscall.SIGTERM) // the signal arrives while the indexer is still starting
-	<-first.exited
+	<-first.daemon.Exited()
 	first.restart()
 	settled(t, frontends)
 	second.signal(syscall.SIGTERM)

@@ -149,7 +149,7 @@ func (p *operatedPool) stop(d *netDaemon) {
 func (p *operatedPool) awaitExit(d *netDaemon) {
 	p.t.Helper()
 	select {
-	case <-d.proc.exited:
+	case <-d.proc.daemon.Exited():
 	case <-time.After(patience):
 		p.t.Fatalf("%s has not exited:\n%s", d.name, d.proc.logTail())
 	}

@@ -43,7 +43,7 @@ func TestServeInAnOverload(t *testing.T) {
 	}
 	p.overload("directly", direct, capacity)
 
-	kill := time.AfterFunc(3*time.Second, func() { _ = p.machines[2].cmd.Process.Kill() })
+	kill := time.AfterFunc(3*time.Second, func() { p.machines[2].daemon.Kill() })
 	defer kill.Stop()
 	result := p.send("loss of a machine", balanced, 0.7*capacity, 15*time.Second)
 	if result.PerSecond(rig.Complete) < capacity/2 { // two machines have two thirds of it
@@ -138,7 +138,7 @@ func startSlowPool(t *testing.T) *slowPool {
 func slowDown(ctx context.Context, machines []*served) {
 	signalAll := func(s syscall.Signal) {
 		for _, m := range machines {
-			_ = m.cmd.Process.Signal(s) // fails if the test has killed it
+			_ = m.daemon.Signal(s) // fails if the test has killed it
 		}
 	}
 	for start, paused := time.Now(), time.Duration(0); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {

@@ -260,7 +260,7 @@ func TestSeparateDaemonsJoin(t *testing.T) {
 		}
 		return nil
 	})
-	<-first.exited
+	<-first.daemon.Exited()
 	if r := command(t, first.args...); r.code != 2 || !strings.Contains(r.stderr, "was removed from the pool") {
 		t.Errorf("a start of the removed machine gives exit code %d and %q", r.code, r.stderr)
 	}

@@ -17,7 +17,8 @@ import (
 type Daemon struct {
 	name   string
 	cmd    *exec.Cmd
-	exited chan struct{}
+	exited chan struct{} // closed when err is set
+	err    error
 }
 
 // Command returns a command that ignores the user's SIGNPOST_ environment variables. The argument home becomes the
@@ -29,21 +30,26 @@ func Command(home, binary string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// StartDaemon starts cmd and appends its output to logFile.
+// StartDaemon starts cmd and appends its output to logFile, except for the streams that the caller has redirected.
 func StartDaemon(name string, cmd *exec.Cmd, logFile string) (*Daemon, error) {
 	out, err := os.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
 		return nil, err
 	}
 	defer out.Close()
-	cmd.Stdout = out
-	cmd.Stderr = out
+	fmt.Fprintf(out, "\n$ %s %s\n", filepath.Base(cmd.Path), strings.Join(cmd.Args[1:], " "))
+	if cmd.Stdout == nil {
+		cmd.Stdout = out
+	}
+	if cmd.Stderr == nil {
+		cmd.Stderr = out
+	}
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
 	d := &Daemon{name: name, cmd: cmd, exited: make(chan struct{})}
 	go func() {
-		_ = cmd.Wait() // the Alive method reports an unexpected exit
+		d.err = cmd.Wait()
 		close(d.exited)
 	}()
 	return d, nil
@@ -62,6 +68,21 @@ func (d *Daemon) Alive() error {
 	}
 }
 
+// PID returns the daemon's process ID.
+func (d *Daemon) PID() int { return d.cmd.Process.Pid }
+
+// Signal sends a signal to the daemon.
+func (d *Daemon) Signal(s os.Signal) error { return d.cmd.Process.Signal(s) }
+
+// Exited returns a channel that is closed when the daemon has exited, and all of its output has been written.
+func (d *Daemon) Exited() <-chan struct{} { return d.exited }
+
+// Wait waits for the daemon's exit, and returns an error unless its status is 0. It may be called repeatedly.
+func (d *Daemon) Wait() error {
+	<-d.exited
+	return d.err
+}
+
 // Kill kills the daemon, and waits for its exit.
 func (d *Daemon) Kill() {
 	_ = d.cmd.Process.Kill() // fails only if it has already exited
@@ -77,8 +98,16 @@ func (d *Daemon) readProc(file string) ([]byte, error) {
 
 // CPU returns the user and system time that the daemon has used.
 func (d *Daemon) CPU() (time.Duration, error) {
+	if err := d.Alive(); err != nil {
+		return 0, err
+	}
+	return CPUOf(d.PID())
+}
+
+// CPUOf returns the user and system time that any process has used.
+func CPUOf(pid int) (time.Duration, error) {
 	const tick = 10 * time.Millisecond // the unit of times in /proc
-	stat, err := d.readProc("stat")
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return 0, err
 	}
@@ -97,21 +126,21 @@ func (d *Daemon) CPU() (time.Duration, error) {
 
 // PeakMemory returns the largest resident set size that the daemon has had, in bytes.
 func (d *Daemon) PeakMemory() (int64, error) {
-	kib, err := d.procNumber("status", "VmHWM:")
+	kib, err := d.ProcNumber("status", "VmHWM:")
 	return kib << 10, err
 }
 
 // Memory returns the daemon's resident set size, in bytes.
 func (d *Daemon) Memory() (int64, error) {
-	kib, err := d.procNumber("status", "VmRSS:")
+	kib, err := d.ProcNumber("status", "VmRSS:")
 	return kib << 10, err
 }
 
 // Written returns the number of bytes that the daemon has written to files.
-func (d *Daemon) Written() (int64, error) { return d.procNumber("io", "\nwrite_bytes:") }
+func (d *Daemon) Written() (int64, error) { return d.ProcNumber("io", "\nwrite_bytes:") }
 
-// procNumber returns the number that follows the label in one of the daemon's files in /proc.
-func (d *Daemon) procNumber(file, label string) (int64, error) {
+// ProcNumber returns the number that follows the label in one of the daemon's files in /proc.
+func (d *Daemon) ProcNumber(file, label string) (int64, error) {
 	text, err := d.readProc(file)
 	if err != nil {
 		return 0, err
