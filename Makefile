@@ -175,7 +175,7 @@ race: ## run the unit tests with -short under the race detector
 
 # Their results are not cached, because the go command ignores changes to files outside their module.
 checks: ## run the tests in the subpackages of e2e: the docs, the promised interfaces, the OpenAPI document, the benchmark's tools
-	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim)?$$')
+	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim|/bench)?$$')
 
 simulator: ## test whole pools in virtual time, with fixed seeds
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
@@ -215,7 +215,7 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./ingest/schema
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./store
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_CASES)'
-	SIGNPOST_BENCH=1 $(GO) test -C e2e -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot|Restart)$$' -v
+	SIGNPOST_BENCH=1 $(GO) test -C e2e/bench -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot|Restart)$$' -v
 	@$(MAKE) side-by-side
 
 side-by-side: export CGO_ENABLED := 0
@@ -247,7 +247,7 @@ growth: ## ingest 1e8 entries on machines that each hold a third of them, then r
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
 	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings
-	cd e2e && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
+	cd e2e/bench && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
 
 # build-older builds bin/signpost-older from the commit in its argument.
 define build-older

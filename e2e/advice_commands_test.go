@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
@@ -21,19 +22,19 @@ var refusedByDaemon = regexp.MustCompile(`no indexer "\w+" in the pool|no reques
 func TestSuggestedCommandsConnect(t *testing.T) {
 	t.Parallel()
 	inBothDeployments(t, func(t *testing.T, d *deployment) {
-		b, remote, stranger := newLedger(t, "advised"), d.indexers[2], newChain(t, "a stranger").id.String()
+		b, remote, stranger := harness.NewLedger(t, "advised"), d.indexers[2], harness.NewChain(t, "a stranger").ID.String()
 		d.publishAt(t, b, remote)
 		fill := strings.NewReplacer(
-			" PUBLISHER", " "+b.id.String(), " PEERID", " "+b.id.String(), " CID", " "+b.head.String(),
+			" PUBLISHER", " "+b.ID.String(), " PEERID", " "+b.ID.String(), " CID", " "+b.Head.String(),
 			" PROVIDER", " "+stranger, " INDEXER", " "+stranger, " COPIES", " 1", " COMMAND", " true",
-			" HOST:PORT", " "+hostport(remote.adminURL), "=URL", "="+remote.adminURL,
+			" HOST:PORT", " "+harness.HostPort(remote.adminURL), "=URL", "="+remote.adminURL,
 		)
 		check := func(line string) {
 			line = fill.Replace(line)
 			r := paste(t, line)
-			reportsProblems := strings.HasPrefix(line, "signpost health") && r.code < 3 && r.stderr == ""
-			if r.code != 0 && !reportsProblems && (r.code != 1 || !refusedByDaemon.MatchString(r.stderr)) {
-				t.Errorf("%s: exit code %d\n%s", line, r.code, r.stderr)
+			reportsProblems := strings.HasPrefix(line, "signpost health") && r.Code < 3 && r.Stderr == ""
+			if r.Code != 0 && !reportsProblems && (r.Code != 1 || !refusedByDaemon.MatchString(r.Stderr)) {
+				t.Errorf("%s: exit code %d\n%s", line, r.Code, r.Stderr)
 			}
 		}
 
@@ -41,8 +42,8 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 		if d.operator.Joined() {
 			atRemote = slices.Concat(atRemote[:2], d.access)
 		}
-		followAdvice(t, commandOK(t, append([]string{"ad", "resync", b.id.String()}, atRemote...)...).stderr, "status")
-		followAdvice(t, d.run(t, "pool", "drain", stranger).stderr, "pool list")
+		followAdvice(t, harness.CommandOK(t, append([]string{"ad", "resync", b.ID.String()}, atRemote...)...).Stderr, "status")
+		followAdvice(t, d.run(t, "pool", "drain", stranger).Stderr, "pool list")
 
 		for _, line := range inlineCommands(t, "manual/troubleshooting.md", "reference/health.md") {
 			// The pages say that separate daemons need other flags in place of these.
@@ -69,7 +70,7 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 				check(d.operator.Complete(advice.AtIndexer(c.With(), remote.adminURL, d.indexerToken)))
 			}
 		}
-		remote.kill()
+		remote.Kill()
 		if d.operator.Joined() {
 			check(advice.RotateToken.With(d.operator.DataDir))
 			check(advice.Quarantine.With(remote.dir))
@@ -80,12 +81,12 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 }
 
 // publishAt pins a publisher to one indexer, and waits until lookups find its new content.
-func (d *deployment) publishAt(t *testing.T, b *ledger, ix *deployedIndexer) {
+func (d *deployment) publishAt(t *testing.T, b *harness.Ledger, ix *deployedIndexer) {
 	t.Helper()
-	d.runOK(t, "pool", "assign", b.id.String(), ix.adminURL)
-	b.publish(5)
-	b.announce(d.announce)
-	eventually(t, "the content is found", func() error { return b.want.check(d.find) })
+	d.runOK(t, "pool", "assign", b.ID.String(), ix.adminURL)
+	b.Publish(5)
+	b.Announce(d.announce)
+	harness.Eventually(t, "the content is found", func() error { return b.Want.Check(d.find) })
 }
 
 // inlineCommands returns the commands in the running text of pages below doc. It omits those that need no access to a pool.

@@ -6,15 +6,16 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // TestPoolPageExplainsHowToAddAMachine opens the dialog that the page of a full machine offers.
 func TestPoolPageExplainsHowToAddAMachine(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	s := startServed(t, dir, "full", "--disk-quota", "1", "--freeze-at", "100", "--disk-reserve", "0")
-	d := &deployment{dir: dir, operator: advice.Setup{DataDir: s.dir}}
+	dir := harness.WorkDir(t)
+	s := harness.StartServed(t, dir, "full", "--disk-quota", "1", "--freeze-at", "100", "--disk-reserve", "0")
+	d := &deployment{dir: dir, operator: advice.Setup{DataDir: s.Dir}}
 	tb := startBrowser(t, dir).open(t)
 	new(poolPageStory).visit(tb, strings.TrimSuffix(d.pageURL(t), "/"), "")
 	tells(tb, "larger --disk-quota")

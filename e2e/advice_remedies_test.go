@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestRemediesClearTheirConditions causes the most likely conditions one after another, and does what the printed remedy says. Most remedies
@@ -42,8 +43,8 @@ func TestRemediesClearTheirConditions(t *testing.T) {
 func (d *deployment) condition(t *testing.T, code health.Code) (health.Condition, error) {
 	var report health.Report
 	r := d.run(t, "health", "--json")
-	if err := json.Unmarshal([]byte(r.stdout), &report); err != nil {
-		return health.Condition{}, fmt.Errorf("%w: %s", err, r.stderr)
+	if err := json.Unmarshal([]byte(r.Stdout), &report); err != nil {
+		return health.Condition{}, fmt.Errorf("%w: %s", err, r.Stderr)
 	}
 	for _, wanted := range []health.Code{code, health.PoolNodeSilent} { // an unresponsive indexer may have any condition
 		if i := slices.IndexFunc(report.Conditions, func(c health.Condition) bool { return c.Code == wanted }); i >= 0 {
@@ -56,7 +57,7 @@ func (d *deployment) condition(t *testing.T, code health.Code) (health.Condition
 // awaitCondition waits for a condition whose remedy contains a text.
 func (d *deployment) awaitCondition(t *testing.T, code health.Code, text string) (c health.Condition) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s begins, with %q in its remedy", code, text), func() (err error) {
+	harness.Eventually(t, fmt.Sprintf("%s begins, with %q in its remedy", code, text), func() (err error) {
 		if c, err = d.condition(t, code); err == nil && (c.Code != code || !strings.Contains(c.Remedy, text)) {
 			err = fmt.Errorf("got %v, with the remedy %q", c, c.Remedy)
 		}
@@ -73,7 +74,7 @@ func (d *deployment) awaitCondition(t *testing.T, code health.Code, text string)
 
 func (d *deployment) awaitCleared(t *testing.T, code health.Code) {
 	t.Helper()
-	eventually(t, string(code)+" ends", func() error {
+	harness.Eventually(t, string(code)+" ends", func() error {
 		c, err := d.condition(t, code)
 		if c.Code != "" {
 			return errors.New(c.String())
@@ -94,7 +95,7 @@ func (d *deployment) relaxLimit(t *testing.T, ix *deployedIndexer, code health.C
 			t.Errorf("the cause is %s, but the remedy names %s: %s", cause, limit, remedy)
 		}
 	}
-	ix.restartWith(append(ix.args[len(ix.baseArgs):], cause, generousLimits[cause])...)
+	ix.restartWith(append(ix.Args[len(ix.baseArgs):], cause, generousLimits[cause])...)
 	return remedy
 }
 
@@ -121,11 +122,11 @@ func remedyFillingDisk(t *testing.T, d *deployment, ix *deployedIndexer) {
 }
 
 func remedyShrunkDenylist(t *testing.T, d *deployment, ix *deployedIndexer) {
-	ix.restartWith("--denylist", d.writeFile(t, "denylist", "multihash "+multihashes("denied", 1)[0].B58String()+"\n"))
+	ix.restartWith("--denylist", d.writeFile(t, "denylist", "multihash "+harness.Multihashes("denied", 1)[0].B58String()+"\n"))
 	d.writeFile(t, "denylist", "# empty\n")
 	var line string
-	eventually(t, "signpost health shows the line to add", func() error {
-		out := d.run(t, "health").stdout
+	harness.Eventually(t, "signpost health shows the line to add", func() error {
+		out := d.run(t, "health").Stdout
 		_, rest, found := strings.Cut(out, "add the line: ")
 		if !found {
 			return errors.New(out)
@@ -139,21 +140,21 @@ func remedyShrunkDenylist(t *testing.T, d *deployment, ix *deployedIndexer) {
 
 // remedyPinnedPublisher drains and then freezes the only indexer that may have a publisher.
 func remedyPinnedPublisher(t *testing.T, d *deployment, ix *deployedIndexer) {
-	b := newLedger(t, "pinned")
+	b := harness.NewLedger(t, "pinned")
 	d.publishAt(t, b, ix)
 	d.runOK(t, "pool", "drain", ix.adminURL)
 	followAdvice(t, d.awaitCondition(t, health.DrainStuck, "undrain").Remedy, "")
 	d.awaitCleared(t, health.DrainStuck)
 
 	d.runOK(t, "pool", "freeze", ix.adminURL)
-	b.publish(5)
-	b.announce(d.announce)
+	b.Publish(5)
+	b.Announce(d.announce)
 	followAdvice(t, d.awaitCondition(t, health.AssignerNoRoom, "unpin").Remedy, "")
 	d.awaitCleared(t, health.AssignerNoRoom)
 
 	var page string
 	url := d.pageURL(t)
-	eventually(t, "the pool page has the remedy", func() (err error) {
+	harness.Eventually(t, "the pool page has the remedy", func() (err error) {
 		if page, err = operatorsPage(url, d); err == nil && len(suggestedIn(page, "unfreeze")) == 0 {
 			err = errors.New(page)
 		}
@@ -175,7 +176,7 @@ func operatorsPage(url string, d *deployment) (string, error) {
 	if !d.operator.Joined() {
 		req.Header.Set("Authorization", "Bearer "+assignerToken)
 	}
-	resp, err := client.Do(req)
+	resp, err := harness.Client.Do(req)
 	if err != nil {
 		return "", err
 	}
@@ -186,35 +187,35 @@ func operatorsPage(url string, d *deployment) (string, error) {
 
 // remedyGap takes the remedy from the indexer's log. The assigner blames the publisher, and asks for no action.
 func remedyGap(t *testing.T, d *deployment, ix *deployedIndexer) {
-	c, lost := newChain(t, "has a gap"), newChain(t, "is not served")
-	c.head = lost.add("lost", multihashes("lost", 1))
-	c.add("above", multihashes("above the gap", 5))
-	d.runOK(t, "pool", "assign", c.id.String(), ix.adminURL)
-	c.announce(d.announce)
+	c, lost := harness.NewChain(t, "has a gap"), harness.NewChain(t, "is not served")
+	c.Head = lost.Add("lost", harness.Multihashes("lost", 1))
+	c.Add("above", harness.Multihashes("above the gap", 5))
+	d.runOK(t, "pool", "assign", c.ID.String(), ix.adminURL)
+	c.Announce(d.announce)
 	d.awaitCondition(t, health.PublisherGap, "")
-	logged := regexp.MustCompile(`code=publisher-gap .* remedy=(".*")`).FindStringSubmatch(ix.log())
+	logged := regexp.MustCompile(`code=publisher-gap .* remedy=(".*")`).FindStringSubmatch(ix.Log())
 	if logged == nil {
-		t.Fatalf("the log has no remedy:\n%s", ix.logTail())
+		t.Fatalf("the log has no remedy:\n%s", ix.LogTail())
 	}
 	remedy, _ := strconv.Unquote(logged[1])
 	followAdvice(t, remedy, "ad skip")
 	d.awaitCleared(t, health.PublisherGap)
-	d.runOK(t, "pool", "assign", c.id.String())
+	d.runOK(t, "pool", "assign", c.ID.String())
 }
 
 // remedyRestore marks the indexer as restored from a snapshot, while a publisher without another replica is gone.
 func remedyRestore(t *testing.T, d *deployment, ix *deployedIndexer) {
-	b := newLedger(t, "is gone")
+	b := harness.NewLedger(t, "is gone")
 	d.publishAt(t, b, ix)
-	ix.stop()
-	b.leave()
+	ix.Stop()
+	b.Leave()
 	if err := os.WriteFile(filepath.Join(ix.dir, "restored"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	ix.restartWith()
 	followAdvice(t, d.awaitCondition(t, health.StoreRestored, "mark-whole").Remedy, "")
 	d.awaitCleared(t, health.StoreRestored)
-	d.runOK(t, "pool", "assign", b.id.String())
+	d.runOK(t, "pool", "assign", b.ID.String())
 }
 
 // TestAlertsLeadToAWorkingRemedy runs signpost health without an address, as the alert rules advise. It runs alone, because that
@@ -225,24 +226,24 @@ func remedyFromAlert(t *testing.T, d *deployment) {
 	ix := d.indexers[2]
 	d.runOK(t, "pool", "freeze", ix.adminURL)
 	var remedy string
-	eventually(t, "signpost health finds the daemon", func() error {
+	harness.Eventually(t, "signpost health finds the daemon", func() error {
 		var daemons []struct {
 			PID int
 			health.Report
 		}
-		r := command(t, "health", "--json", "--admin-token-file", d.indexerToken)
-		if err := json.Unmarshal([]byte(r.stdout), &daemons); err != nil {
-			return fmt.Errorf("%w: %s", err, r.stderr)
+		r := harness.Command(t, "health", "--json", "--admin-token-file", d.indexerToken)
+		if err := json.Unmarshal([]byte(r.Stdout), &daemons); err != nil {
+			return fmt.Errorf("%w: %s", err, r.Stderr)
 		}
 		for _, daemon := range daemons {
 			for _, c := range daemon.Conditions {
-				if daemon.PID == ix.daemon.PID() && c.Code == health.Frozen {
+				if daemon.PID == ix.Daemon.PID() && c.Code == health.Frozen {
 					remedy = c.Remedy
 					return nil
 				}
 			}
 		}
-		return errors.New(r.stdout)
+		return errors.New(r.Stdout)
 	})
 	followAdvice(t, remedy, "")
 	d.awaitCleared(t, health.Frozen)
@@ -256,24 +257,24 @@ func remedyTooFewIndexers(t *testing.T, d *deployment, ix *deployedIndexer) {
 	if d.operator.Joined() {
 		args := strings.Fields(line)[1:]
 		args[slices.Index(args, "NEW_DIR")] = filepath.Join(d.dir, "added")
-		args = append(args, "--listen", anyPort, "--listen-pool", freeAddr(t))
-		added := &process{t: t, name: "added", args: args, stderr: filepath.Join(d.dir, "added.log")}
-		added.prepare = func(cmd *exec.Cmd) { cmd.Dir = d.dir }
+		args = append(args, "--listen", harness.AnyPort, "--listen-pool", harness.FreeAddr(t))
+		added := &harness.Process{T: t, Name: "added", Args: args, Stderr: filepath.Join(d.dir, "added.log")}
+		added.Prepare = func(cmd *exec.Cmd) { cmd.Dir = d.dir }
 		d.writeFile(t, "join-token", filesIn(t, ix.dir)["join-token"])
-		added.start().ready()
-		t.Cleanup(added.kill)
+		added.Start().AwaitReady()
+		t.Cleanup(added.Kill)
 	} else {
 		added := d.startSeparateIndexer(t, "added")
-		fill := strings.NewReplacer("find=URL ingest=URL admin=URL", poolLine(added), "=FILE", "="+d.indexerToken)
+		fill := strings.NewReplacer("find=URL ingest=URL admin=URL", harness.PoolLine(added), "=FILE", "="+d.indexerToken)
 		followAdvice(t, fill.Replace(line), "pool add")
 	}
 	d.awaitCleared(t, health.UnderReplicated)
-	followAdvice(t, d.run(t, "health").stdout, "unfreeze")
+	followAdvice(t, d.run(t, "health").Stdout, "unfreeze")
 	d.awaitCleared(t, health.Frozen)
 }
 
 func remedyDeadIndexer(t *testing.T, d *deployment, ix *deployedIndexer) {
-	ix.kill()
+	ix.Kill()
 	followAdvice(t, d.awaitCondition(t, health.PoolNodeSilent, "remove it with").Remedy, "")
 	d.awaitCleared(t, health.PoolNodeSilent)
 }

@@ -7,39 +7,41 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 func TestAlertsIgnoreBrokenPublisherInPool(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)
-	metrics := p.assigner.ready().Metrics
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": metrics, "indexer": p.indexers[0].Admin}}
+	p := harness.StartPool(t, harness.WorkDir(t), 2, "--replication", "2", "--listen-metrics", harness.AnyPort)
+	metrics := p.Assigner.AwaitReady().Metrics
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": metrics, "indexer": p.Indexers[0].Admin}}
 	o.untilHealthy()
 
-	broken := newChain(t, "has a gap in a pool")
+	broken := harness.NewChain(t, "has a gap in a pool")
 	missing, err := cid.NewPrefixV1(cid.DagJSON, multihash.SHA2_256).Sum([]byte("an ad that was lost"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	broken.head = missing
-	broken.add("above", multihashes("above the gap", 10))
+	broken.Head = missing
+	broken.Add("above", harness.Multihashes("above the gap", 10))
 	f := o.after(func() {
-		broken.announce(p.announce)
-		eventually(t, "the assigner blames the publisher", func() error {
+		broken.Announce(p.Announce)
+		harness.Eventually(t, "the assigner blames the publisher", func() error {
 			const want = `signpost_assigner_publisher_fault{code="publisher-gap"} 1`
-			if !strings.Contains(string(mustGet(t, metrics+"/metrics", "").body), want) {
+			if !strings.Contains(string(harness.MustGet(t, metrics+"/metrics", "").Body), want) {
 				return fmt.Errorf("its metrics lack %s", want)
 			}
 			return nil
 		})
 	}, map[string]string{"indexer": "publisher-gap"})
-	f.fires(t, p.dir, map[string][]string{"SignpostPublisherGap": nil})
+	f.fires(t, p.Dir, map[string][]string{"SignpostPublisherGap": nil})
 
 	const survives = "the pool would survive the loss of any one indexer\n"
-	if r := command(t, "health", p.admin); r.code != 0 || !strings.HasPrefix(r.stdout, "ok; "+survives) {
-		t.Errorf("health: got the exit code %d and\n%s\nwant a healthy pool", r.code, r.stdout)
+	if r := harness.Command(t, "health", p.Admin); r.Code != 0 || !strings.HasPrefix(r.Stdout, "ok; "+survives) {
+		t.Errorf("health: got the exit code %d and\n%s\nwant a healthy pool", r.Code, r.Stdout)
 	}
-	if list := p.command(t, "list").stdout; !strings.HasPrefix(list, survives) || !strings.Contains(list, broken.id.String()) {
+	if list := p.Command(t, "list").Stdout; !strings.HasPrefix(list, survives) || !strings.Contains(list, broken.ID.String()) {
 		t.Errorf("pool list: got\n%s\nwant a healthy pool, and the broken publisher", list)
 	}
 }

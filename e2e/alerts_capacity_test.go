@@ -6,42 +6,44 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestHealthWhileAPoolFills makes the three indexers of a pool with two replicas run out of disk space, one after another. The health
 // report, the alerts, "signpost pool list" and the pool's web page must describe each stage.
 func TestHealthWhileAPoolFills(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	p := startPool(t, dir, 3, "--replication", "2", "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"))
-	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	c := newChain(t, "fills the pool")
-	c.add("first", multihashes("fills the pool", 10))
-	c.announce(p.announce)
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 3, "--replication", "2", "--listen-metrics", harness.AnyPort, "--journal", filepath.Join(dir, "journal"))
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	c := harness.NewChain(t, "fills the pool")
+	c.Add("first", harness.Multihashes("fills the pool", 10))
+	c.Announce(p.Announce)
 
 	// fill makes an indexer full by restarting it with a disk reserve larger than any disk. The indexer then freezes although its usage
 	// is far below --freeze-at.
-	fill := func(ix *indexer) {
-		ix.kill()
-		ix.extra = append(ix.extra, "--freeze-at", "99.9", "--disk-reserve", "1000TiB")
-		ix.restart()
+	fill := func(ix *harness.Indexer) {
+		ix.Kill()
+		ix.Extra = append(ix.Extra, "--freeze-at", "99.9", "--disk-reserve", "1000TiB")
+		ix.Restart()
 	}
 	markup := regexp.MustCompile(`\s*(<[^>]*>\s*)+`)
 	sources := map[string]func() string{
-		"health": func() string { return command(t, "health", p.admin).stdout },
-		"list":   func() string { return command(t, "pool", "list", "--admin", p.admin).stdout },
+		"health": func() string { return harness.Command(t, "health", p.Admin).Stdout },
+		"list":   func() string { return harness.Command(t, "pool", "list", "--admin", p.Admin).Stdout },
 		"metrics": func() string {
-			a, _ := get(o.daemons["assigner"]+"/metrics/", "")
-			return string(a.body)
+			a, _ := harness.Get(o.daemons["assigner"]+"/metrics/", "")
+			return string(a.Body)
 		},
 		"page": func() string {
-			a, _ := get(p.announce+"/?part=live", "")
-			return markup.ReplaceAllString(strings.ReplaceAll(string(a.body), "<wbr>", ""), " ")
+			a, _ := harness.Get(p.Announce+"/?part=live", "")
+			return markup.ReplaceAllString(strings.ReplaceAll(string(a.Body), "<wbr>", ""), " ")
 		},
 	}
 	shows := func(source string, patterns ...string) {
 		t.Helper()
-		eventually(t, source+" describes the pool", func() error {
+		harness.Eventually(t, source+" describes the pool", func() error {
 			got := sources[source]()
 			for _, pattern := range patterns {
 				if !regexp.MustCompile(pattern).MatchString(got) {
@@ -57,8 +59,8 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	o.untilHealthy()
 
 	f := o.after(func() {
-		fill(p.indexers[0])
-		fill(p.indexers[1])
+		fill(p.Indexers[0])
+		fill(p.Indexers[1])
 	}, map[string]string{"assigner": "under-replicated"})
 	f.fires(t, dir, map[string][]string{"SignpostUnderReplicated": {"assigner"}, "SignpostAssignerNoRoom": nil})
 	f.fires(t, dir, map[string][]string{"SignpostWouldNotSurvive": {"assigner"}})
@@ -68,14 +70,14 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	shows("list", `replicas +1 publisher under-replicated`, `full now: 2 indexers`, `frozen .* [TP]iB free +now`)
 	shows("page", `1 publisher is under-replicated`, `Full now 2 of 3 indexers`, `limit 0.% \(.* reserve\)`)
 
-	fill(p.indexers[2])
+	fill(p.Indexers[2])
 	shows("list", `full now: no indexer can ingest`)
 	// Wait for the web page too. "pool list" prints "full now" as soon as the last indexer is down, before the assigner has seen that this
 	// indexer is back and full.
 	shows("page", `3 indexers are full`)
-	c.add("second", multihashes("waits for room", 10))
-	c.announce(p.announce)
-	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())
+	c.Add("second", harness.Multihashes("waits for room", 10))
+	c.Announce(p.Announce)
+	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.ID.String())
 	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
 	shows("health", `^1 critical; the pool would not survive `, `assigner-no-room`, `under-replicated`)
 	shows("page", `^ New content is waiting for room; lookups work The pool would not survive .* 3 indexers`,

@@ -10,15 +10,16 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestAlertsWhenADiskFills gradually fills an indexer's file system with an unrelated file. The indexer first warns, then freezes, then
 // stops accepting anything, and finally fails to write. Each stage must fire its own alert.
 func TestAlertsWhenADiskFills(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "small"), 128<<20)
-	ix := startIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", "80", "--disk-reserve", "8MiB",
+	ix := harness.StartIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", "80", "--disk-reserve", "8MiB",
 		"--store-memory", "64MiB", "--ingest-memory", "32MiB")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
 	o.untilHealthy()
@@ -43,27 +44,27 @@ func TestAlertsWhenADiskFills(t *testing.T) {
 	f = o.after(fillTo(97), map[string]string{"indexer": "no-space"})
 	f.fires(t, dir, map[string][]string{"SignpostNoSpace": {"indexer"}, "SignpostStoreFailed": nil})
 
-	c := newChain(t, "has something to write down")
+	c := harness.NewChain(t, "has something to write down")
 	f = o.after(func() {
 		fillDisk(t, disk)
-		eventually(t, "a write fails", func() error { return o.saysOnce(c, ix.Ingest, "indexer", "store-failed") })
+		harness.Eventually(t, "a write fails", func() error { return o.saysOnce(c, ix.Ingest, "indexer", "store-failed") })
 	}, map[string]string{"indexer": "store-failed"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreFailed": {"indexer"}, "SignpostStoreDamaged": nil})
-	ix.kill() // a clean stop would exit with an error because of the failed write
+	ix.Kill() // a clean stop would exit with an error because of the failed write
 }
 
 // TestAlertsWhenAMirrorIsGone removes the disk that holds an indexer's mirror (its archive of the ads that it has applied). One alert must
 // fire because the disk's usage cannot be measured, and another once the indexer fails to mirror a new ad.
 func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "small"), 16<<20)
-	ix := startIndexer(t, dir, "indexer", "--mirror", filepath.Join(disk, "mirror"))
+	ix := harness.StartIndexer(t, dir, "indexer", "--mirror", filepath.Join(disk, "mirror"))
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c := newChain(t, "mirrored for a while")
-	c.add("before", multihashes("before", 10))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c := harness.NewChain(t, "mirrored for a while")
+	c.Add("before", harness.Multihashes("before", 10))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
@@ -73,9 +74,9 @@ func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	}, map[string]string{"indexer": "disk-unmeasured"})
 	f.fires(t, dir, map[string][]string{"SignpostDiskUnmeasured": {"indexer"}, "SignpostMirrorFailing": nil})
 	f = o.after(func() {
-		c.add("after", multihashes("after", 10))
-		c.announce(ix.Ingest)
-		untilDone(t, ix.Ingest, c)
+		c.Add("after", harness.Multihashes("after", 10))
+		c.Announce(ix.Ingest)
+		harness.UntilDone(t, ix.Ingest, c)
 	}, map[string]string{"indexer": "mirror-failing"})
 	f.fires(t, dir, map[string][]string{"SignpostDiskUnmeasured": {"indexer"}, "SignpostMirrorFailing": {"indexer"}})
 }
@@ -84,28 +85,28 @@ func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 // once a write to the journal fails.
 func TestAlertsWhenAJournalHasNoRoom(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "small"), 1<<20)
-	p := startPool(t, dir, 1, "--listen-metrics", anyPort, "--journal", filepath.Join(disk, "journal"))
-	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	c := newChain(t, "announces")
-	c.add("all", multihashes("announces", 10))
-	c.announce(p.announce)
-	untilDone(t, p.holder(t, c.id).Ingest, c)
+	p := harness.StartPool(t, dir, 1, "--listen-metrics", harness.AnyPort, "--journal", filepath.Join(disk, "journal"))
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	c := harness.NewChain(t, "announces")
+	c.Add("all", harness.Multihashes("announces", 10))
+	c.Announce(p.Announce)
+	harness.UntilDone(t, p.Holder(t, c.ID).Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
 		fillDisk(t, disk)
-		eventually(t, "a write fails", func() error { return o.saysOnce(c, p.announce, "assigner", "journal-failed") })
+		harness.Eventually(t, "a write fails", func() error { return o.saysOnce(c, p.Announce, "assigner", "journal-failed") })
 	}, map[string]string{"assigner": "journal-failed"})
 	f.fires(t, dir, map[string][]string{"SignpostJournalFailed": {"assigner"}})
 }
 
 // saysOnce publishes and announces a new ad, and returns nil if the daemon then reports the health code. It ignores the result of
 // the announce, which may be rejected when the disk is full.
-func (o *observed) saysOnce(c *chain, url, daemon, code string) error {
-	c.add("more", multihashes("more", 1))
-	_ = announce.NewSender(client).Send(o.t.Context(), url, c.announced())
+func (o *observed) saysOnce(c *harness.Chain, url, daemon, code string) error {
+	c.Add("more", harness.Multihashes("more", 1))
+	_ = announce.NewSender(harness.Client).Send(o.t.Context(), url, c.Announced())
 	codes, err := o.conditions(daemon)
 	if err == nil && codes[code] == "" {
 		err = fmt.Errorf("it says %v", codes)

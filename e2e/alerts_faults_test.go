@@ -20,6 +20,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/store"
 )
@@ -28,31 +29,31 @@ import (
 // fail, and the indexer must report that its store is damaged.
 func TestAlertsWhenADiskDecays(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c, mhs := newChain(t, "decays"), multihashes("decays", 2000)
-	c.add("all", mhs)
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	commandOK(t, "store", "compact", "--admin", ix.Admin)
+	c, mhs := harness.NewChain(t, "decays"), harness.Multihashes("decays", 2000)
+	c.Add("all", mhs)
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
+	harness.CommandOK(t, "store", "compact", "--admin", ix.Admin)
 	o.untilHealthy()
 
 	f := o.after(func() {
-		ix.stop()
-		decay(t, filepath.Join(ix.dir, "store", "postings", "buckets", "*.sst"), 16<<10)
-		ix.restart()
-		eventually(t, "a lookup fails", func() error {
+		ix.Stop()
+		decay(t, filepath.Join(ix.Dir, "store", "postings", "buckets", "*.sst"), 16<<10)
+		ix.Restart()
+		harness.Eventually(t, "a lookup fails", func() error {
 			for _, mh := range mhs {
-				if a, err := get(ix.Find+"/cid/"+raw(mh).String(), ""); err != nil || a.status == http.StatusInternalServerError {
+				if a, err := harness.Get(ix.Find+"/cid/"+harness.Raw(mh).String(), ""); err != nil || a.Status == http.StatusInternalServerError {
 					return err
 				}
 			}
 			return fmt.Errorf("none of %d does", len(mhs))
 		})
-		command(t, "store", "compact", "--admin", ix.Admin) // reads the corrupt data, and may fail because of it
+		harness.Command(t, "store", "compact", "--admin", ix.Admin) // reads the corrupt data, and may fail because of it
 	}, map[string]string{"indexer": "store-damaged"})
-	eventually(t, "the store is open anew, without the damage", func() error {
+	harness.Eventually(t, "the store is open anew, without the damage", func() error {
 		f.after = scrape(t, o.daemons)
 		if now, err := o.conditions("indexer"); err != nil || now["store-failed"] != "" || now["store-damaged"] == "" {
 			return fmt.Errorf("it says %v, %w", now, err)
@@ -65,22 +66,22 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 // TestAlertsWhenAStoreIsInaccessible replaces the log's directory with a link to itself. That is not damage, and also affects root.
 func TestAlertsWhenAStoreIsInaccessible(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
-	defer ix.kill()
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
+	defer ix.Kill()
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c := newChain(t, "is in the log")
-	c.add("all", multihashes("is in the log", 10))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c := harness.NewChain(t, "is in the log")
+	c.Add("all", harness.Multihashes("is in the log", 10))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
-		log := filepath.Join(ix.dir, "store", "log")
+		log := filepath.Join(ix.Dir, "store", "log")
 		if err := errors.Join(os.Rename(log, log+".intact"), os.Symlink(log, log)); err != nil {
 			t.Fatal(err)
 		}
-		command(t, "store", "check", "--admin", ix.Admin) // reads the log, and fails
+		harness.Command(t, "store", "check", "--admin", ix.Admin) // reads the log, and fails
 	}, map[string]string{"indexer": "store-unreadable"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreUnreadable": {"indexer"}, "SignpostStoreDamaged": nil})
 }
@@ -89,25 +90,25 @@ func TestAlertsWhenAStoreIsInaccessible(t *testing.T) {
 // offline. The alert for a restored store must fire, but not the alert for a damaged one.
 func TestAlertsWhenARestoreWaits(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c := newChain(t, "is gone")
-	server := httptest.NewServer(ipnisync.NewHandler(c.mem))
+	c := harness.NewChain(t, "is gone")
+	server := httptest.NewServer(ipnisync.NewHandler(c.Mem))
 	defer server.Close()
-	c.addr = addrOf(t, server.URL)
-	c.add("all", multihashes("is gone", 10))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c.Addr = harness.AddrOf(t, server.URL)
+	c.Add("all", harness.Multihashes("is gone", 10))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
-		ix.stop()
+		ix.Stop()
 		server.Close()
-		if err := os.WriteFile(filepath.Join(ix.dir, "restored"), nil, 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(ix.Dir, "restored"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		ix.restart()
+		ix.Restart()
 	}, map[string]string{"indexer": "store-restored"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreRestored": {"indexer"}, "SignpostStoreDamaged": nil})
 }
@@ -142,14 +143,14 @@ func decay(t *testing.T, pattern string, atLeast int) {
 // TestAlertsWhenClocksDiffer simulates clock skew with a proxy that moves the Date header of the assigner's responses an hour ahead.
 func TestAlertsWhenClocksDiffer(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 1)
-	to, err := url.Parse(p.announce)
+	p := harness.StartPool(t, harness.WorkDir(t), 1)
+	to, err := url.Parse(p.Announce)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var wrong atomic.Bool
 	machine := httputil.NewSingleHostReverseProxy(to)
-	machine.Transport = client.Transport
+	machine.Transport = harness.Client.Transport
 	machine.ModifyResponse = func(resp *http.Response) error {
 		if wrong.Load() {
 			resp.Header.Set("Date", time.Now().Add(time.Hour).UTC().Format(http.TimeFormat))
@@ -158,25 +159,26 @@ func TestAlertsWhenClocksDiffer(t *testing.T) {
 	}
 	srv := httptest.NewServer(machine)
 	t.Cleanup(srv.Close)
-	fe := spawn(t, p.dir, "observed", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", srv.URL, "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"frontend": fe.ready().Metrics}}
+	fe := harness.Spawn(t, p.Dir, "observed", "frontend", "--listen", harness.AnyPort, "--pool", p.File, "--assigner", srv.URL,
+		"--listen-metrics", harness.AnyPort)
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"frontend": fe.AwaitReady().Metrics}}
 	o.untilHealthy()
 
 	f := o.after(func() { wrong.Store(true) }, map[string]string{"frontend": "clock-skew"})
-	f.fires(t, p.dir, map[string][]string{"SignpostClockSkew": {"frontend"}, "SignpostAssignerSilent": nil})
+	f.fires(t, p.Dir, map[string][]string{"SignpostClockSkew": {"frontend"}, "SignpostAssignerSilent": nil})
 }
 
 // TestAlertsWhenAPublisherLags checks that an alert fires when an ad stays pending because its publisher does not serve the entries. The
 // alert requires a lag of half an hour, so the test backdates the indexer's checkpoint instead of waiting.
 func TestAlertsWhenAPublisherLags(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c := newChain(t, "lags")
-	c.add("served", multihashes("served", 10))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c := harness.NewChain(t, "lags")
+	c.Add("served", harness.Multihashes("served", 10))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
@@ -184,37 +186,37 @@ func TestAlertsWhenAPublisherLags(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.push(c.ad("not served", missing))
-		c.announce(ix.Ingest)
-		eventually(t, "the ad waits", func() error {
-			p, err := ix.api().Publisher(t.Context(), c.id)
+		c.Push(c.Ad("not served", missing))
+		c.Announce(ix.Ingest)
+		harness.Eventually(t, "the ad waits", func() error {
+			p, err := ix.API().Publisher(t.Context(), c.ID)
 			if err == nil && p.Pending == 0 {
 				err = fmt.Errorf("%+v", p)
 			}
 			return err
 		})
-		ix.stop()
-		ix.markedLongAgo(c)
-		ix.restart()
+		ix.Stop()
+		markedLongAgo(ix, c)
+		ix.Restart()
 	}, map[string]string{"indexer": "publisher-lagging"})
 	f.fires(t, dir, map[string][]string{"SignpostPublisherLagging": {"indexer"}, "SignpostPublishersUnreachable": nil})
 }
 
 // markedLongAgo backdates a stopped indexer's checkpoint for a publisher. It rewrites the checkpoint inside a synctest bubble,
 // whose clock starts in the year 2000.
-func (ix *indexer) markedLongAgo(c *chain) {
-	t := c.t.(*testing.T)
+func markedLongAgo(ix *harness.Indexer, c *harness.Chain) {
+	t := c.T.(*testing.T)
 	t.Helper()
-	secret, err := os.ReadFile(filepath.Join(ix.dir, "index-secret"))
+	secret, err := os.ReadFile(filepath.Join(ix.Dir, "index-secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		s, err := store.Open(store.Config{Dir: filepath.Join(ix.dir, "store"), Secret: secret})
+		s, err := store.Open(store.Config{Dir: filepath.Join(ix.Dir, "store"), Secret: secret})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := s.SetMark(c.id, s.Progress(c.id).Mark); err != nil {
+		if err := s.SetMark(c.ID, s.Progress(c.ID).Mark); err != nil {
 			t.Error(err)
 		}
 		if err := s.Close(); err != nil {
@@ -228,15 +230,15 @@ func (ix *indexer) markedLongAgo(c *chain) {
 // on its own that it is missing new content. Then the proxy rejects requests for fingerprints. Each fault must fire an alert.
 func TestAlertsAboutTheKeysOfIndexers(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
 	to, err := url.Parse(ix.Find)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var changes, refuses atomic.Bool
 	between := httputil.NewSingleHostReverseProxy(to)
-	between.Transport = client.Transport
+	between.Transport = harness.Client.Transport
 	between.ModifyResponse = func(resp *http.Response) error {
 		keys := strings.HasPrefix(resp.Request.URL.Path, "/signpost/v1/keys/")
 		if keys && refuses.Load() {
@@ -251,33 +253,35 @@ func TestAlertsAboutTheKeysOfIndexers(t *testing.T) {
 	}
 	srv := httptest.NewServer(between)
 	t.Cleanup(srv.Close)
-	file := writePoolLines(t, dir, fmt.Sprintf("find=%s ingest=%s admin=%s", srv.URL, ix.Ingest, ix.Admin))
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", file, "--listen-metrics", anyPort,
-		"--index-secret", filepath.Join(ix.dir, "index-secret"), "--cache-for", "0").ready()
+	file := harness.WritePoolLines(t, dir, fmt.Sprintf("find=%s ingest=%s admin=%s", srv.URL, ix.Ingest, ix.Admin))
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", file, "--listen-metrics", harness.AnyPort,
+		"--index-secret", filepath.Join(ix.Dir, "index-secret"), "--cache-for", "0").AwaitReady()
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"frontend": fe.Metrics}}
-	eventually(t, "the frontend follows the keys", func() error { return metricIs(fe.Metrics, "signpost_filter_backends", 1) })
+	harness.Eventually(t, "the frontend follows the keys", func() error {
+		return harness.MetricIs(fe.Metrics, "signpost_filter_backends", 1)
+	})
 	o.untilHealthy()
 
-	c, mhs := newChain(t, "new keys"), multihashes("new keys", 10)
+	c, mhs := harness.NewChain(t, "new keys"), harness.Multihashes("new keys", 10)
 	f := o.after(func() {
 		changes.Store(true)
-		c.add("all", mhs)
-		c.announce(ix.Ingest)
-		untilDone(t, ix.Ingest, c)
+		c.Add("all", mhs)
+		c.Announce(ix.Ingest)
+		harness.UntilDone(t, ix.Ingest, c)
 		missed := 0
-		for a := (answer{}); a.status != http.StatusOK; missed++ {
-			if a = mustGet(t, fe.HTTP+"/multihash/"+mhs[0].B58String(), ""); missed == 100_000 {
-				t.Fatalf("the frontend does not notice: %d %s", a.status, a.body)
+		for a := (harness.Answer{}); a.Status != http.StatusOK; missed++ {
+			if a = harness.MustGet(t, fe.HTTP+"/multihash/"+mhs[0].B58String(), ""); missed == 100_000 {
+				t.Fatalf("the frontend does not notice: %d %s", a.Status, a.Body)
 			}
 		}
 		t.Logf("the fault was noticed after %d lookups", missed)
 		changes.Store(false)
 	}, map[string]string{"frontend": "filter-wrong"})
 	f.fires(t, dir, map[string][]string{"SignpostFilterWrong": {"frontend"}, "SignpostFilterFailed": nil})
-	eventually(t, "all keys are read anew", func() error { return metricIs(fe.Metrics, "signpost_filter_backends", 1) })
+	harness.Eventually(t, "all keys are read anew", func() error { return harness.MetricIs(fe.Metrics, "signpost_filter_backends", 1) })
 	for _, mh := range mhs {
-		if a := mustGet(t, fe.HTTP+"/multihash/"+mh.B58String(), ""); a.status != http.StatusOK {
-			t.Errorf("after that: %d %s", a.status, a.body)
+		if a := harness.MustGet(t, fe.HTTP+"/multihash/"+mh.B58String(), ""); a.Status != http.StatusOK {
+			t.Errorf("after that: %d %s", a.Status, a.Body)
 		}
 	}
 

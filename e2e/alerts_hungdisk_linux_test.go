@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // syncsEnv is the environment variable that makes this test binary act as a wrapper. Its value is the path of a program, which the
@@ -39,22 +40,24 @@ type syncGate struct {
 	wg     sync.WaitGroup
 }
 
-// startGatedIndexer is like startIndexer, but also returns a syncGate, which is initially open.
-func startGatedIndexer(t testing.TB, dir, name string) (*indexer, *syncGate) {
+// startGatedIndexer is like StartIndexer, but also returns a syncGate, which is initially open.
+func startGatedIndexer(t testing.TB, dir, name string) (*harness.Indexer, *syncGate) {
 	t.Helper()
 	g := &syncGate{t: t, open: func() {}, done: make(chan struct{})}
 	var err error
 	if g.socket, err = unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.SetsockoptTimeval(g.socket[0], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: int64(patience.Seconds())}); err != nil {
+	if err := unix.SetsockoptTimeval(g.socket[0], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: int64(harness.Patience.Seconds())}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { close(g.done); g.wg.Wait() })
-	ix := &indexer{dir: filepath.Join(dir, name)}
-	ix.process = (&process{t: t, name: name, args: ix.flags(anyPort, anyPort, anyPort), stderr: filepath.Join(dir, name+".log"), prepare: g.prepare}).start()
+	ix := &harness.Indexer{Dir: filepath.Join(dir, name)}
+	ix.Process = (&harness.Process{
+		T: t, Name: name, Args: ix.Flags(harness.AnyPort, harness.AnyPort, harness.AnyPort), Stderr: filepath.Join(dir, name+".log"), Prepare: g.prepare,
+	}).Start()
 	t.Cleanup(func() { g.open() }) // runs before the cleanup that stops the indexer
-	ix.readyLine = ix.ready()
+	ix.ReadyLine = ix.AwaitReady()
 	return ix, g
 }
 
@@ -121,7 +124,7 @@ func (g *syncGate) serve(fd int) error {
 		default:
 		}
 		ready := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-		if n, err := unix.Poll(ready, int(pollEvery/time.Millisecond)); n == 0 || err == unix.EINTR {
+		if n, err := unix.Poll(ready, int(harness.PollEvery/time.Millisecond)); n == 0 || err == unix.EINTR {
 			continue
 		} else if err != nil {
 			return err
@@ -186,22 +189,22 @@ func becomeWatched(program string) error {
 // are unblocked.
 func TestAlertsWhenADiskHangs(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	ix, disk := startGatedIndexer(t, dir, "indexer")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
-	c := newChain(t, "waits for the disk")
-	c.add("before", multihashes("before", 10))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c := harness.NewChain(t, "waits for the disk")
+	c.Add("before", harness.Multihashes("before", 10))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 	o.untilHealthy()
 
 	taken := make(chan error, 1)
 	f := o.after(func() {
 		disk.hang()
-		c.add("after", multihashes("after", 10))
-		a := c.announced()
+		c.Add("after", harness.Multihashes("after", 10))
+		a := c.Announced()
 		// Send blocks until the indexer has made the announce durable.
-		go func() { taken <- announce.NewSender(client).Send(t.Context(), ix.Ingest, a) }()
+		go func() { taken <- announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, a) }()
 	}, map[string]string{"indexer": "store-slow"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreSlow": {"indexer"}, "SignpostStoreFailed": nil})
 
@@ -209,5 +212,5 @@ func TestAlertsWhenADiskHangs(t *testing.T) {
 	if err := <-taken; err != nil {
 		t.Error(err)
 	}
-	untilDone(t, ix.Ingest, c)
+	harness.UntilDone(t, ix.Ingest, c)
 }

@@ -4,22 +4,24 @@ import (
 	"fmt"
 	"regexp"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestAlertsWhenAReplicaStaysBehind gives each of two indexers a different branch of a chain, and then shuts the publisher down. The pool
 // cannot repair this difference, so the assigner must report that a replica is behind.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	ahead, behind := p.indexers[0], p.indexers[1]
+	p := harness.StartPool(t, harness.WorkDir(t), 2, "--replication", "2", "--listen-metrics", harness.AnyPort)
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	ahead, behind := p.Indexers[0], p.Indexers[1]
 	publisher := newLeaver(t, "goes away")
-	publisher.add("first", multihashes("on both", 10))
-	publisher.announce(p.announce)
-	untilDone(t, ahead.Ingest, publisher.chain)
-	untilDone(t, behind.Ingest, publisher.chain)
-	eventually(t, "the pool is redundant", func() error {
-		if said := command(t, "health", p.admin).stdout; !regexp.MustCompile(`^.*; the pool would survive`).MatchString(said) {
+	publisher.Add("first", harness.Multihashes("on both", 10))
+	publisher.Announce(p.Announce)
+	harness.UntilDone(t, ahead.Ingest, publisher.Chain)
+	harness.UntilDone(t, behind.Ingest, publisher.Chain)
+	harness.Eventually(t, "the pool is redundant", func() error {
+		if said := harness.Command(t, "health", p.Admin).Stdout; !regexp.MustCompile(`^.*; the pool would survive`).MatchString(said) {
 			return fmt.Errorf("health says %q", said)
 		}
 		return nil
@@ -27,52 +29,52 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	o.untilHealthy()
 
 	f := o.after(func() {
-		ahead.kill()
-		publisher.add("abandoned", multihashes("on one", 10))
-		publisher.announce(behind.Ingest)
-		untilDone(t, behind.Ingest, publisher.chain)
-		behind.kill()
+		ahead.Kill()
+		publisher.Add("abandoned", harness.Multihashes("on one", 10))
+		publisher.Announce(behind.Ingest)
+		harness.UntilDone(t, behind.Ingest, publisher.Chain)
+		behind.Kill()
 		publisher.leave()
 
-		ahead.restart()
+		ahead.Restart()
 		restored := newLeaver(t, "goes away")
-		restored.add("first", multihashes("on both", 10))
-		restored.add("second", multihashes("on the other", 10))
-		restored.add("third", multihashes("also on the other", 10))
-		restored.announce(p.announce)
-		untilDone(t, ahead.Ingest, restored.chain)
+		restored.Add("first", harness.Multihashes("on both", 10))
+		restored.Add("second", harness.Multihashes("on the other", 10))
+		restored.Add("third", harness.Multihashes("also on the other", 10))
+		restored.Announce(p.Announce)
+		harness.UntilDone(t, ahead.Ingest, restored.Chain)
 		restored.leave()
-		behind.restart()
+		behind.Restart()
 	}, map[string]string{"assigner": "replica-behind"})
-	f.fires(t, p.dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})
+	f.fires(t, p.Dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})
 }
 
 // TestAlertsWhenAZoneIsAtRisk moves one of two indexers into the zone (failure domain) of the other. The assigner must report that the pool
 // would no longer survive the loss of a zone.
 func TestAlertsWhenAZoneIsAtRisk(t *testing.T) {
 	t.Parallel()
-	p := &pool{dir: workDir(t)}
-	stays := startIndexer(t, p.dir, "stays", "--assigned-only", "--zone", "east")
-	moves := startIndexer(t, p.dir, "moves", "--assigned-only", "--zone", "west")
-	p.file = writePool(t, p.dir, stays, moves)
-	p.startAssigner(t, anyPort, "--replication", "2", "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	eventually(t, "the pool survives a zone", func() error {
-		said := command(t, "pool", "list", "--admin", p.admin).stdout
+	p := &harness.Pool{Dir: harness.WorkDir(t)}
+	stays := harness.StartIndexer(t, p.Dir, "stays", "--assigned-only", "--zone", "east")
+	moves := harness.StartIndexer(t, p.Dir, "moves", "--assigned-only", "--zone", "west")
+	p.File = harness.WritePool(t, p.Dir, stays, moves)
+	p.StartAssigner(t, harness.AnyPort, "--replication", "2", "--listen-metrics", harness.AnyPort)
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	harness.Eventually(t, "the pool survives a zone", func() error {
+		said := harness.Command(t, "pool", "list", "--admin", p.Admin).Stdout
 		if !regexp.MustCompile(`(?s)^the pool would survive the loss of any one zone\n.*\beast\b.*\bwest\b`).MatchString(said) {
 			return fmt.Errorf("pool list says %q", said)
 		}
-		return metricIs(p.assigner.ready().Metrics, "signpost_assigner_survives_zone_loss", 1)
+		return harness.MetricIs(p.Assigner.AwaitReady().Metrics, "signpost_assigner_survives_zone_loss", 1)
 	})
 	o.untilHealthy()
 
 	f := o.after(func() {
-		moves.kill()
-		moves.extra = stays.extra
-		moves.restart()
+		moves.Kill()
+		moves.Extra = stays.Extra
+		moves.Restart()
 	}, map[string]string{"assigner": "zone-at-risk"})
-	f.fires(t, p.dir, map[string][]string{"SignpostZoneAtRisk": {"assigner"}})
-	if err := metricIs(p.assigner.ready().Metrics, "signpost_assigner_survives_zone_loss", 0); err != nil {
+	f.fires(t, p.Dir, map[string][]string{"SignpostZoneAtRisk": {"assigner"}})
+	if err := harness.MetricIs(p.Assigner.AwaitReady().Metrics, "signpost_assigner_survives_zone_loss", 0); err != nil {
 		t.Error(err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 func TestAlertRulesAreValid(t *testing.T) {
@@ -37,15 +38,15 @@ type observed struct {
 
 // conditions returns the health codes that a daemon reports, mapped to their severities.
 func (o *observed) conditions(name string) (map[string]string, error) {
-	a, err := get(o.daemons[name]+"/signpost/v1/health", "")
+	a, err := harness.Get(o.daemons[name]+"/signpost/v1/health", "")
 	if err != nil {
 		return nil, err
 	}
 	var r struct {
 		Conditions []struct{ Code, Severity string }
 	}
-	if err := json.Unmarshal(a.body, &r); err != nil {
-		return nil, fmt.Errorf("%s: %w", a.body, err)
+	if err := json.Unmarshal(a.Body, &r); err != nil {
+		return nil, fmt.Errorf("%s: %w", a.Body, err)
 	}
 	codes := make(map[string]string)
 	for _, c := range r.Conditions {
@@ -58,7 +59,7 @@ func (o *observed) conditions(name string) (map[string]string, error) {
 func (o *observed) untilHealthy() {
 	o.t.Helper()
 	for name := range o.daemons {
-		eventually(o.t, name+" is healthy", func() error {
+		harness.Eventually(o.t, name+" is healthy", func() error {
 			codes, err := o.conditions(name)
 			for code, severity := range codes {
 				if severity != "info" {
@@ -67,13 +68,13 @@ func (o *observed) untilHealthy() {
 			}
 			return err
 		})
-		if r := command(o.t, "health", o.daemons[name]); r.code != 0 {
-			o.t.Errorf("signpost health of %s, where nothing is wrong: status %d\n%s%s", name, r.code, r.stdout, r.stderr)
+		if r := harness.Command(o.t, "health", o.daemons[name]); r.Code != 0 {
+			o.t.Errorf("signpost health of %s, where nothing is wrong: status %d\n%s%s", name, r.Code, r.Stdout, r.Stderr)
 		}
 	}
 	// For a moment after its start, a pool has no condition but would not survive a failure, because its indexers have only just joined.
 	// The alert rules would see that moment as lasting for the whole baseline.
-	eventually(o.t, "the metrics show a healthy pool", func() error {
+	harness.Eventually(o.t, "the metrics show a healthy pool", func() error {
 		o.healthy = scrape(o.t, o.daemons)
 		for series, value := range o.healthy {
 			if strings.HasPrefix(series, "signpost_assigner_survives_indexer_loss{") && value == 0 {
@@ -94,7 +95,7 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 	began := time.Now()
 	inject()
 	for name, code := range codes {
-		eventually(o.t, fmt.Sprintf("%s says %s", name, code), func() error {
+		harness.Eventually(o.t, fmt.Sprintf("%s says %s", name, code), func() error {
 			now, err := o.conditions(name)
 			if err == nil && now[code] == "" {
 				err = fmt.Errorf("it says %v", now)
@@ -103,7 +104,7 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 		})
 		// Wait for the metric separately. An assigner's health report includes the conditions of other daemons, so the report can list a
 		// code before the assigner's own check has set the metric.
-		eventually(o.t, fmt.Sprintf("the metrics of %s show %s", name, code), func() error {
+		harness.Eventually(o.t, fmt.Sprintf("the metrics of %s show %s", name, code), func() error {
 			for series, v := range scrape(o.t, map[string]string{name: o.daemons[name]}) {
 				if strings.HasPrefix(series, conditionMetric+"{") && label(series, "code") == code && v == 0 {
 					return fmt.Errorf("%s is 0", series)
@@ -112,14 +113,14 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 			return nil
 		})
 		// Retry, because a new condition may appear between reading the conditions and running the command.
-		eventually(o.t, "signpost health agrees with "+name, func() error {
+		harness.Eventually(o.t, "signpost health agrees with "+name, func() error {
 			worst := 0
 			now, _ := o.conditions(name)
 			for _, severity := range now {
 				worst = max(worst, exitOf[severity])
 			}
-			if r := command(o.t, "health", "--admin", o.daemons[name]); r.code != worst || !strings.Contains(r.stdout, code) {
-				return fmt.Errorf("got status %d, want %d and the code %s\n%s%s", r.code, worst, code, r.stdout, r.stderr)
+			if r := harness.Command(o.t, "health", "--admin", o.daemons[name]); r.Code != worst || !strings.Contains(r.Stdout, code) {
+				return fmt.Errorf("got status %d, want %d and the code %s\n%s%s", r.Code, worst, code, r.Stdout, r.Stderr)
 			}
 			return nil
 		})
@@ -132,117 +133,118 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 // report the failures, and the alerts must fire.
 func TestAlertsWhenDaemonsDie(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 3, "--listen-metrics", anyPort)
-	fe := spawn(t, p.dir, "observed", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", p.announce, "--listen-metrics", anyPort).ready()
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics}}
-	for _, ix := range p.indexers {
-		o.daemons[ix.name] = ix.Admin
+	p := harness.StartPool(t, harness.WorkDir(t), 3, "--listen-metrics", harness.AnyPort)
+	fe := harness.Spawn(t, p.Dir, "observed", "frontend", "--listen", harness.AnyPort, "--pool", p.File, "--assigner", p.Announce,
+		"--listen-metrics", harness.AnyPort).AwaitReady()
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics, "frontend": fe.Metrics}}
+	for _, ix := range p.Indexers {
+		o.daemons[ix.Name] = ix.Admin
 	}
-	c := newChain(t, "lives on one indexer")
-	mhs := multihashes("lives on one indexer", 10)
-	c.add("all", mhs)
-	c.announce(p.announce)
-	first := p.holder(t, c.id)
-	untilDone(t, first.Ingest, c)
-	d := newChain(t, "lives on another")
-	stay := multihashes("lives on another", 10)
-	d.add("all", stay)
-	d.announce(p.announce)
-	if second := p.holder(t, d.id); second == first {
+	c := harness.NewChain(t, "lives on one indexer")
+	mhs := harness.Multihashes("lives on one indexer", 10)
+	c.Add("all", mhs)
+	c.Announce(p.Announce)
+	first := p.Holder(t, c.ID)
+	harness.UntilDone(t, first.Ingest, c)
+	d := harness.NewChain(t, "lives on another")
+	stay := harness.Multihashes("lives on another", 10)
+	d.Add("all", stay)
+	d.Announce(p.Announce)
+	if second := p.Holder(t, d.ID); second == first {
 		t.Fatal("one indexer has both publishers, and two have none")
 	} else {
-		untilDone(t, second.Ingest, d)
+		harness.UntilDone(t, second.Ingest, d)
 	}
-	make(index).with(newHolding(c.id, []byte("all"), bitswap), mhs).
-		with(newHolding(d.id, []byte("all"), bitswap), stay).mustFind(t, fe.HTTP, "while all is well")
+	make(harness.Index).With(harness.NewHolding(c.ID, []byte("all"), harness.Bitswap), mhs).
+		With(harness.NewHolding(d.ID, []byte("all"), harness.Bitswap), stay).MustFind(t, fe.HTTP, "while all is well")
 	o.untilHealthy()
 
-	pool, err := os.ReadFile(p.file)
+	pool, err := os.ReadFile(p.File)
 	if err != nil {
 		t.Fatal(err)
 	}
 	write := func(text string) {
-		if err := os.WriteFile(p.file, []byte(text), 0o600); err != nil {
+		if err := os.WriteFile(p.File, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
 	f := o.after(func() { write("nonsense\n") }, map[string]string{"assigner": "pool-file-stale", "frontend": "pool-file-stale"})
-	f.fires(t, p.dir, map[string][]string{"SignpostPoolFileStale": {"assigner", "frontend"}, "SignpostPoolNodeSilent": nil})
+	f.fires(t, p.Dir, map[string][]string{"SignpostPoolFileStale": {"assigner", "frontend"}, "SignpostPoolNodeSilent": nil})
 	write(string(pool))
 	o.untilHealthy()
 
 	f = o.after(func() {
-		first.kill()
-		eventually(t, "lookups are 503", func() error {
-			a, err := get(fe.HTTP+"/cid/"+raw(mhs[0]).String(), "")
-			if err == nil && a.status != http.StatusServiceUnavailable {
-				err = fmt.Errorf("status %d", a.status)
+		first.Kill()
+		harness.Eventually(t, "lookups are 503", func() error {
+			a, err := harness.Get(fe.HTTP+"/cid/"+harness.Raw(mhs[0]).String(), "")
+			if err == nil && a.Status != http.StatusServiceUnavailable {
+				err = fmt.Errorf("status %d", a.Status)
 			}
 			return err
 		})
-		knownIsPartial(t, fe.HTTP, stay[:1], first.Find)
+		harness.KnownIsPartial(t, fe.HTTP, stay[:1], first.Find)
 	}, map[string]string{"frontend": "backend-down", "assigner": "pool-node-silent"})
-	healthNames(t, p.admin, "backend-down: "+hostport(first.Admin)+" does not respond")
-	f.fires(t, p.dir, map[string][]string{
+	healthNames(t, p.Admin, "backend-down: "+harness.HostPort(first.Admin)+" does not respond")
+	f.fires(t, p.Dir, map[string][]string{
 		"SignpostBackendDown": {"frontend"}, "SignpostPoolNodeSilent": {"assigner"}, "SignpostLookupsPartial": {"frontend"},
-		"SignpostLookupsUndecided": {"frontend"}, "SignpostDown": {first.name}, "SignpostNoQuorum": nil, "SignpostLookupsFail": nil,
+		"SignpostLookupsUndecided": {"frontend"}, "SignpostDown": {first.Name}, "SignpostNoQuorum": nil, "SignpostLookupsFail": nil,
 	})
 
-	others := slices.DeleteFunc(slices.Clone(p.indexers), func(ix *indexer) bool { return ix == first })
-	f = o.after(others[0].kill, map[string]string{"frontend": "no-quorum"})
-	f.fires(t, p.dir, map[string][]string{"SignpostNoQuorum": {"frontend"}})
+	others := slices.DeleteFunc(slices.Clone(p.Indexers), func(ix *harness.Indexer) bool { return ix == first })
+	f = o.after(others[0].Kill, map[string]string{"frontend": "no-quorum"})
+	f.fires(t, p.Dir, map[string][]string{"SignpostNoQuorum": {"frontend"}})
 
 	f = o.after(func() {
-		others[1].kill()
-		stranger := newChain(t, "announced in vain")
-		stranger.add("all", multihashes("announced in vain", 1))
-		if err := announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced()); err == nil {
+		others[1].Kill()
+		stranger := harness.NewChain(t, "announced in vain")
+		stranger.Add("all", harness.Multihashes("announced in vain", 1))
+		if err := announce.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced()); err == nil {
 			t.Error("an announce is taken that no indexer has taken")
 		}
 	}, map[string]string{"assigner": "announces-dropped"})
-	f.fires(t, p.dir, map[string][]string{"SignpostAnnouncesDropped": {"assigner"}})
+	f.fires(t, p.Dir, map[string][]string{"SignpostAnnouncesDropped": {"assigner"}})
 
-	f = o.after(p.assigner.kill, map[string]string{"frontend": "assigner-silent"})
-	f.fires(t, p.dir, map[string][]string{"SignpostAssignerSilent": {"frontend"}})
+	f = o.after(p.Assigner.Kill, map[string]string{"frontend": "assigner-silent"})
+	f.fires(t, p.Dir, map[string][]string{"SignpostAssignerSilent": {"frontend"}})
 }
 
 // TestAlertsWhenAPoolHasNoRoom checks the alerts when no indexer of a pool can ingest content, so that a drain cannot finish.
 func TestAlertsWhenAPoolHasNoRoom(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 2, "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	for _, ix := range p.indexers {
-		o.daemons[ix.name] = ix.Admin
+	p := harness.StartPool(t, harness.WorkDir(t), 2, "--listen-metrics", harness.AnyPort)
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	for _, ix := range p.Indexers {
+		o.daemons[ix.Name] = ix.Admin
 	}
-	c := newChain(t, "has a node")
-	c.add("all", multihashes("has a node", 10))
-	c.announce(p.announce)
-	owner := p.holder(t, c.id)
-	other := p.indexers[1-slices.Index(p.indexers, owner)]
-	untilDone(t, owner.Ingest, c)
+	c := harness.NewChain(t, "has a node")
+	c.Add("all", harness.Multihashes("has a node", 10))
+	c.Announce(p.Announce)
+	owner := p.Holder(t, c.ID)
+	other := p.Indexers[1-slices.Index(p.Indexers, owner)]
+	harness.UntilDone(t, owner.Ingest, c)
 	o.untilHealthy()
 
 	f := o.after(func() {
-		commandOK(t, "freeze", "--admin", other.Admin)
-		commandOK(t, "pool", "drain", owner.ID, "--admin", p.admin)
-	}, map[string]string{"assigner": "drain-stuck", other.name: "frozen"})
-	f.fires(t, p.dir, map[string][]string{"SignpostDrainStuck": {"assigner"}, "SignpostFrozen": {other.name}})
+		harness.CommandOK(t, "freeze", "--admin", other.Admin)
+		harness.CommandOK(t, "pool", "drain", owner.ID, "--admin", p.Admin)
+	}, map[string]string{"assigner": "drain-stuck", other.Name: "frozen"})
+	f.fires(t, p.Dir, map[string][]string{"SignpostDrainStuck": {"assigner"}, "SignpostFrozen": {other.Name}})
 
 	f = o.after(func() {
-		commandOK(t, "freeze", "--admin", owner.Admin)
-		stranger := newChain(t, "has no node")
-		stranger.add("all", multihashes("has no node", 1))
+		harness.CommandOK(t, "freeze", "--admin", owner.Admin)
+		stranger := harness.NewChain(t, "has no node")
+		stranger.Add("all", harness.Multihashes("has no node", 1))
 		// The error is ignored, because no indexer can accept the announce.
-		_ = announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced())
+		_ = announce.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced())
 	}, map[string]string{"assigner": "assigner-no-room"})
-	f.fires(t, p.dir, map[string][]string{"SignpostAssignerNoRoom": {"assigner"}, "SignpostFrozen": names(owner, other)})
+	f.fires(t, p.Dir, map[string][]string{"SignpostAssignerNoRoom": {"assigner"}, "SignpostFrozen": names(owner, other)})
 }
 
 // TestAlertsAboutPublishersAndTheDenylist checks the alerts for unreachable publishers, for an ad that is missing from a chain, and for a
 // denylist file that becomes invalid or empty.
 func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	list := filepath.Join(dir, "deny.txt")
 	write := func(text string) {
 		t.Helper()
@@ -251,42 +253,42 @@ func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 		}
 	}
 	write("# nothing is denied\n")
-	ix := startIndexer(t, dir, "indexer", "--denylist", list)
+	ix := harness.StartIndexer(t, dir, "indexer", "--denylist", list)
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
 	gone := newLeaver(t, "goes away")
-	gone.add("all", multihashes("goes away", 10))
-	gone.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, gone.chain)
+	gone.Add("all", harness.Multihashes("goes away", 10))
+	gone.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, gone.Chain)
 	o.untilHealthy()
 
 	f := o.after(func() {
 		gone.leave()
-		if err := ix.api().Sync(t.Context(), gone.id, admin.SyncOptions{}); err != nil {
+		if err := ix.API().Sync(t.Context(), gone.ID, admin.SyncOptions{}); err != nil {
 			t.Error(err)
 		}
 	}, map[string]string{"indexer": "publishers-unreachable"})
 	f.fires(t, dir, map[string][]string{"SignpostPublishersUnreachable": {"indexer"}, "SignpostPublisherGap": nil})
 
-	broken := newChain(t, "has a gap")
+	broken := harness.NewChain(t, "has a gap")
 	f = o.after(func() {
 		missing, err := cid.NewPrefixV1(cid.DagJSON, multihash.SHA2_256).Sum([]byte("an ad that was lost"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		broken.head = missing
-		broken.add("above", multihashes("above the gap", 10))
-		broken.announce(ix.Ingest)
+		broken.Head = missing
+		broken.Add("above", harness.Multihashes("above the gap", 10))
+		broken.Announce(ix.Ingest)
 	}, map[string]string{"indexer": "publisher-gap"})
 	f.fires(t, dir, map[string][]string{"SignpostPublisherGap": {"indexer"}, "SignpostDenylistStale": nil})
-	if a := mustGet(t, ix.Admin+"/metrics", ""); !strings.Contains(string(a.body), "signpost_indexer_publisher_lag_seconds{publisher=\""+broken.id.String()) {
+	if a := harness.MustGet(t, ix.Admin+"/metrics", ""); !strings.Contains(string(a.Body), "signpost_indexer_publisher_lag_seconds{publisher=\""+broken.ID.String()) {
 		t.Errorf("the lag of a publisher with a gap is not shown")
 	}
 
 	f = o.after(func() { write("multihash nonsense\n") }, map[string]string{"indexer": "denylist-stale"})
 	f.fires(t, dir, map[string][]string{"SignpostDenylistStale": {"indexer"}})
 
-	write("multihash " + multihashes("taken down", 1)[0].B58String() + "\n")
-	eventually(t, "the list is in force", func() error {
+	write("multihash " + harness.Multihashes("taken down", 1)[0].B58String() + "\n")
+	harness.Eventually(t, "the list is in force", func() error {
 		codes, err := o.conditions("indexer")
 		if err == nil && codes["denylist-stale"] != "" {
 			err = fmt.Errorf("it says %v", codes)
@@ -328,27 +330,30 @@ var wantedAlert = regexp.MustCompile(`"(Signpost\w+)": *(?:\{"|\{\w+\.name|names
 // alert fires when the series is 1. This catches alerts on codes that are no longer reported, and alerts on the wrong code.
 func TestAlertsFireOnExportedSeries(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	list := filepath.Join(dir, "deny.txt")
 	if err := os.WriteFile(list, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", anyPort, "--mirror", filepath.Join(dir, "mirror"))
-	followed := startIndexer(t, dir, "followed")
-	listed := newChain(t, "is listed by the followed index")
-	listed.add("all", multihashes("followed", 1))
-	listed.announce(followed.Ingest)
-	untilDone(t, followed.Ingest, listed)
-	follower := startIndexer(t, dir, "follower", "--follow", followed.Find, "--follow-interval", "1s")
-	untilDone(t, follower.Ingest, listed)
-	p := &pool{dir: dir, file: writePool(t, dir, ix)}
-	primary := spawn(t, dir, "primary", "assigner", "--listen", anyPort, "--pool", p.file, "--listen-p2p", "none", "--listen-admin", "none")
-	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"),
-		"--standby-for", primary.ready().HTTP)
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--assigner", p.announce, "--denylist", list,
-		"--index-secret", filepath.Join(ix.dir, "index-secret"), "--listen-metrics", anyPort).ready()
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", harness.AnyPort,
+		"--mirror", filepath.Join(dir, "mirror"))
+	followed := harness.StartIndexer(t, dir, "followed")
+	listed := harness.NewChain(t, "is listed by the followed index")
+	listed.Add("all", harness.Multihashes("followed", 1))
+	listed.Announce(followed.Ingest)
+	harness.UntilDone(t, followed.Ingest, listed)
+	follower := harness.StartIndexer(t, dir, "follower", "--follow", followed.Find, "--follow-interval", "1s")
+	harness.UntilDone(t, follower.Ingest, listed)
+	p := &harness.Pool{Dir: dir, File: harness.WritePool(t, dir, ix)}
+	primary := harness.Spawn(t, dir, "primary", "assigner", "--listen", harness.AnyPort, "--pool", p.File, "--listen-p2p", "none",
+		"--listen-admin", "none")
+	p.StartAssigner(t, harness.AnyPort, "--listen-metrics", harness.AnyPort, "--journal", filepath.Join(dir, "journal"),
+		"--standby-for", primary.AwaitReady().HTTP)
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", p.File, "--assigner", p.Announce,
+		"--denylist", list,
+		"--index-secret", filepath.Join(ix.Dir, "index-secret"), "--listen-metrics", harness.AnyPort).AwaitReady()
 	o := &observed{t: t, dir: dir, daemons: map[string]string{
-		"indexer": ix.Admin, "follower": follower.Admin, "assigner": p.assigner.ready().Metrics, "frontend": fe.Metrics,
+		"indexer": ix.Admin, "follower": follower.Admin, "assigner": p.Assigner.AwaitReady().Metrics, "frontend": fe.Metrics,
 	}}
 	o.untilHealthy()
 
@@ -374,7 +379,7 @@ func TestAlertsFireOnExportedSeries(t *testing.T) {
 	f.fires(t, dir, want)
 
 	var defined []struct{ Code string }
-	if err := json.Unmarshal([]byte(commandOK(t, "health", "--codes", "--json").stdout), &defined); err != nil {
+	if err := json.Unmarshal([]byte(harness.CommandOK(t, "health", "--codes", "--json").Stdout), &defined); err != nil {
 		t.Fatal(err)
 	}
 	for _, d := range defined {
@@ -395,9 +400,9 @@ func label(series, name string) string {
 	return v
 }
 
-func names(of ...*indexer) (all []string) {
+func names(of ...*harness.Indexer) (all []string) {
 	for _, ix := range of {
-		all = append(all, ix.name)
+		all = append(all, ix.Name)
 	}
 	return all
 }

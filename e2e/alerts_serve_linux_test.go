@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // emptyWhileHealthy matches the dashboard's queries that have no result in a new and healthy pool of signpost serve. They show
@@ -20,18 +21,19 @@ var emptyWhileHealthy = regexp.MustCompile(`state="unknown"|health_condition.* =
 
 func TestPrometheusWatchesServePool(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	var machines []*served
+	dir := harness.WorkDir(t)
+	var machines []*harness.Served
 	var disks, targets []string
 	for _, name := range []string{"first", "second", "third"} {
 		disk := smallDisk(t, filepath.Join(dir, name+"-disk"), 256<<20)
-		flags := []string{"--allow-private", "--listen-metrics", anyPort, "--freeze-at", "80", "--disk-reserve", "8MiB", "--away-for", "0"}
+		flags := []string{"--allow-private", "--listen-metrics", harness.AnyPort, "--freeze-at", "80", "--disk-reserve", "8MiB",
+			"--away-for", "0"}
 		if len(machines) > 0 {
-			flags = append(flags, machines[0].joinFlags()...)
+			flags = append(flags, machines[0].JoinFlags()...)
 		}
-		s := &served{dir: filepath.Join(disk, "data")}
-		s.process = spawn(t, dir, name, serveArgs(t, s.dir, flags...)...)
-		s.readyLine = s.ready()
+		s := &harness.Served{Dir: filepath.Join(disk, "data")}
+		s.Process = harness.Spawn(t, dir, name, harness.ServeArgs(t, s.Dir, flags...)...)
+		s.ReadyLine = s.AwaitReady()
 		machines, disks, targets = append(machines, s), append(disks, disk), append(targets, s.Metrics)
 	}
 	first, second, third := machines[0], machines[1], machines[2]
@@ -39,20 +41,20 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 	prometheus.await(t, "sum(up) == 3")
 	for n, s := range machines {
 		publishAndFind(t, s.HTTP, fmt.Sprint("watched ", n))
-		if a := mustGet(t, s.Metrics+"/assigner/metrics", ""); a.status != http.StatusOK {
-			t.Errorf("/assigner/metrics of %s has status %d, want 200", s.name, a.status)
+		if a := harness.MustGet(t, s.Metrics+"/assigner/metrics", ""); a.Status != http.StatusOK {
+			t.Errorf("/assigner/metrics of %s has status %d, want 200", s.Name, a.Status)
 		}
 	}
 	// Rates need activity between two scrapes.
-	busy := newChain(t, "busy")
+	busy := harness.NewChain(t, "busy")
 	repeat(t, time.Second, func(n int) {
-		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("busy ", n), 1))
-		_ = announce.NewSender(client).Send(t.Context(), first.HTTP, busy.announced()) // the next announce compensates for a failure
+		busy.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("busy ", n), 1))
+		_ = announce.NewSender(harness.Client).Send(t.Context(), first.HTTP, busy.Announced()) // the next announce compensates for a failure
 	})
 	repeat(t, 500*time.Millisecond, func(n int) {
-		key := raw(multihashes(fmt.Sprint("absent ", n), 1)[0]).String()
+		key := harness.Raw(harness.Multihashes(fmt.Sprint("absent ", n), 1)[0]).String()
 		for _, path := range []string{"/cid/", "/routing/v1/providers/"} {
-			_, _ = get(second.HTTP+path+key, "") // it only creates traffic
+			_, _ = harness.Get(second.HTTP+path+key, "") // it only creates traffic
 		}
 	})
 
@@ -61,7 +63,7 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the dashboard has data", func() error {
+	harness.Eventually(t, "the dashboard has data", func() error {
 		var errs []error
 		for _, q := range queries {
 			result, err := prometheus.query(q.expr)
@@ -73,12 +75,12 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 		return errors.Join(errs...)
 	})
 
-	fires := func(alert string, at *served) {
+	fires := func(alert string, at *harness.Served) {
 		t.Helper()
-		prometheus.await(t, fmt.Sprintf(`ALERTS{alertstate="firing", alertname=%q, instance=%q}`, alert, hostport(at.Metrics)))
+		prometheus.await(t, fmt.Sprintf(`ALERTS{alertstate="firing", alertname=%q, instance=%q}`, alert, harness.HostPort(at.Metrics)))
 	}
 	// With one machine dead and one full, every publisher lacks a replica.
-	third.kill()
+	third.Kill()
 	_, free := fileSystem(t, disks[1])
 	if err := os.WriteFile(filepath.Join(disks[1], "unrelated"), make([]byte, free-4<<20), 0o600); err != nil {
 		t.Fatal(err)

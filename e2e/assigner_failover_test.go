@@ -16,12 +16,13 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // pairedAssigner is one of two assigners of a pool. It keeps its addresses across restarts.
 type pairedAssigner struct {
-	*process
-	readyLine
+	*harness.Process
+	harness.ReadyLine
 	disk string // the directory of its intents file, which records the operator's commands
 }
 
@@ -31,18 +32,18 @@ func startPairedAssigner(t *testing.T, dir, name, poolFile string, flags ...stri
 	if err := os.Mkdir(a.disk, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	a.process = spawn(t, dir, name, append([]string{
-		"assigner", "--listen", freeAddr(t), "--listen-admin", freeAddr(t), "--listen-p2p", "none", "--pool", poolFile,
-		"--listen-metrics", anyPort, "--poll-interval", "200ms", "--intents", filepath.Join(a.disk, "intents.txt"),
+	a.Process = harness.Spawn(t, dir, name, append([]string{
+		"assigner", "--listen", harness.FreeAddr(t), "--listen-admin", harness.FreeAddr(t), "--listen-p2p", "none", "--pool", poolFile,
+		"--listen-metrics", harness.AnyPort, "--poll-interval", "200ms", "--intents", filepath.Join(a.disk, "intents.txt"),
 	}, flags...)...)
-	a.readyLine = a.ready()
+	a.ReadyLine = a.AwaitReady()
 	return a
 }
 
 // startPrimaryAndStandby starts a primary assigner and its standby, and waits until both have polled the indexers.
-func startPrimaryAndStandby(t *testing.T, dir string, indexers []*indexer, flags ...string) (primary, standby *pairedAssigner) {
+func startPrimaryAndStandby(t *testing.T, dir string, indexers []*harness.Indexer, flags ...string) (primary, standby *pairedAssigner) {
 	t.Helper()
-	file := writePool(t, dir, indexers...)
+	file := harness.WritePool(t, dir, indexers...)
 	primary = startPairedAssigner(t, dir, "primary", file, flags...)
 	standby = startPairedAssigner(t, dir, "standby", file, append(flags, "--standby-for", primary.HTTP)...)
 	primary.awaitMembers(indexers...)
@@ -52,29 +53,29 @@ func startPrimaryAndStandby(t *testing.T, dir string, indexers []*indexer, flags
 
 // run runs a subcommand of signpost pool, which must succeed.
 func (a *pairedAssigner) run(subcommand string, args ...string) string {
-	a.t.Helper()
-	return commandOK(a.t, append([]string{"pool", subcommand, "--admin", a.Admin}, args...)...).stdout
+	a.T.Helper()
+	return harness.CommandOK(a.T, append([]string{"pool", subcommand, "--admin", a.Admin}, args...)...).Stdout
 }
 
 // members returns the member list that the assigner serves to frontends.
 func (a *pairedAssigner) members() (page assigner.PoolPage) {
-	a.t.Helper()
-	if err := json.Unmarshal(mustGet(a.t, a.HTTP+assigner.PoolPath, "").body, &page); err != nil {
-		a.t.Fatal(err)
+	a.T.Helper()
+	if err := json.Unmarshal(harness.MustGet(a.T, a.HTTP+assigner.PoolPath, "").Body, &page); err != nil {
+		a.T.Fatal(err)
 	}
 	return page
 }
 
 func (a *pairedAssigner) intents() string {
-	a.t.Helper()
-	return string(mustGet(a.t, a.Admin+assigner.IntentsPath, "").body)
+	a.T.Helper()
+	return string(harness.MustGet(a.T, a.Admin+assigner.IntentsPath, "").Body)
 }
 
 // awaitPeer waits until the assigner has discovered the other assigner.
 func (a *pairedAssigner) awaitPeer(other *pairedAssigner) {
-	a.t.Helper()
-	eventually(a.t, a.name+" knows "+other.name, func() error {
-		if answer := mustGet(a.t, a.HTTP+assigner.PoolPath, "").body; !strings.Contains(string(answer), other.HTTP) {
+	a.T.Helper()
+	harness.Eventually(a.T, a.Name+" knows "+other.Name, func() error {
+		if answer := harness.MustGet(a.T, a.HTTP+assigner.PoolPath, "").Body; !strings.Contains(string(answer), other.HTTP) {
 			return fmt.Errorf("it serves %s", answer)
 		}
 		return nil
@@ -82,13 +83,13 @@ func (a *pairedAssigner) awaitPeer(other *pairedAssigner) {
 }
 
 // awaitMembers waits until the assigner lists all the given indexers as members of the pool.
-func (a *pairedAssigner) awaitMembers(indexers ...*indexer) {
-	a.t.Helper()
-	eventually(a.t, a.name+" has read all members", func() error {
+func (a *pairedAssigner) awaitMembers(indexers ...*harness.Indexer) {
+	a.T.Helper()
+	harness.Eventually(a.T, a.Name+" has read all members", func() error {
 		page := a.members()
 		for _, ix := range indexers {
 			if !slices.ContainsFunc(page.Members, func(m assigner.Member) bool { return m.ID.String() == ix.ID }) {
-				return fmt.Errorf("%s is not among %+v", ix.name, page.Members)
+				return fmt.Errorf("%s is not among %+v", ix.Name, page.Members)
 			}
 		}
 		return nil
@@ -96,8 +97,8 @@ func (a *pairedAssigner) awaitMembers(indexers ...*indexer) {
 }
 
 func (a *pairedAssigner) awaitPassive(want bool) {
-	a.t.Helper()
-	eventually(a.t, a.name+" has changed its role", func() error {
+	a.T.Helper()
+	harness.Eventually(a.T, a.Name+" has changed its role", func() error {
 		if got := a.members().Passive; got != want {
 			return fmt.Errorf("passive is %v, want %v", got, want)
 		}
@@ -107,9 +108,9 @@ func (a *pairedAssigner) awaitPassive(want bool) {
 
 // awaitCondition waits until the assigner's health report contains the code or, if want is false, until the code is absent.
 func (a *pairedAssigner) awaitCondition(code string, want bool) {
-	a.t.Helper()
-	eventually(a.t, fmt.Sprintf("%s reports %s: %v", a.name, code, want), func() error {
-		report := string(mustGet(a.t, a.Admin+"/signpost/v1/health", "").body)
+	a.T.Helper()
+	harness.Eventually(a.T, fmt.Sprintf("%s reports %s: %v", a.Name, code, want), func() error {
+		report := string(harness.MustGet(a.T, a.Admin+"/signpost/v1/health", "").Body)
 		if strings.Contains(report, `"`+code+`"`) != want {
 			return fmt.Errorf("the report is %s", report)
 		}
@@ -118,19 +119,19 @@ func (a *pairedAssigner) awaitCondition(code string, want bool) {
 }
 
 // mustNotOmit fails the test if the assigner's member list lacks ix and is not marked as incomplete.
-func (a *pairedAssigner) mustNotOmit(ix *indexer) {
-	a.t.Helper()
+func (a *pairedAssigner) mustNotOmit(ix *harness.Indexer) {
+	a.T.Helper()
 	page := a.members()
 	if !page.Incomplete && !slices.ContainsFunc(page.Members, func(m assigner.Member) bool { return m.Admin == ix.Admin }) {
-		a.t.Fatalf("%s serves a list of %d members without %s, and does not call it incomplete", a.name, len(page.Members), ix.name)
+		a.T.Fatalf("%s serves a list of %d members without %s, and does not call it incomplete", a.Name, len(page.Members), ix.Name)
 	}
 }
 
 func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer", "--assigned-only")
-	file := writePool(t, dir, ix)
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only")
+	file := harness.WritePool(t, dir, ix)
 	primary := startPairedAssigner(t, dir, "primary", file)
 	var cut atomic.Bool
 	link := switchedProxy(t, primary.HTTP, func() bool { return !cut.Load() })
@@ -138,13 +139,13 @@ func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"primary": primary.Metrics}}
 	o.untilHealthy()
 	f := o.after(func() { cut.Store(true) }, map[string]string{"primary": "assigners-both-active"})
-	p, q := floodPeer(t, "p").String(), floodPeer(t, "q").String()
+	p, q := harness.FloodPeer(t, "p").String(), harness.FloodPeer(t, "q").String()
 	primary.run("replication", p, "2")
 	standby.run("replication", q, "3")
 	for _, a := range []*pairedAssigner{primary, standby} {
 		a.awaitCondition("assigners-both-active", true)
 		if got := a.intents(); !strings.Contains(got, p) || !strings.Contains(got, q) {
-			t.Errorf("%s has the intents %s, want both commands", a.name, got)
+			t.Errorf("%s has the intents %s, want both commands", a.Name, got)
 		}
 	}
 	cut.Store(false)
@@ -155,15 +156,15 @@ func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 
 func TestAlertsWhenAnIndexerCannotStoreThePoolMap(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer", "--assigned-only")
-	a := startPairedAssigner(t, dir, "assigner", writePool(t, dir, ix))
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only")
+	a := startPairedAssigner(t, dir, "assigner", harness.WritePool(t, dir, ix))
 	a.awaitMembers(ix)
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": a.Metrics}}
 	o.untilHealthy()
-	obstacle := filepath.Join(ix.dir, ".poolmap.json.new") // the temporary file through which the indexer saves the pool map
+	obstacle := filepath.Join(ix.Dir, ".poolmap.json.new") // the temporary file through which the indexer saves the pool map
 	f := o.after(func() {
-		eventually(t, "a directory blocks the write", func() error { return os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700) })
+		harness.Eventually(t, "a directory blocks the write", func() error { return os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700) })
 		a.run("rebalance", "off") // any change to the pool's settings makes the indexer save the pool map
 	}, map[string]string{"assigner": "pool-map-failed"})
 	if err := os.RemoveAll(obstacle); err != nil {
@@ -175,15 +176,15 @@ func TestAlertsWhenAnIndexerCannotStoreThePoolMap(t *testing.T) {
 
 func TestResumedPrimaryDoesNotServeItsOldMembers(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	first, added := startIndexer(t, dir, "first", "--assigned-only"), startIndexer(t, dir, "added", "--assigned-only")
-	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{first})
+	dir := harness.WorkDir(t)
+	first, added := harness.StartIndexer(t, dir, "first", "--assigned-only"), harness.StartIndexer(t, dir, "added", "--assigned-only")
+	primary, standby := startPrimaryAndStandby(t, dir, []*harness.Indexer{first})
 	primary.awaitPeer(standby)
-	primary.signal(syscall.SIGSTOP)
+	primary.Signal(syscall.SIGSTOP)
 	standby.awaitPassive(false)
-	standby.run("add", strings.Fields(poolLine(added))...)
+	standby.run("add", strings.Fields(harness.PoolLine(added))...)
 	standby.awaitMembers(added)
-	primary.signal(syscall.SIGCONT)
+	primary.Signal(syscall.SIGCONT)
 	primary.mustNotOmit(added)
 	primary.awaitMembers(added)
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -80,7 +82,7 @@ func outgrowFirstSync(p *outgrownPool) {
 // outgrowChainWithGap fills two pairs of machines with the same content, because the chain has no checkpoint.
 func outgrowChainWithGap(p *outgrownPool) {
 	p.publishAds(8, machineEntries/10)
-	p.lose(0, p.chain.ads[0].cid)
+	p.lose(0, p.chain.Ads[0].CID)
 	p.publishUntilFrozen(p.machines...)
 	p.publishUntilFrozen(p.add(2)...)
 }
@@ -89,7 +91,7 @@ func outgrowChainWithGap(p *outgrownPool) {
 func (p *outgrownPool) publishUntilFrozen(machines ...*smallMachine) {
 	p.awaitStored(machineEntries/2, machines...)
 	for tick := time.Tick(time.Second); slices.ContainsFunc(machines, func(m *smallMachine) bool { return !m.isFrozen() }); <-tick {
-		if len(p.chain.ads) > 100 {
+		if len(p.chain.Ads) > 100 {
 			p.t.Fatal("the machines do not freeze:", p.describe())
 		}
 		p.publishAds(1, machineEntries/10)
@@ -101,7 +103,7 @@ func (p *outgrownPool) publishUntilFrozen(machines ...*smallMachine) {
 func handOffLostEntries(p *outgrownPool) {
 	const entries = 100
 	p.publishAds(6, entries)
-	p.lose(2, p.chain.entries(p.chain.ads[2].mhs, 1000)[0])
+	p.lose(2, p.chain.Entries(p.chain.Ads[2].Multihashes, 1000)[0])
 	p.awaitStored(5*entries, p.machines...)
 	for n := range 2 {
 		p.freeze(p.machines[2*n:]...)
@@ -122,7 +124,7 @@ func loseFrozenMachine(p *outgrownPool) {
 	}
 	p.publishAds(1, 100)
 	p.awaitStored(100, owners...)
-	eventually(p.t, "the pool is redundant", p.checkSurvival)
+	harness.Eventually(p.t, "the pool is redundant", p.checkSurvival)
 	p.destroy(1)
 	p.awaitAnyFrozen(owners)
 }
@@ -131,13 +133,13 @@ func loseFrozenMachine(p *outgrownPool) {
 func skipWithEqualReplicas(p *outgrownPool) {
 	const entries = machineEntries / 9
 	p.publishAds(8, entries)
-	p.lose(0, p.chain.ads[0].cid)
+	p.lose(0, p.chain.Ads[0].CID)
 	p.awaitStored(7*entries, p.machines...)
 	first := p.machines[0]
-	eventually(p.t, "one replica skips the gap", func() error {
-		r := first.run(p.t, "ad", "skip", "--publisher", p.chain.id.String(), p.chain.ads[0].cid.String(), "--admin", first.Pool)
-		if r.code != 0 {
-			return fmt.Errorf("exit code %d: %s", r.code, r.stderr)
+	harness.Eventually(p.t, "one replica skips the gap", func() error {
+		r := first.Run(p.t, "ad", "skip", "--publisher", p.chain.ID.String(), p.chain.Ads[0].CID.String(), "--admin", first.Pool)
+		if r.Code != 0 {
+			return fmt.Errorf("exit code %d: %s", r.Code, r.Stderr)
 		}
 		return nil
 	})
@@ -149,12 +151,12 @@ func (p *outgrownPool) upgradeAll(load *auditedLoad) {
 	p.older = ""
 	for _, m := range p.machines {
 		m.member.HTTP.CloseIdleConnections()
-		m.stop()
+		m.Stop()
 		load.lookUpDead()
-		m.prepare = nil
-		m.launch()
-		m.ready()
-		p.await(m.name+" is healthy", func() error { return checkHealthy(m.HTTP) })
+		m.Prepare = nil
+		m.Launch()
+		m.AwaitReady()
+		p.await(m.Name+" is healthy", func() error { return harness.CheckHealthy(m.HTTP) })
 	}
 }
 
@@ -211,7 +213,7 @@ func (p *outgrownPool) clean() {
 	p.await("the duplicates are deleted", p.checkStored)
 	for _, m := range p.machines {
 		if live, all := m.entries(); m.isFrozen() && (live == 0 || all > 2*live) {
-			p.t.Errorf("%s is still frozen, with %d entries and %d deleted ones", m.name, live, all-live)
+			p.t.Errorf("%s is still frozen, with %d entries and %d deleted ones", m.Name, live, all-live)
 		}
 	}
 }
@@ -223,9 +225,9 @@ func (p *outgrownPool) checkStored() error {
 		live, _ := m.entries()
 		stored += live
 	}
-	for _, ad := range p.chain.ads {
-		if !ad.gone {
-			needed += len(ad.mhs) * p.replicas
+	for _, ad := range p.chain.Ads {
+		if !ad.Gone {
+			needed += len(ad.Multihashes) * p.replicas
 		}
 	}
 	if stored < needed || float64(stored) > maxStoredRatio*float64(needed) {
@@ -237,11 +239,11 @@ func (p *outgrownPool) checkStored() error {
 // checkReplicas looks up all entries in the pool, and counts the machines that have each advertisement's content.
 func (p *outgrownPool) checkReplicas() {
 	p.await("the pool is redundant", p.checkSurvival)
-	p.await("all entries are found", func() error { return p.chain.want.checkBatches(p.machines[0].HTTP) })
-	for _, ad := range p.chain.ads {
+	p.await("all entries are found", func() error { return p.chain.Want.CheckBatches(p.machines[0].HTTP) })
+	for _, ad := range p.chain.Ads {
 		lacking := slices.DeleteFunc(slices.Clone(p.machines), func(m *smallMachine) bool { return m.stores(ad) })
-		if got := len(p.machines) - len(lacking); !ad.gone && got < p.replicas {
-			p.t.Errorf("%s has %d replicas, want %d", ad.name, got, p.replicas)
+		if got := len(p.machines) - len(lacking); !ad.Gone && got < p.replicas {
+			p.t.Errorf("%s has %d replicas, want %d", ad.Name, got, p.replicas)
 		}
 	}
 }
@@ -249,7 +251,7 @@ func (p *outgrownPool) checkReplicas() {
 // checkIngest publishes an addition, and the removal of the oldest content.
 func (p *outgrownPool) checkIngest() {
 	p.publishAds(1, 100)
-	p.chain.withdrawOldest()
+	p.chain.WithdrawOldest()
 	p.announce()
 	p.await("the pool applies new advertisements", p.checkFound)
 }

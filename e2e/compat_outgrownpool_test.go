@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -41,28 +42,28 @@ type outgrownPool struct {
 	machines []*smallMachine
 	started  int
 
-	chain  *ledger
+	chain  *harness.Ledger
 	source *withholder
 	delay  atomic.Int64 // of the publisher's responses, as a time.Duration
 }
 
 type smallMachine struct {
-	*served
+	*harness.Served
 	member *membership.Client
 	api    *admin.Client
 }
 
 // startOutgrownPool starts one machine for each replica, with the older binary.
 func startOutgrownPool(t *testing.T, older string, replicas int) *outgrownPool {
-	p := &outgrownPool{t: t, dir: workDir(t), replicas: replicas, older: older, chain: newLedger(t, t.Name())}
-	p.source = &withholder{Source: p.chain.mem}
+	p := &outgrownPool{t: t, dir: harness.WorkDir(t), replicas: replicas, older: older, chain: harness.NewLedger(t, t.Name())}
+	p.source = &withholder{Source: p.chain.Mem}
 	handler := ipnisync.NewHandler(p.source)
-	p.chain.addr = p.chain.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p.chain.Addr = p.chain.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Duration(p.delay.Load()))
 		handler.ServeHTTP(w, r)
 	}))
 	p.add(replicas)
-	p.machines[0].awaitActive(t, replicas)
+	p.machines[0].AwaitActive(t, replicas)
 	return p
 }
 
@@ -71,18 +72,18 @@ func (p *outgrownPool) add(n int) (added []*smallMachine) {
 	for range n {
 		p.started++
 		name := fmt.Sprint("m", p.started)
-		m := &smallMachine{served: &served{dir: filepath.Join(p.dir, name)}}
-		args := serveArgs(p.t, m.dir, "--allow-private", "--cache-for", "0", "--away-for", "0", "--disk-quota", machineQuota,
+		m := &smallMachine{Served: &harness.Served{Dir: filepath.Join(p.dir, name)}}
+		args := harness.ServeArgs(p.t, m.Dir, "--allow-private", "--cache-for", "0", "--away-for", "0", "--disk-quota", machineQuota,
 			"--store-memory", "64MiB", "--ingest-memory", "32MiB", "--freeze-at", "95", "--grace", "30s",
 			"--replication", fmt.Sprint(p.replicas))
 		if len(p.machines) > 0 {
-			args = append(args, p.machines[0].joinFlags()...)
+			args = append(args, p.machines[0].JoinFlags()...)
 		}
-		m.process = &process{t: p.t, name: name, args: args, stderr: m.dir + ".log"}
+		m.Process = &harness.Process{T: p.t, Name: name, Args: args, Stderr: m.Dir + ".log"}
 		if p.older != "" {
-			m.prepare = func(cmd *exec.Cmd) { cmd.Path = p.older }
+			m.Prepare = func(cmd *exec.Cmd) { cmd.Path = p.older }
 		}
-		m.readyLine = m.start().ready()
+		m.ReadyLine = m.Start().AwaitReady()
 		m.connect()
 		p.machines, added = append(p.machines, m), append(added, m)
 	}
@@ -91,81 +92,81 @@ func (p *outgrownPool) add(n int) (added []*smallMachine) {
 
 func (m *smallMachine) connect() {
 	var err error
-	if m.member, err = membership.NewClient(m.dir); err != nil {
-		m.t.Fatal(err)
+	if m.member, err = membership.NewClient(m.Dir); err != nil {
+		m.T.Fatal(err)
 	}
 	if m.api, err = admin.NewClient(m.member.Local.URL(membership.Admin), m.member.HTTP, ""); err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
-	m.t.Cleanup(func() {
+	m.T.Cleanup(func() {
 		m.member.HTTP.CloseIdleConnections()
-		if m.running() {
-			m.kill() // an orderly shutdown would wait for the other replicas
+		if m.Running() {
+			m.Kill() // an orderly shutdown would wait for the other replicas
 		}
 	})
 }
 
 func (m *smallMachine) isFrozen() bool {
-	node, err := m.api.Node(m.t.Context())
+	node, err := m.api.Node(m.T.Context())
 	if err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
 	return node.Frozen
 }
 
 // entries returns the number of entries that use space in the machine's store, without and with the deleted ones.
 func (m *smallMachine) entries() (live, all int) {
-	store, err := m.api.Store(m.t.Context())
+	store, err := m.api.Store(m.T.Context())
 	if err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
 	return int(store.Postings), int(store.Postings + store.Garbage)
 }
 
 // stores reports whether the machine's own indexer finds the first entries of an advertisement.
-func (m *smallMachine) stores(ad ledgerAd) bool {
+func (m *smallMachine) stores(ad harness.LedgerAd) bool {
 	c, err := find.NewClient(m.member.Local.URL(membership.Find), m.member.HTTP)
 	if err != nil {
-		m.t.Fatal(err)
+		m.T.Fatal(err)
 	}
-	sample := ad.mhs[:min(len(ad.mhs), find.MaxBatch)]
-	batch, err := c.FindBatch(m.t.Context(), sample)
+	sample := ad.Multihashes[:min(len(ad.Multihashes), find.MaxBatch)]
+	batch, err := c.FindBatch(m.T.Context(), sample)
 	return err == nil && len(batch.Results) == len(sample)
 }
 
 // runOK runs a command that changes the pool, and returns its report.
 func (p *outgrownPool) runOK(args ...string) string {
 	p.t.Helper()
-	return commandOK(p.t, append(args, "--data", p.machines[0].dir)...).stderr
+	return harness.CommandOK(p.t, append(args, "--data", p.machines[0].Dir)...).Stderr
 }
 
 func (p *outgrownPool) publishAds(ads, entries int) {
 	for range ads {
-		p.chain.publish(entries)
+		p.chain.Publish(entries)
 	}
 }
 
-func (p *outgrownPool) announce() { p.chain.announce(p.machines[0].HTTP) }
+func (p *outgrownPool) announce() { p.chain.Announce(p.machines[0].HTTP) }
 
 // lose makes the publisher lose a block that the content of its n-th advertisement depends on.
 func (p *outgrownPool) lose(n int, block cid.Cid) {
 	p.source.withhold(block)
-	p.chain.ads[n].gone = true
-	p.chain.want.with("", p.chain.ads[n].mhs)
+	p.chain.Ads[n].Gone = true
+	p.chain.Want.With("", p.chain.Ads[n].Multihashes)
 }
 
 func (p *outgrownPool) freeze(machines ...*smallMachine) {
 	for _, m := range machines {
-		commandOK(p.t, "freeze", "--data", m.dir)
+		harness.CommandOK(p.t, "freeze", "--data", m.Dir)
 	}
 }
 
 // destroy kills the n-th machine, and removes it from the pool.
 func (p *outgrownPool) destroy(n int) {
 	m := p.machines[n]
-	m.kill()
+	m.Kill()
 	p.machines = slices.Concat(p.machines[:n], p.machines[n+1:])
-	p.machines[0].awaitOutput(p.t, "pool list", "lost")
+	p.machines[0].AwaitOutput(p.t, "pool list", "lost")
 	p.runOK("pool", "remove", m.ID)
 }
 
@@ -175,10 +176,10 @@ func (p *outgrownPool) await(what string, check func() error) {
 	passed := false
 	defer func() {
 		if !passed {
-			p.t.Log(p.describe(), p.machines[0].run(p.t, "health").stdout, p.machines[0].run(p.t, "pool", "plan").stdout)
+			p.t.Log(p.describe(), p.machines[0].Run(p.t, "health").Stdout, p.machines[0].Run(p.t, "pool", "plan").Stdout)
 		}
 	}()
-	within(p.t, 2*patience, what, check)
+	harness.Within(p.t, 2*harness.Patience, what, check)
 	passed = true
 }
 
@@ -191,7 +192,7 @@ func (p *outgrownPool) awaitFrozen(machines ...*smallMachine) {
 func (p *outgrownPool) awaitAnyFrozen(machines []*smallMachine) {
 	p.await("a machine freezes", func() error {
 		if !slices.ContainsFunc(machines, (*smallMachine).isFrozen) {
-			return fmt.Errorf("%s is active", machines[0].name)
+			return fmt.Errorf("%s is active", machines[0].Name)
 		}
 		return nil
 	})
@@ -201,7 +202,7 @@ func (p *outgrownPool) awaitAnyFrozen(machines []*smallMachine) {
 func (p *outgrownPool) awaitStored(want int, machines ...*smallMachine) {
 	p.announce()
 	for _, m := range machines {
-		p.await(m.name+" stores the content", func() error {
+		p.await(m.Name+" stores the content", func() error {
 			if got, _ := m.entries(); got < want {
 				return fmt.Errorf("got %d entries, want %d", got, want)
 			}
@@ -212,8 +213,8 @@ func (p *outgrownPool) awaitStored(want int, machines ...*smallMachine) {
 
 // startLookups starts checked lookups at the first machine.
 func (p *outgrownPool) startLookups() (l *auditedLoad, stop func()) {
-	l = newAuditedLoad(p.t, &pool{frontend: p.machines[0].HTTP})
-	for _, ad := range p.chain.ads {
+	l = newAuditedLoad(p.t, &harness.Pool{Frontend: p.machines[0].HTTP})
+	for _, ad := range p.chain.Ads {
 		l.dead = l.record(l.dead, p.chain, ad)
 	}
 	return l, callEvery(p.t, auditEvery, func(context.Context) { l.lookUp(l.pick()) })
@@ -221,29 +222,29 @@ func (p *outgrownPool) startLookups() (l *auditedLoad, stop func()) {
 
 // reportFound makes a 404 a wrong answer for each advertisement whose content is completely findable now.
 func (p *outgrownPool) reportFound(l *auditedLoad) {
-	for _, ad := range p.chain.ads {
-		if !ad.gone && p.checkAd(ad) == nil {
+	for _, ad := range p.chain.Ads {
+		if !ad.Gone && p.checkAd(ad) == nil {
 			l.mu.Lock()
-			l.reported[ad.cid] = time.Now()
+			l.reported[ad.CID] = time.Now()
 			l.mu.Unlock()
 		}
 	}
 }
 
 // checkAd looks up a sample of an advertisement's entries.
-func (p *outgrownPool) checkAd(ad ledgerAd) error {
-	sample := make(index)
-	for mhs := range slices.Chunk(ad.mhs, 100) {
+func (p *outgrownPool) checkAd(ad harness.LedgerAd) error {
+	sample := make(harness.Index)
+	for mhs := range slices.Chunk(ad.Multihashes, 100) {
 		last := string(mhs[len(mhs)-1])
-		sample[last] = p.chain.want[last]
+		sample[last] = p.chain.Want[last]
 	}
-	return sample.checkBatches(p.machines[0].HTTP)
+	return sample.CheckBatches(p.machines[0].HTTP)
 }
 
 func (p *outgrownPool) checkFound() error {
-	for _, ad := range p.chain.ads {
+	for _, ad := range p.chain.Ads {
 		if err := p.checkAd(ad); err != nil {
-			return fmt.Errorf("%s: %w", ad.name, err)
+			return fmt.Errorf("%s: %w", ad.Name, err)
 		}
 	}
 	return nil
@@ -266,12 +267,12 @@ func (p *outgrownPool) checkSurvival() error {
 func (p *outgrownPool) describe() string {
 	var b strings.Builder
 	for _, m := range p.machines {
-		if !m.running() {
+		if !m.Running() {
 			continue
 		}
 		live, all := m.entries()
 		node, _ := m.api.Node(p.t.Context())
-		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.name, live, all-live, node.Usage, node.Frozen)
+		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.Name, live, all-live, node.Usage, node.Frozen)
 		roles, _ := m.api.Roles(p.t.Context(), "")
 		for _, r := range roles.Publishers {
 			fmt.Fprintf(&b, "; %s of %v, spans %v, borrowed %v, height %d, top %d, above %d, pending %d",
@@ -279,8 +280,8 @@ func (p *outgrownPool) describe() string {
 		}
 	}
 	var heights []string
-	for n, ad := range p.chain.ads {
-		heights = append(heights, ad.cid.String(), fmt.Sprint(n+1))
+	for n, ad := range p.chain.Ads {
+		heights = append(heights, ad.CID.String(), fmt.Sprint(n+1))
 	}
 	return strings.NewReplacer(heights...).Replace(b.String()) + "\n"
 }

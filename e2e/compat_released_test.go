@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -20,7 +21,7 @@ func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir strin
 	for _, s := range releasedSets(t) {
 		t.Run(filepath.Base(s.dir), func(t *testing.T) {
 			t.Parallel()
-			dir := workDir(t)
+			dir := harness.WorkDir(t)
 			s.unpack(t, "chains", filepath.Join(dir, "chains"))
 			story(t, s, dir)
 		})
@@ -31,18 +32,18 @@ func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir strin
 var nodeChains = []string{"first", "second"}
 
 // goOn extends the chains with new ads, and checks that the indexer finds both the old and the new content.
-func (s releasedSet) goOn(t *testing.T, ix *indexer, chains ...*chain) {
+func (s releasedSet) goOn(t *testing.T, ix *harness.Indexer, chains ...*harness.Chain) {
 	t.Helper()
 	whole := s.Found["whole"].index(t)
 	for _, c := range chains {
 		publishTo(whole, c, "published to a new release", 10)
 		publishChanges(whole, c, "")
-		c.announce(ix.Ingest)
+		c.Announce(ix.Ingest)
 	}
 	for _, c := range chains {
-		untilDone(t, ix.Ingest, c)
+		harness.UntilDone(t, ix.Ingest, c)
 	}
-	whole.mustFind(t, ix.Find, "after the chains went on")
+	whole.MustFind(t, ix.Find, "after the chains went on")
 }
 
 // TestReleasedDataOfKilledIndexerOpens starts the current binary on the data that each release left behind when its indexer was killed. The
@@ -52,19 +53,19 @@ func TestReleasedDataOfKilledIndexerOpens(t *testing.T) {
 		data := filepath.Join(dir, "killed")
 		s.unpack(t, "killed", data)
 		chains, open := s.comeBack(t, dir, nodeChains, data)
-		ix := startIndexer(t, dir, "killed")
-		s.Found["killed"].index(t).mustFind(t, ix.Find, "before a publisher answers")
+		ix := harness.StartIndexer(t, dir, "killed")
+		s.Found["killed"].index(t).MustFind(t, ix.Find, "before a publisher answers")
 		for name, mark := range s.Killed {
-			if p, err := ix.api().Progress(t.Context(), s.IDs[name]); err != nil || p.Mark != mark {
+			if p, err := ix.API().Progress(t.Context(), s.IDs[name]); err != nil || p.Mark != mark {
 				t.Errorf("mark of the publisher %s: %+v, %v; want %s", name, p, err, mark)
 			}
 		}
-		commandOK(t, "store", "check", "--admin", ix.Admin)
+		harness.CommandOK(t, "store", "check", "--admin", ix.Admin)
 		open()
 		for _, c := range chains {
-			untilDone(t, ix.Ingest, c)
+			harness.UntilDone(t, ix.Ingest, c)
 		}
-		s.Found["whole"].index(t).mustFind(t, ix.Find, "after it went on by itself")
+		s.Found["whole"].index(t).MustFind(t, ix.Find, "after it went on by itself")
 		s.goOn(t, ix, chains...)
 	})
 }
@@ -74,11 +75,11 @@ func TestReleasedSnapshotIsRestored(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		place := filepath.Join(dir, "place")
 		s.unpack(t, "snapshot", place)
-		commandOK(t, "restore", place, "--data", filepath.Join(dir, "restored"))
-		ix := startIndexer(t, dir, "restored")
+		harness.CommandOK(t, "restore", place, "--data", filepath.Join(dir, "restored"))
+		ix := harness.StartIndexer(t, dir, "restored")
 		// A restored indexer does not return 404 until its publishers have responded. Mark its store as complete to skip that wait.
-		commandOK(t, "store", "mark-whole", "--admin", ix.Admin)
-		s.Found["snapshot"].index(t).mustFind(t, ix.Find, "before a publisher answers")
+		harness.CommandOK(t, "store", "mark-whole", "--admin", ix.Admin)
+		s.Found["snapshot"].index(t).MustFind(t, ix.Find, "before a publisher answers")
 		s.goOn(t, ix, s.chain(t, dir, "first"), s.chain(t, dir, "second"))
 	})
 }
@@ -89,11 +90,11 @@ func TestReleasedMirrorIsRead(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		mirror := filepath.Join(dir, "mirror")
 		s.unpack(t, "mirror", mirror)
-		ix := startIndexer(t, dir, "new", "--mirror-from", mirror)
+		ix := harness.StartIndexer(t, dir, "new", "--mirror-from", mirror)
 		c, asked := s.chain(t, dir, "first"), &askedLog{}
-		c.addr = c.serve(asked.log(ipnisync.NewHandler(c.mem)))
-		c.announce(ix.Ingest)
-		untilDone(t, ix.Ingest, c)
+		c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
+		c.Announce(ix.Ingest)
+		harness.UntilDone(t, ix.Ingest, c)
 		if got := asked.reset(); len(got) != 0 {
 			t.Errorf("the publisher was asked for its head and %v", got)
 		}
@@ -107,24 +108,24 @@ func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		s.unpack(t, "frozen", filepath.Join(dir, "frozen"))
 		want := s.Found["frozen"].index(t)
-		frozen := startIndexer(t, dir, "frozen", "--assigned-only")
-		want.mustFind(t, frozen.Find, "before a publisher answers")
-		if st, err := frozen.api().Status(t.Context()); err != nil || !st.Frozen {
+		frozen := harness.StartIndexer(t, dir, "frozen", "--assigned-only")
+		want.MustFind(t, frozen.Find, "before a publisher answers")
+		if st, err := frozen.API().Status(t.Context()); err != nil || !st.Frozen {
 			t.Errorf("status %+v, %v; want frozen", st, err)
 		}
-		p := &pool{dir: dir, indexers: []*indexer{frozen, startIndexer(t, dir, "new", "--assigned-only")}}
-		p.file = writePool(t, dir, p.indexers...)
-		p.startAssigner(t, anyPort)
-		p.frontend = startFrontend(t, dir, p.file)
+		p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{frozen, harness.StartIndexer(t, dir, "new", "--assigned-only")}}
+		p.File = harness.WritePool(t, dir, p.Indexers...)
+		p.StartAssigner(t, harness.AnyPort)
+		p.Frontend = harness.StartFrontend(t, dir, p.File)
 
 		c := s.chain(t, dir, "frozen")
 		publishTo(want, c, "published to a new release", 10)
-		c.announce(p.announce)
-		untilIndexed(t, p.indexers[1].Ingest, c.head)
-		if a := p.indexers[1].assigned()[c.id]; a.Continued.String() != frozen.ID {
+		c.Announce(p.Announce)
+		harness.UntilIndexed(t, p.Indexers[1].Ingest, c.Head)
+		if a := p.Indexers[1].Assigned()[c.ID]; a.Continued.String() != frozen.ID {
 			t.Errorf("the new indexer goes on from %q, want %s", a.Continued, frozen.ID)
 		}
-		want.mustFind(t, p.frontend, "after the handoff")
+		want.MustFind(t, p.Frontend, "after the handoff")
 	})
 }
 
@@ -132,47 +133,47 @@ func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 // indexer sync that publisher, one indexer must finish draining, and the other must resume reindexing.
 func TestReleasedPoolResumes(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
-		p := &pool{dir: filepath.Join(dir, "pool")}
-		s.unpack(t, "pool", p.dir)
+		p := &harness.Pool{Dir: filepath.Join(dir, "pool")}
+		s.unpack(t, "pool", p.Dir)
 		names := []string{"indexer-1", "indexer-2"}
 		chains, open := s.comeBack(t, dir, []string{"drained", "reindexed", "journalled"},
-			filepath.Join(p.dir, names[0]), filepath.Join(p.dir, names[1]))
+			filepath.Join(p.Dir, names[0]), filepath.Join(p.Dir, names[1]))
 		for _, name := range names {
-			p.indexers = append(p.indexers, startIndexer(t, p.dir, name, "--assigned-only"))
+			p.Indexers = append(p.Indexers, harness.StartIndexer(t, p.Dir, name, "--assigned-only"))
 		}
-		p.file = writePool(t, p.dir, p.indexers...)
-		p.startAssigner(t, anyPort, poolFiles(p.dir)...)
-		p.frontend = startFrontend(t, p.dir, p.file)
+		p.File = harness.WritePool(t, p.Dir, p.Indexers...)
+		p.StartAssigner(t, harness.AnyPort, poolFiles(p.Dir)...)
+		p.Frontend = harness.StartFrontend(t, p.Dir, p.File)
 		want := s.Found["pool"].index(t)
-		want.mustFind(t, p.frontend, "before a publisher answers")
-		if err := p.tasksSay(t, s.Reindexing+"  running"); err != nil {
+		want.MustFind(t, p.Frontend, "before a publisher answers")
+		if err := tasksSay(t, p, s.Reindexing+"  running"); err != nil {
 			t.Error(err)
 		}
 		open()
 
-		draining, reindexing := p.byID(t, s.Draining), p.byID(t, s.Reindexing)
-		untilIndexed(t, reindexing.Ingest, chains[2].head) // only the assigner's journal has an announce for this head
-		eventually(t, "the drained indexer has nothing left", func() error {
-			if roles := draining.roles(); len(roles) > 0 {
-				return fmt.Errorf("%+v; the plan:\n%s", roles, p.command(t, "plan").stdout)
+		draining, reindexing := indexerByID(t, p, s.Draining), indexerByID(t, p, s.Reindexing)
+		harness.UntilIndexed(t, reindexing.Ingest, chains[2].Head) // only the assigner's journal has an announce for this head
+		harness.Eventually(t, "the drained indexer has nothing left", func() error {
+			if roles := draining.Roles(); len(roles) > 0 {
+				return fmt.Errorf("%+v; the plan:\n%s", roles, p.Command(t, "plan").Stdout)
 			}
 			return nil
 		})
-		eventually(t, "the task is done", func() error { return p.tasksSay(t, s.Reindexing+"  done") })
+		harness.Eventually(t, "the task is done", func() error { return tasksSay(t, p, s.Reindexing+"  done") })
 		for _, c := range chains {
 			publishTo(want, c, "published to a new release", 10)
-			c.announce(p.announce)
-			untilIndexed(t, reindexing.Ingest, c.head)
+			c.Announce(p.Announce)
+			harness.UntilIndexed(t, reindexing.Ingest, c.Head)
 		}
-		want.mustFind(t, reindexing.Find, "after all that was under way")
+		want.MustFind(t, reindexing.Find, "after all that was under way")
 		s.eventsGoOn(t, p)
 	})
 }
 
 // eventsGoOn checks that new events were appended to the release's event log with consecutive sequence numbers.
-func (s releasedSet) eventsGoOn(t *testing.T, p *pool) {
+func (s releasedSet) eventsGoOn(t *testing.T, p *harness.Pool) {
 	t.Helper()
-	b, err := os.ReadFile(filepath.Join(p.dir, "events.jsonl"))
+	b, err := os.ReadFile(filepath.Join(p.Dir, "events.jsonl"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -195,29 +196,29 @@ func TestReleasedPublisherResumes(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "publisher")
 		s.unpack(t, "publisher", data)
-		ix := startIndexer(t, dir, "indexer")
-		pub := spawn(t, dir, "publish", publishArgs(data, anyPort, ix.Ingest, ix.Find, writeTree(t, dir, 2))...)
-		pub.event("indexed")
-		if id := pub.event("serving")["id"]; id != s.IDs["publish"].String() {
+		ix := harness.StartIndexer(t, dir, "indexer")
+		pub := harness.Spawn(t, dir, "publish", harness.PublishArgs(data, harness.AnyPort, ix.Ingest, ix.Find, writeTree(t, dir, 2))...)
+		pub.Event("indexed")
+		if id := pub.Event("serving")["id"]; id != s.IDs["publish"].String() {
 			t.Errorf("the publisher is %s, and was %s", id, s.IDs["publish"])
 		}
-		rootIsFound(t, ix.Find, pub.event("added"))
+		rootIsFound(t, ix.Find, pub.Event("added"))
 		for _, root := range s.PublishedRoots {
-			held, err := findJSON(ix.Find, parseCID(t, root))
+			held, err := harness.FindJSON(ix.Find, parseCID(t, root))
 			if err = errors.Join(err, fetched(t, ix, root)); err != nil || len(held) != 1 {
 				t.Errorf("%s of then: held by %q, %v", root, held, err)
 			}
 		}
 		// Stop the indexer first, or the publisher's shutdown waits several seconds for the indexer's unused connection.
-		ix.stop()
+		ix.Stop()
 	})
 }
 
 // fetched uses "signpost find" to fetch a block from a provider and verify it.
-func fetched(t *testing.T, ix *indexer, root string) error {
+func fetched(t *testing.T, ix *harness.Indexer, root string) error {
 	t.Helper()
-	if r := command(t, "find", root, "--fetch", "--find", ix.Find); r.code != 0 {
-		return errors.New(r.stderr)
+	if r := harness.Command(t, "find", root, "--fetch", "--find", ix.Find); r.Code != 0 {
+		return errors.New(r.Stderr)
 	}
 	return nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/store"
 )
@@ -37,7 +38,7 @@ import (
 // TestWriteReleasedData writes such a directory.
 const releasedDir = "testdata/released"
 
-// releasedSet describes the data of one release. IDs, Heads and Killed are keyed by the publisher's name, from which newChain
+// releasedSet describes the data of one release. IDs, Heads and Killed are keyed by the publisher's name, from which NewChain
 // derives its key. CIDs are stored as strings.
 type releasedSet struct {
 	dir string
@@ -78,9 +79,9 @@ func releasedSets(t testing.TB) (sets []releasedSet) {
 }
 
 // releasedIndex is the JSON form of the type index. It maps each lookup result to the multihashes, in base58, that must return it.
-type releasedIndex map[holding][]string
+type releasedIndex map[harness.Holding][]string
 
-func newReleasedIndex(x index) releasedIndex {
+func newReleasedIndex(x harness.Index) releasedIndex {
 	out := make(releasedIndex)
 	for mh, held := range x {
 		text := multihash.Multihash(mh).B58String()
@@ -97,16 +98,16 @@ func newReleasedIndex(x index) releasedIndex {
 	return out
 }
 
-func (r releasedIndex) index(t testing.TB) index {
+func (r releasedIndex) index(t testing.TB) harness.Index {
 	t.Helper()
-	x := make(index)
+	x := make(harness.Index)
 	for h, texts := range r {
 		for _, text := range texts {
 			mh, err := multihash.FromB58String(text)
 			if err != nil {
 				t.Fatal(err)
 			}
-			x.with(h, []multihash.Multihash{mh})
+			x.With(h, []multihash.Multihash{mh})
 		}
 	}
 	return x
@@ -126,12 +127,12 @@ func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 }
 
 // chain returns a publisher that serves the named chain from dir/chains at a new address.
-func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
+func (s releasedSet) chain(t testing.TB, dir, name string) *harness.Chain {
 	t.Helper()
 	chains := filepath.Join(dir, "chains")
-	c := newChain(t, name)
-	if c.id != s.IDs[name] {
-		t.Fatalf("%s is %s, and was %s when the data was written", name, c.id, s.IDs[name])
+	c := harness.NewChain(t, name)
+	if c.ID != s.IDs[name] {
+		t.Fatalf("%s is %s, and was %s when the data was written", name, c.ID, s.IDs[name])
 	}
 	files, err := os.ReadDir(filepath.Join(chains, name))
 	if err != nil {
@@ -142,27 +143,27 @@ func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.mem.PutCID(parseCID(t, f.Name()), b)
+		c.Mem.PutCID(parseCID(t, f.Name()), b)
 	}
-	c.setHead(parseCID(t, s.Heads[name]))
+	c.SetHead(parseCID(t, s.Heads[name]))
 	return c
 }
 
 // comeBack starts the named publishers at new addresses. Nothing listens at the addresses that the release recorded, so comeBack writes the
 // new addresses into the store of each indexer directory that the argument data lists. The publishers block all requests until the returned
 // function open is called.
-func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...string) (chains []*chain, open func()) {
+func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...string) (chains []*harness.Chain, open func()) {
 	t.Helper()
 	opened, addrs := make(chan struct{}), make(map[peer.ID]string)
 	open = sync.OnceFunc(func() { close(opened) })
 	for _, name := range names {
 		c := s.chain(t, dir, name)
-		h := ipnisync.NewHandler(c.mem)
-		c.addr = c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := ipnisync.NewHandler(c.Mem)
+		c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			<-opened
 			h.ServeHTTP(w, r)
 		}))
-		chains, addrs[c.id] = append(chains, c), c.addr.String()
+		chains, addrs[c.ID] = append(chains, c), c.Addr.String()
 	}
 	t.Cleanup(open)
 	for _, data := range data {
@@ -185,13 +186,13 @@ func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...
 }
 
 // saveChain writes the blocks of a chain as files.
-func saveChain(t testing.TB, dir string, c *chain) {
+func saveChain(t testing.TB, dir string, c *harness.Chain) {
 	t.Helper()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for _, link := range c.made {
-		b, err := c.mem.Block(t.Context(), link)
+	for _, link := range c.Made {
+		b, err := c.Mem.Block(t.Context(), link)
 		if errors.Is(err, ipnisync.ErrNotFound) {
 			continue
 		}
@@ -230,7 +231,9 @@ func packTree(w io.Writer, dir string, skip func(path string) bool) error {
 		if err != nil {
 			return err
 		}
-		h := &tar.Header{Format: tar.FormatPAX, Typeflag: tar.TypeDir, Name: filepath.ToSlash(name), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime()}
+		h := &tar.Header{
+			Format: tar.FormatPAX, Typeflag: tar.TypeDir, Name: filepath.ToSlash(name), Mode: int64(info.Mode().Perm()), ModTime: info.ModTime(),
+		}
 		if d.IsDir() {
 			return out.WriteHeader(h)
 		}

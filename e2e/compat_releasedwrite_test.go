@@ -17,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -42,11 +43,11 @@ func TestWriteReleasedData(t *testing.T) {
 	if old == "" {
 		t.Skip("it writes files of the repository, if " + writeEnv + " names a program")
 	}
-	built := signpost
-	t.Cleanup(func() { signpost = built })
-	signpost = old
+	built := harness.Binary
+	t.Cleanup(func() { harness.Binary = built })
+	harness.Binary = old
 
-	w := &releaseWriter{t: t, dir: workDir(t), kinds: make(map[string]string), chains: make(map[string]*chain), set: releasedSet{
+	w := &releaseWriter{t: t, dir: harness.WorkDir(t), kinds: make(map[string]string), chains: make(map[string]*harness.Chain), set: releasedSet{
 		IDs: make(map[string]peer.ID), Heads: make(map[string]string), Killed: make(map[string]string), Found: make(map[string]releasedIndex),
 	}}
 	w.node()
@@ -61,20 +62,20 @@ type releaseWriter struct {
 	dir    string
 	set    releasedSet
 	kinds  map[string]string // maps the name of each archive to the directory that it is made from
-	chains map[string]*chain
+	chains map[string]*harness.Chain
 }
 
 // chain returns a publisher that listens on oldHost.
-func (w *releaseWriter) chain(name string) *chain {
+func (w *releaseWriter) chain(name string) *harness.Chain {
 	w.t.Helper()
-	c := newChain(w.t, name)
+	c := harness.NewChain(w.t, name)
 	ln, err := net.Listen("tcp", fmt.Sprintf("%s:%d", oldHost, 10801+len(w.chains)))
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	chain := ipnisync.NewHandler(c.mem)
+	chain := ipnisync.NewHandler(c.Mem)
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
-		if c.gate.pass(r.Context(), path.Base(r.URL.Path)) {
+		if c.Gate.Pass(r.Context(), path.Base(r.URL.Path)) {
 			chain.ServeHTTP(rw, r)
 		}
 	}))
@@ -82,149 +83,150 @@ func (w *releaseWriter) chain(name string) *chain {
 	srv.Listener = ln
 	srv.Start()
 	w.t.Cleanup(srv.Close)
-	w.t.Cleanup(c.gate.letGo)
-	c.addr = addrOf(w.t, srv.URL)
+	w.t.Cleanup(c.Gate.LetGo)
+	c.Addr = harness.AddrOf(w.t, srv.URL)
 	w.chains[name] = c
 	return c
 }
 
 // publishTo publishes n multihashes under a context ID and adds the expected results to want.
-func publishTo(want index, c *chain, context string, n int) {
-	mhs := multihashes(c.id.String()+context, n)
-	want.with(newHolding(c.id, []byte(context), bitswap), mhs)
-	c.push(c.ad(context, c.entries(mhs, 25)[0]))
+func publishTo(want harness.Index, c *harness.Chain, context string, n int) {
+	mhs := harness.Multihashes(c.ID.String()+context, n)
+	want.With(harness.NewHolding(c.ID, []byte(context), harness.Bitswap), mhs)
+	c.Push(c.Ad(context, c.Entries(mhs, 25)[0]))
 }
 
 // publishChanges publishes every kind of change to existing content: a removal, a metadata update and an extended provider. If
 // url is not empty, the indexer at url indexes the content before the changes are published.
-func publishChanges(want index, c *chain, url string) {
-	c.t.Helper()
+func publishChanges(want harness.Index, c *harness.Chain, url string) {
+	c.T.Helper()
 	for _, context := range []string{"removed", "updated", "extended"} {
 		publishTo(want, c, context, 10)
 	}
 	if url != "" {
-		c.announce(url)
-		untilDone(c.t, url, c)
+		c.Announce(url)
+		harness.UntilDone(c.T, url, c)
 	}
-	c.remove("removed")
-	want.drop(newHolding(c.id, []byte("removed"), bitswap), multihashes(c.id.String()+"removed", 10))
+	c.Remove("removed")
+	want.Drop(harness.NewHolding(c.ID, []byte("removed"), harness.Bitswap), harness.Multihashes(c.ID.String()+"removed", 10))
 
-	update := c.ad("updated", schema.NoEntries)
-	update.Metadata = bitswapGateway
-	c.push(update)
-	mhs := multihashes(c.id.String()+"updated", 10)
-	want.drop(newHolding(c.id, []byte("updated"), bitswap), mhs)
-	want.with(newHolding(c.id, []byte("updated"), bitswapGateway), mhs)
+	update := c.Ad("updated", schema.NoEntries)
+	update.Metadata = harness.BitswapGateway
+	c.Push(update)
+	mhs := harness.Multihashes(c.ID.String()+"updated", 10)
+	want.Drop(harness.NewHolding(c.ID, []byte("updated"), harness.Bitswap), mhs)
+	want.With(harness.NewHolding(c.ID, []byte("updated"), harness.BitswapGateway), mhs)
 
-	other := newChain(c.t, "extended")
-	ad := c.ad("extended", schema.NoEntries)
-	ad.PreviousID = c.head
+	other := harness.NewChain(c.T, "extended")
+	ad := c.Ad("extended", schema.NoEntries)
+	ad.PreviousID = c.Head
 	ad.ExtendedProvider = &schema.ExtendedProvider{Providers: []schema.Provider{
-		{ID: other.id.String(), Addresses: []string{"/ip4/192.0.2.2/tcp/4001"}, Metadata: bitswapGateway},
-		{ID: c.id.String(), Addresses: []string{providerAddr}, Metadata: bitswap},
+		{ID: other.ID.String(), Addresses: []string{"/ip4/192.0.2.2/tcp/4001"}, Metadata: harness.BitswapGateway},
+		{ID: c.ID.String(), Addresses: []string{harness.ProviderAddr}, Metadata: harness.Bitswap},
 	}}
-	if err := ad.SignWithExtended(c.key, func(string) (crypto.PrivKey, error) { return other.key, nil }); err != nil {
-		c.t.Fatal(err)
+	if err := ad.SignWithExtended(c.Key, func(string) (crypto.PrivKey, error) { return other.Key, nil }); err != nil {
+		c.T.Fatal(err)
 	}
-	c.pushRaw(ad)
-	want.with(newHolding(other.id, []byte("extended"), bitswapGateway), multihashes(c.id.String()+"extended", 10))
+	c.PushRaw(ad)
+	want.With(harness.NewHolding(other.ID, []byte("extended"), harness.BitswapGateway), harness.Multihashes(c.ID.String()+"extended", 10))
 }
 
 // node writes an indexer's data, snapshot and mirror, and the data of a publisher.
 func (w *releaseWriter) node() {
 	t := w.t
 	mirror, place := filepath.Join(w.dir, "mirror"), filepath.Join(w.dir, "place")
-	ix := startIndexer(t, w.dir, "node", "--mirror", mirror)
-	first, second, want := w.chain("first"), w.chain("second"), make(index)
+	ix := harness.StartIndexer(t, w.dir, "node", "--mirror", mirror)
+	first, second, want := w.chain("first"), w.chain("second"), make(harness.Index)
 	publishTo(want, first, "kept", 60)
 	publishChanges(want, first, ix.Ingest) // index the ads before one is removed, or that ad would not be mirrored
 	publishTo(want, second, "kept", 10)
-	first.announce(ix.Ingest)
-	second.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, first)
-	untilDone(t, ix.Ingest, second)
+	first.Announce(ix.Ingest)
+	second.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, first)
+	harness.UntilDone(t, ix.Ingest, second)
 	w.publisher(ix)
-	commandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the data includes sstables
-	want.mustFind(t, ix.Find, "before the snapshot")
-	takeSnapshot(t, ix, place, "--with-keys")
+	harness.CommandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the data includes sstables
+	want.MustFind(t, ix.Find, "before the snapshot")
+	harness.TakeSnapshot(t, ix, place, "--with-keys")
 	w.set.Found["snapshot"] = newReleasedIndex(want)
 
 	// At the kill, the following changes are only in the write-ahead log. One ad of the second publisher stays pending, because the
 	// publisher does not serve its second chunk.
 	publishTo(want, first, "later", 10)
-	first.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, first)
-	second.remove("kept")
-	kept := multihashes(second.id.String()+"kept", 10)
-	want.drop(newHolding(second.id, []byte("kept"), bitswap), kept)
-	w.set.Killed["first"], w.set.Killed["second"] = first.head.String(), second.head.String()
+	first.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, first)
+	second.Remove("kept")
+	kept := harness.Multihashes(second.ID.String()+"kept", 10)
+	want.Drop(harness.NewHolding(second.ID, []byte("kept"), harness.Bitswap), kept)
+	w.set.Killed["first"], w.set.Killed["second"] = first.Head.String(), second.Head.String()
 	whole := maps.Clone(want)
-	mhs := multihashes("pending", 60)
-	entries := second.entries(mhs, 25)
-	second.push(second.ad("pending", entries[0]))
-	whole.with(newHolding(second.id, []byte("pending"), bitswap), mhs)
+	mhs := harness.Multihashes("pending", 60)
+	entries := second.Entries(mhs, 25)
+	second.Push(second.Ad("pending", entries[0]))
+	whole.With(harness.NewHolding(second.ID, []byte("pending"), harness.Bitswap), mhs)
 	publishTo(want, second, "above", 10)
-	above := multihashes(second.id.String()+"above", 10)
-	whole.with(newHolding(second.id, []byte("above"), bitswap), above)
-	reached := second.gate.close(entries[1].String())
-	second.announce(ix.Ingest)
-	second.await(reached)
-	untilIndexed(t, ix.Ingest, second.head)
-	want.mustFind(t, ix.Find, "before the kill")
-	eventually(t, "the marks are durable", func() error {
+	above := harness.Multihashes(second.ID.String()+"above", 10)
+	whole.With(harness.NewHolding(second.ID, []byte("above"), harness.Bitswap), above)
+	reached := second.Gate.Close(entries[1].String())
+	second.Announce(ix.Ingest)
+	second.Await(reached)
+	harness.UntilIndexed(t, ix.Ingest, second.Head)
+	want.MustFind(t, ix.Find, "before the kill")
+	harness.Eventually(t, "the marks are durable", func() error {
 		for name, mark := range w.set.Killed {
-			if p, err := ix.api().Progress(t.Context(), w.chains[name].id); err != nil || p.Durable != mark {
+			if p, err := ix.API().Progress(t.Context(), w.chains[name].ID); err != nil || p.Durable != mark {
 				return fmt.Errorf("%s: %+v, %w", name, p, err)
 			}
 		}
 		return nil
 	})
-	eventually(t, "the mirror has what is applied", func() error {
-		for link := first.head; link.Defined(); link = fetchAd(t, first.announced().Publisher, link).PreviousID {
+	harness.Eventually(t, "the mirror has what is applied", func() error {
+		for link := first.Head; link.Defined(); link = harness.FetchAd(t, first.Announced().Publisher, link).PreviousID {
 			if mirrorDirectory(mirror).read(t, carName(link)) == nil {
 				return fmt.Errorf("ad %s is not there", link)
 			}
 		}
 		return nil
 	})
-	ix.kill()
+	ix.Kill()
 	w.set.Found["killed"], w.set.Found["whole"] = newReleasedIndex(want), newReleasedIndex(whole)
-	w.kinds["killed"], w.kinds["snapshot"], w.kinds["mirror"] = ix.dir, place, mirror
+	w.kinds["killed"], w.kinds["snapshot"], w.kinds["mirror"] = ix.Dir, place, mirror
 }
 
 // publisher writes the data of signpost publish.
-func (w *releaseWriter) publisher(ix *indexer) {
+func (w *releaseWriter) publisher(ix *harness.Indexer) {
 	t := w.t
 	data := filepath.Join(w.dir, "publisher")
-	pub := spawn(t, w.dir, "publish", publishArgs(data, oldHost+":10800", ix.Ingest, ix.Find, writeTree(t, w.dir, 0), writeTree(t, w.dir, 1))...)
-	pub.event("indexed")
-	w.set.IDs["publish"] = parsePeer(t, pub.event("serving")["id"])
-	for _, added := range pub.events("added") {
+	pub := harness.Spawn(t, w.dir, "publish", harness.PublishArgs(data, oldHost+":10800", ix.Ingest, ix.Find, writeTree(t, w.dir, 0),
+		writeTree(t, w.dir, 1))...)
+	pub.Event("indexed")
+	w.set.IDs["publish"] = parsePeer(t, pub.Event("serving")["id"])
+	for _, added := range pub.Events("added") {
 		rootIsFound(t, ix.Find, added)
 		w.set.PublishedRoots = append(w.set.PublishedRoots, added["roots"].([]any)[0].(string))
 	}
-	pub.stop()
+	pub.Stop()
 	w.kinds["publisher"] = data
 }
 
 // frozen writes the data of a frozen indexer with one assigned publisher.
 func (w *releaseWriter) frozen() {
 	t := w.t
-	ix := startIndexer(t, w.dir, "frozen", "--assigned-only")
-	c, want := w.chain("frozen"), make(index)
-	if err := ix.api().Assign(t.Context(), c.id); err != nil {
+	ix := harness.StartIndexer(t, w.dir, "frozen", "--assigned-only")
+	c, want := w.chain("frozen"), make(harness.Index)
+	if err := ix.API().Assign(t.Context(), c.ID); err != nil {
 		t.Fatal(err)
 	}
 	publishTo(want, c, "kept", 20)
 	publishChanges(want, c, "")
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	if err := ix.api().Freeze(t.Context()); err != nil {
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
+	if err := ix.API().Freeze(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	want.mustFind(t, ix.Find, "after the freeze")
-	ix.stop()
-	w.set.Found["frozen"], w.kinds["frozen"] = newReleasedIndex(want), ix.dir
+	want.MustFind(t, ix.Find, "after the freeze")
+	ix.Stop()
+	w.set.Found["frozen"], w.kinds["frozen"] = newReleasedIndex(want), ix.Dir
 }
 
 // poolFiles returns the flags that make an assigner keep its persistent files in dir.
@@ -240,41 +242,41 @@ func (w *releaseWriter) pool() {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	p := startPool(t, dir, 2, poolFiles(dir)...)
-	want := make(index)
-	var owners []*indexer
+	p := harness.StartPool(t, dir, 2, poolFiles(dir)...)
+	want := make(harness.Index)
+	var owners []*harness.Indexer
 	for _, name := range []string{"drained", "reindexed"} {
 		c := w.chain(name)
 		publishTo(want, c, "kept", 20)
-		c.announce(p.announce)
-		ix := p.owner(t, c.id)
-		untilDone(t, ix.Ingest, c)
+		c.Announce(p.Announce)
+		ix := p.Owner(t, c.ID)
+		harness.UntilDone(t, ix.Ingest, c)
 		owners = append(owners, ix)
 	}
 	if owners[0] == owners[1] {
 		t.Fatal("one indexer has both publishers")
 	}
 	w.set.Draining, w.set.Reindexing = owners[0].ID, owners[1].ID
-	want.mustFind(t, p.frontend, "in the pool")
-	reached := w.chains["reindexed"].gate.close(w.chains["reindexed"].head.String())
-	commandOK(t, "pool", "reindex", "--admin", p.admin, "--detach", "--reason", "a test of it", owners[1].ID)
-	w.chains["reindexed"].await(reached)
-	eventually(t, "it is under way", func() error { return p.tasksSay(t, owners[1].ID+"  running") })
+	want.MustFind(t, p.Frontend, "in the pool")
+	reached := w.chains["reindexed"].Gate.Close(w.chains["reindexed"].Head.String())
+	harness.CommandOK(t, "pool", "reindex", "--admin", p.Admin, "--detach", "--reason", "a test of it", owners[1].ID)
+	w.chains["reindexed"].Await(reached)
+	harness.Eventually(t, "it is under way", func() error { return tasksSay(t, p, owners[1].ID+"  running") })
 	for _, ix := range owners {
-		ix.kill()
+		ix.Kill()
 	}
-	if r := p.command(t, "drain", owners[0].ID, "--reason", "it gets old"); r.code != 0 {
-		t.Fatalf("drain: %d %s", r.code, r.stderr)
+	if r := p.Command(t, "drain", owners[0].ID, "--reason", "it gets old"); r.Code != 0 {
+		t.Fatalf("drain: %d %s", r.Code, r.Stderr)
 	}
 	c := w.chain("journalled")
-	publishTo(make(index), c, "kept", 10)
-	c.announce(p.announce)
+	publishTo(make(harness.Index), c, "kept", 10)
+	c.Announce(p.Announce)
 	var page assigner.EventPage
-	if err := json.Unmarshal([]byte(commandOK(t, "pool", "events", "--admin", p.admin, "--json", "--limit", "0").stdout), &page); err != nil {
+	if err := json.Unmarshal([]byte(harness.CommandOK(t, "pool", "events", "--admin", p.Admin, "--json", "--limit", "0").Stdout), &page); err != nil {
 		t.Fatal(err)
 	}
 	w.set.Events = int(page.Newest)
-	p.assigner.kill()
+	p.Assigner.Kill()
 	w.set.Found["pool"], w.kinds["pool"] = newReleasedIndex(want), dir
 }
 
@@ -285,7 +287,7 @@ func (w *releaseWriter) write() {
 	w.kinds["chains"] = filepath.Join(w.dir, "chains")
 	for name, c := range w.chains {
 		saveChain(t, filepath.Join(w.kinds["chains"], name), c)
-		w.set.IDs[name], w.set.Heads[name] = c.id, c.head.String()
+		w.set.IDs[name], w.set.Heads[name] = c.ID, c.Head.String()
 	}
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // olderEnv is the environment variable that holds the path of an older binary. "make rollback" sets it to a binary that cannot open the
@@ -16,11 +18,11 @@ const olderEnv = "SIGNPOST_OLDER_BINARY"
 
 // rollback is a pool on which a test runs the procedure "Go back to an older store format" in doc/reference/versions.md.
 type rollback struct {
-	*pool
+	*harness.Pool
 	t       *testing.T
 	older   string
 	secret  string
-	ledgers []*ledger
+	ledgers []*harness.Ledger
 }
 
 // startRollback starts a pool of two indexers that run the current binary, and publishes content to it.
@@ -29,26 +31,28 @@ func startRollback(t *testing.T, replication int) *rollback {
 	if r.older == "" {
 		t.Skip("it needs an older binary in " + olderEnv + "; run make rollback")
 	}
-	r.pool = &pool{dir: workDir(t)}
-	r.secret = filepath.Join(r.dir, "index-secret")
+	r.Pool = &harness.Pool{Dir: harness.WorkDir(t)}
+	r.secret = filepath.Join(r.Dir, "index-secret")
 	for n := range 2 {
-		r.indexers = append(r.indexers, startIndexer(t, r.dir, fmt.Sprint("newer-", n), "--assigned-only", "--index-secret", r.secret))
+		r.Indexers = append(r.Indexers, harness.StartIndexer(t, r.Dir, fmt.Sprint("newer-", n), "--assigned-only",
+			"--index-secret", r.secret))
 	}
-	r.file = writePool(t, r.dir, r.indexers...)
-	r.startAssigner(t, freeAddr(t), "--replication", fmt.Sprint(replication), "--intents", filepath.Join(r.dir, "intents"))
-	r.frontend = spawn(t, r.dir, "frontend", "frontend", "--listen", anyPort, "--assigner", r.announce, "--index-secret", r.secret).ready().HTTP
+	r.File = harness.WritePool(t, r.Dir, r.Indexers...)
+	r.StartAssigner(t, harness.FreeAddr(t), "--replication", fmt.Sprint(replication), "--intents", filepath.Join(r.Dir, "intents"))
+	r.Frontend = harness.Spawn(t, r.Dir, "frontend", "frontend", "--listen", harness.AnyPort, "--assigner", r.Announce,
+		"--index-secret", r.secret).AwaitReady().HTTP
 	for n := range 4 {
-		b := newLedger(t, fmt.Sprint(t.Name(), n))
+		b := harness.NewLedger(t, fmt.Sprint(t.Name(), n))
 		for range 3 {
-			b.publish(8)
+			b.Publish(8)
 		}
-		b.withdrawOldest()
-		b.announce(r.announce)
+		b.WithdrawOldest()
+		b.Announce(r.Announce)
 		r.ledgers = append(r.ledgers, b)
 	}
-	r.untilFound(r.frontend)
+	r.untilFound(r.Frontend)
 	if replication == 2 {
-		r.twoCopies(t, r.ledgers)
+		r.TwoCopies(t, r.ledgers)
 	}
 	return r
 }
@@ -56,32 +60,32 @@ func startRollback(t *testing.T, replication int) *rollback {
 func (r *rollback) untilFound(frontend string) {
 	r.t.Helper()
 	for _, b := range r.ledgers {
-		eventually(r.t, "all content is found", func() error { return b.want.check(frontend) })
+		harness.Eventually(r.t, "all content is found", func() error { return b.Want.Check(frontend) })
 	}
 }
 
-func (r *rollback) spawnOlder(name string, args ...string) *process {
+func (r *rollback) spawnOlder(name string, args ...string) *harness.Process {
 	r.t.Helper()
-	p := &process{t: r.t, name: name, args: args, stderr: filepath.Join(r.dir, name+".log")}
-	p.prepare = func(cmd *exec.Cmd) { cmd.Path = r.older }
-	return p.start()
+	p := &harness.Process{T: r.t, Name: name, Args: args, Stderr: filepath.Join(r.Dir, name+".log")}
+	p.Prepare = func(cmd *exec.Cmd) { cmd.Path = r.older }
+	return p.Start()
 }
 
 // addOlder starts an indexer with the older binary and an empty data directory, and adds it to the pool file.
 func (r *rollback) addOlder(name string) {
 	r.t.Helper()
-	ix := &indexer{dir: filepath.Join(r.dir, name), extra: []string{"--assigned-only", "--index-secret", r.secret}}
-	ix.process = r.spawnOlder(name, ix.flags(freeAddr(r.t), freeAddr(r.t), freeAddr(r.t))...)
-	ix.readyLine = ix.ready()
-	r.indexers = append(r.indexers, ix)
-	writePool(r.t, r.dir, r.indexers...)
-	eventually(r.t, "the older indexer is active", func() error { return r.checkActive(r.t, ix) })
+	ix := &harness.Indexer{Dir: filepath.Join(r.Dir, name), Extra: []string{"--assigned-only", "--index-secret", r.secret}}
+	ix.Process = r.spawnOlder(name, ix.Flags(harness.FreeAddr(r.t), harness.FreeAddr(r.t), harness.FreeAddr(r.t))...)
+	ix.ReadyLine = ix.AwaitReady()
+	r.Indexers = append(r.Indexers, ix)
+	harness.WritePool(r.t, r.Dir, r.Indexers...)
+	harness.Eventually(r.t, "the older indexer is active", func() error { return checkActive(r.t, r.Pool, ix) })
 }
 
 // removable returns nil if "pool remove --dry-run" succeeds for ix. Operators repeat this check while an indexer drains.
-func (r *rollback) removable(ix *indexer) error {
-	if out := command(r.t, "pool", "remove", ix.Admin, "--dry-run", "--admin", r.admin); out.code != 0 {
-		return fmt.Errorf("%s\n%s", out.stderr, r.command(r.t, "plan").stdout)
+func (r *rollback) removable(ix *harness.Indexer) error {
+	if out := harness.Command(r.t, "pool", "remove", ix.Admin, "--dry-run", "--admin", r.Admin); out.Code != 0 {
+		return fmt.Errorf("%s\n%s", out.Stderr, r.Command(r.t, "plan").Stdout)
 	}
 	return nil
 }
@@ -90,29 +94,29 @@ func (r *rollback) removable(ix *indexer) error {
 // drained one indexer and before they continue with the next.
 func (r *rollback) findAll() {
 	r.t.Helper()
-	args := []string{"find", "--find", r.frontend}
+	args := []string{"find", "--find", r.Frontend}
 	for _, b := range r.ledgers {
-		for _, ad := range b.ads {
-			if len(ad.mhs) > 0 && !ad.gone {
-				args = append(args, raw(ad.mhs[0]).String())
+		for _, ad := range b.Ads {
+			if len(ad.Multihashes) > 0 && !ad.Gone {
+				args = append(args, harness.Raw(ad.Multihashes[0]).String())
 			}
 		}
 	}
-	commandOK(r.t, args...)
+	harness.CommandOK(r.t, args...)
 }
 
 // retireFirst drains the first indexer, checks that content is still found, and then removes the indexer from the pool and stops it.
 func (r *rollback) retireFirst() {
 	r.t.Helper()
-	ix := r.indexers[0]
-	commandOK(r.t, "pool", "drain", ix.Admin, "--admin", r.admin)
-	eventually(r.t, ix.name+" can be removed", func() error { return r.removable(ix) })
+	ix := r.Indexers[0]
+	harness.CommandOK(r.t, "pool", "drain", ix.Admin, "--admin", r.Admin)
+	harness.Eventually(r.t, ix.Name+" can be removed", func() error { return r.removable(ix) })
 	r.findAll()
-	commandOK(r.t, "pool", "remove", ix.Admin, "--admin", r.admin)
-	r.indexers = r.indexers[1:]
-	writePool(r.t, r.dir, r.indexers...)
-	ix.stop()
-	r.untilFound(r.frontend)
+	harness.CommandOK(r.t, "pool", "remove", ix.Admin, "--admin", r.Admin)
+	r.Indexers = r.Indexers[1:]
+	harness.WritePool(r.t, r.Dir, r.Indexers...)
+	ix.Stop()
+	r.untilFound(r.Frontend)
 }
 
 // TestRollbackToAnOlderStoreFormat replaces every daemon with one that runs the older binary, while no publisher announces. All content
@@ -123,28 +127,30 @@ func TestRollbackToAnOlderStoreFormat(t *testing.T) {
 		t.Run(fmt.Sprint("replication=", replication), func(t *testing.T) {
 			t.Parallel()
 			r := startRollback(t, replication)
-			newer := r.indexers[0]
+			newer := r.Indexers[0]
 			for n := range 2 {
 				r.addOlder(fmt.Sprint("older-", n))
 				r.retireFirst()
 			}
-			if out, err := exec.Command(r.older, "check", newer.dir, "--index-secret", r.secret).CombinedOutput(); err == nil {
+			if out, err := exec.Command(r.older, "check", newer.Dir, "--index-secret", r.secret).CombinedOutput(); err == nil {
 				t.Fatalf("%s opens the current store format, so this test proves nothing: %s", r.older, out)
 			}
 
-			r.assigner.stop()
-			assigner := r.spawnOlder("older-assigner", "assigner", "--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none",
-				"--pool", r.file, "--poll-interval", "200ms", "--replication", fmt.Sprint(replication),
-				"--intents", filepath.Join(r.dir, "older-intents")).ready()
-			frontend := r.spawnOlder("older-frontend", "frontend", "--listen", anyPort, "--pool", r.file, "--index-secret", r.secret).ready()
+			r.Assigner.Stop()
+			assigner := r.spawnOlder("older-assigner", "assigner", "--listen", harness.AnyPort, "--listen-admin", harness.AnyPort,
+				"--listen-p2p", "none",
+				"--pool", r.File, "--poll-interval", "200ms", "--replication", fmt.Sprint(replication),
+				"--intents", filepath.Join(r.Dir, "older-intents")).AwaitReady()
+			frontend := r.spawnOlder("older-frontend", "frontend", "--listen", harness.AnyPort, "--pool", r.File,
+				"--index-secret", r.secret).AwaitReady()
 			r.untilFound(frontend.HTTP)
 			if replication == 2 {
-				r.twoCopies(t, r.ledgers)
+				r.TwoCopies(t, r.ledgers)
 			}
 			for _, b := range r.ledgers {
-				b.publish(8)
-				b.withdrawOldest()
-				b.announce(assigner.HTTP)
+				b.Publish(8)
+				b.WithdrawOldest()
+				b.Announce(assigner.HTTP)
 			}
 			r.untilFound(frontend.HTTP)
 		})
@@ -153,7 +159,7 @@ func TestRollbackToAnOlderStoreFormat(t *testing.T) {
 
 // olderCopies reports whether the older indexers can copy content from other indexers, which those with store format 8 cannot.
 func (r *rollback) olderCopies() bool {
-	format, err := os.ReadFile(filepath.Join(r.indexers[len(r.indexers)-1].dir, "store", "FORMAT"))
+	format, err := os.ReadFile(filepath.Join(r.Indexers[len(r.Indexers)-1].Dir, "store", "FORMAT"))
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -164,7 +170,7 @@ func (r *rollback) olderCopies() bool {
 func TestRollbackKeepsTheContentOfADeadPublisher(t *testing.T) {
 	t.Parallel()
 	r := startRollback(t, 1)
-	r.ledgers[0].leave()
+	r.ledgers[0].Leave()
 	for n := range 2 {
 		r.addOlder(fmt.Sprint("older-", n))
 		if !r.olderCopies() {
@@ -180,22 +186,22 @@ func TestRollbackWaitsForAStalledPublisher(t *testing.T) {
 	t.Parallel()
 	r := startRollback(t, 1)
 	stalled := r.ledgers[0]
-	reached := stalled.gate.close(stalled.ads[1].cid.String())
+	reached := stalled.Gate.Close(stalled.Ads[1].CID.String())
 	r.addOlder("older-0")
 	if r.olderCopies() {
 		t.Skip("the older binary copies the content from the newer indexers")
 	}
 	r.addOlder("older-1")
-	newer := r.indexers[:2]
+	newer := r.Indexers[:2]
 	for _, ix := range newer {
-		commandOK(t, "pool", "drain", ix.Admin, "--admin", r.admin)
+		harness.CommandOK(t, "pool", "drain", ix.Admin, "--admin", r.Admin)
 	}
-	stalled.await(reached)
-	eventually(t, "the other publishers have moved", func() error {
+	stalled.Await(reached)
+	harness.Eventually(t, "the other publishers have moved", func() error {
 		for _, ix := range newer {
-			for _, role := range ix.roles() {
-				if role.Publisher != stalled.id {
-					return fmt.Errorf("%s still has %s", ix.name, role.Publisher)
+			for _, role := range ix.Roles() {
+				if role.Publisher != stalled.ID {
+					return fmt.Errorf("%s still has %s", ix.Name, role.Publisher)
 				}
 			}
 		}
@@ -205,9 +211,9 @@ func TestRollbackWaitsForAStalledPublisher(t *testing.T) {
 		t.Fatal("both newer indexers can be removed, although no older one has the content of the stalled publisher")
 	}
 	r.findAll()
-	stalled.gate.letGo()
+	stalled.Gate.LetGo()
 	for _, ix := range newer {
-		eventually(t, ix.name+" can be removed", func() error { return r.removable(ix) })
+		harness.Eventually(t, ix.Name+" can be removed", func() error { return r.removable(ix) })
 	}
-	r.untilFound(r.frontend)
+	r.untilFound(r.Frontend)
 }

@@ -1,9 +1,7 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,7 +12,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -47,19 +45,19 @@ func TestUpgradeRepairsReplicas(t *testing.T) {
 func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	t.Parallel()
 	p := startOlderPool(t, older)
-	load := startAuditedLoad(t, p.pool)
+	load := startAuditedLoad(t, p.Pool)
 	var chains []*unequalChain
 	for _, d := range differences {
 		for _, first := range []bool{true, false} {
-			c := newUnequalChain(t, p.pool, d, first)
-			load.track(c.ledger)
+			c := newUnequalChain(t, p.Pool, d, first)
+			load.track(c.Ledger)
 			chains = append(chains, c)
 		}
 	}
 	for _, c := range chains {
-		within(t, indexing, "the older pool reports "+c.name, func() error { return load.checkReported(c.stored()) })
-		if p.repairsReplicas() {
-			c.looksEqual = c.looksEqual && p.checkOwners(c.ledger) != nil // a chain that is already repaired excuses no wrong answer
+		harness.Within(t, harness.Indexing, "the older pool reports "+c.name, func() error { return load.checkReported(c.stored()) })
+		if repairsReplicas(p.Pool) {
+			c.looksEqual = c.looksEqual && checkOwners(p.Pool, c.Ledger) != nil // a chain that is already repaired excuses no wrong answer
 		} else if err := c.checkReplicas(); err != nil {
 			t.Fatalf("before the upgrade, %s: %v", c.name, err)
 		}
@@ -71,32 +69,32 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	upgraded, repaired := time.Now(), true
 	for _, c := range chains {
 		repaired = t.Run("repairs "+c.name, func(t *testing.T) {
-			limit := max(patience-time.Since(upgraded), 0)
-			within(t, limit, "both owners have all content", func() error { return p.checkOwners(c.ledger) })
+			limit := max(harness.Patience-time.Since(upgraded), 0)
+			harness.Within(t, limit, "both owners have all content", func() error { return checkOwners(p.Pool, c.Ledger) })
 		}) && repaired
 	}
 	load.endPhase("during the repair")
 	if !repaired {
-		t.Fatalf("the replicas still differ; health says: %s", command(t, "health", p.admin).stdout)
+		t.Fatalf("the replicas still differ; health says: %s", harness.Command(t, "health", p.Admin).Stdout)
 	}
 	load.endExcuses()
 
-	for _, ix := range p.indexers {
-		eventually(t, "health says that the pool would survive", func() error { return p.checkSurvival(t) })
-		ix.kill()
+	for _, ix := range p.Indexers {
+		harness.Eventually(t, "health says that the pool would survive", func() error { return p.CheckSurvival(t) })
+		ix.Kill()
 		load.lookUpDead()
-		within(t, normalWithin, "lookups are normal without "+ix.name, load.expectStreak(normalStreak))
+		harness.Within(t, normalWithin, "lookups are normal without "+ix.Name, load.expectStreak(normalStreak))
 		for _, c := range chains {
-			c.want.mustFind(t, p.frontend, c.name+" without "+ix.name)
+			c.Want.MustFind(t, p.Frontend, c.name+" without "+ix.Name)
 		}
-		ix.restart()
-		eventually(t, "the assigner sees "+ix.name, func() error { return p.checkActive(t, ix) })
-		load.endPhase("after the crash of " + ix.name)
+		ix.Restart()
+		harness.Eventually(t, "the assigner sees "+ix.Name, func() error { return checkActive(t, p.Pool, ix) })
+		load.endPhase("after the crash of " + ix.Name)
 	}
 
 	for _, b := range load.stopPublishing() {
-		b.announce(p.announce)
-		eventually(t, "both owners have the content of a healthy publisher", func() error { return p.checkOwners(b) })
+		b.Announce(p.Announce)
+		harness.Eventually(t, "both owners have the content of a healthy publisher", func() error { return checkOwners(p.Pool, b) })
 	}
 	load.endPhase("at the end")
 }
@@ -104,118 +102,103 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 // olderPool is a pool with three indexers and two replicas, whose daemons initially run an older binary. They keep their addresses when
 // they restart.
 type olderPool struct {
-	*pool
+	*harness.Pool
 	t               *testing.T
-	frontendProcess *process
+	frontendProcess *harness.Process
 }
 
 func startOlderPool(t *testing.T, older string) *olderPool {
-	p := &olderPool{pool: &pool{dir: workDir(t)}, t: t}
-	start := func(name string, args ...string) *process {
-		daemon := &process{t: t, name: name, args: args, stderr: filepath.Join(p.dir, name+".log")}
-		daemon.prepare = func(cmd *exec.Cmd) { cmd.Path = older }
-		return daemon.start()
+	p := &olderPool{Pool: &harness.Pool{Dir: harness.WorkDir(t)}, t: t}
+	start := func(name string, args ...string) *harness.Process {
+		daemon := &harness.Process{T: t, Name: name, Args: args, Stderr: filepath.Join(p.Dir, name+".log")}
+		daemon.Prepare = func(cmd *exec.Cmd) { cmd.Path = older }
+		return daemon.Start()
 	}
-	secret := filepath.Join(p.dir, "index-secret")
+	secret := filepath.Join(p.Dir, "index-secret")
 	for n := range 3 {
 		name := fmt.Sprint("indexer-", n+1)
-		ix := &indexer{dir: filepath.Join(p.dir, name), extra: []string{"--assigned-only", "--index-secret", secret, "--away-for", "10s"}}
-		ix.process = start(name, ix.flags(freeAddr(t), freeAddr(t), freeAddr(t))...)
-		ix.readyLine = ix.ready()
-		p.indexers = append(p.indexers, ix)
+		ix := &harness.Indexer{
+			Dir: filepath.Join(p.Dir, name), Extra: []string{"--assigned-only", "--index-secret", secret, "--away-for", "10s"},
+		}
+		ix.Process = start(name, ix.Flags(harness.FreeAddr(t), harness.FreeAddr(t), harness.FreeAddr(t))...)
+		ix.ReadyLine = ix.AwaitReady()
+		p.Indexers = append(p.Indexers, ix)
 	}
-	p.file = writePool(t, p.dir, p.indexers...)
-	p.assigner = start("assigner", "assigner", "--listen", freeAddr(t), "--listen-admin", freeAddr(t), "--listen-p2p", "none",
-		"--pool", p.file, "--replication", "2", "--intents", filepath.Join(p.dir, "intents"))
-	ready := p.assigner.ready()
-	p.announce, p.admin = ready.HTTP, ready.Admin
-	p.frontendProcess = start("frontend", "frontend", "--listen", freeAddr(t), "--assigner", p.announce, "--index-secret", secret)
-	p.frontend = p.frontendProcess.ready().HTTP
-	for _, ix := range p.indexers {
-		eventually(t, "the assigner sees "+ix.name, func() error { return p.checkActive(t, ix) })
+	p.File = harness.WritePool(t, p.Dir, p.Indexers...)
+	p.Assigner = start("assigner", "assigner", "--listen", harness.FreeAddr(t), "--listen-admin", harness.FreeAddr(t),
+		"--listen-p2p", "none",
+		"--pool", p.File, "--replication", "2", "--intents", filepath.Join(p.Dir, "intents"))
+	ready := p.Assigner.AwaitReady()
+	p.Announce, p.Admin = ready.HTTP, ready.Admin
+	p.frontendProcess = start("frontend", "frontend", "--listen", harness.FreeAddr(t), "--assigner", p.Announce, "--index-secret", secret)
+	p.Frontend = p.frontendProcess.AwaitReady().HTTP
+	for _, ix := range p.Indexers {
+		harness.Eventually(t, "the assigner sees "+ix.Name, func() error { return checkActive(t, p.Pool, ix) })
 	}
 	return p
 }
 
 // repairsReplicas reports whether the older release may end a difference before the upgrade. Such a release keeps recent blocks.
-func (p *pool) repairsReplicas() bool {
-	return slices.ContainsFunc(p.indexers, func(ix *indexer) bool {
-		_, err := os.Stat(filepath.Join(ix.dir, "recent"))
+func repairsReplicas(p *harness.Pool) bool {
+	return slices.ContainsFunc(p.Indexers, func(ix *harness.Indexer) bool {
+		_, err := os.Stat(filepath.Join(ix.Dir, "recent"))
 		return err == nil
 	})
 }
 
 // upgradeAll restarts each daemon with the current binary, following "Install another version" in doc/manual/upgrade.md.
 func (p *olderPool) upgradeAll(load *auditedLoad, chains []*unequalChain) {
-	replace := func(daemon *process, url string) {
-		daemon.stop()
+	replace := func(daemon *harness.Process, url string) {
+		daemon.Stop()
 		load.lookUpDead()
-		daemon.prepare = nil
-		daemon.launch()
-		daemon.ready()
-		eventually(p.t, daemon.name+" is healthy", func() error { return checkHealthy(url) })
+		daemon.Prepare = nil
+		daemon.Launch()
+		daemon.AwaitReady()
+		harness.Eventually(p.t, daemon.Name+" is healthy", func() error { return harness.CheckHealthy(url) })
 		load.lookUpDead()
-		load.endPhase("during the upgrade of " + daemon.name)
+		load.endPhase("during the upgrade of " + daemon.Name)
 	}
-	for _, ix := range p.indexers {
+	for _, ix := range p.Indexers {
 		var overlooked []cid.Cid
 		for _, c := range chains {
 			overlooked = append(overlooked, c.overlookedOn(ix)...)
 		}
 		load.excuseMisses(overlooked)
-		replace(ix.process, ix.Find)
+		replace(ix.Process, ix.Find)
 		load.excuseMisses(nil)
 	}
-	replace(p.frontendProcess, p.frontend)
-	replace(p.assigner, p.announce)
-}
-
-// checkHealthy returns an error unless a daemon's /health returns 200.
-func checkHealthy(base string) error {
-	a, err := get(base+"/health", "")
-	if err == nil && a.status != http.StatusOK {
-		err = fmt.Errorf("status %d: %s", a.status, a.body)
-	}
-	return err
+	replace(p.frontendProcess, p.Frontend)
+	replace(p.Assigner, p.Announce)
 }
 
 // checkActive returns an error unless the assigner lists an indexer as active.
-func (p *pool) checkActive(t *testing.T, ix *indexer) error {
-	list := p.command(t, "list", "--wide")
-	for line := range strings.Lines(list.stdout) {
+func checkActive(t *testing.T, p *harness.Pool, ix *harness.Indexer) error {
+	list := p.Command(t, "list", "--wide")
+	for line := range strings.Lines(list.Stdout) {
 		if strings.Contains(line, ix.ID) && strings.Contains(line, "active") {
 			return nil
 		}
 	}
-	return fmt.Errorf("pool list prints:\n%s%s", list.stdout, list.stderr)
-}
-
-// checkSurvival returns an error unless the assigner says that the pool would survive the loss of any one indexer.
-func (p *pool) checkSurvival(t *testing.T) error {
-	report, err := health.Ask(t.Context(), client, p.admin, "")
-	if err == nil && !strings.HasPrefix(report.Survival, "the pool would survive") {
-		err = errors.New(report.Survival)
-	}
-	return err
+	return fmt.Errorf("pool list prints:\n%s%s", list.Stdout, list.Stderr)
 }
 
 // checkOwners returns an error unless the publisher b has two owners, and each owner returns exactly the results that b expects.
-func (p *pool) checkOwners(b *ledger) error {
-	owners, err := ownersOf(p.indexers, b.id)
+func checkOwners(p *harness.Pool, b *harness.Ledger) error {
+	owners, err := harness.OwnersOf(p.Indexers, b.ID)
 	if err != nil {
 		return err
 	}
 	if len(owners) != 2 {
-		return fmt.Errorf("%s has %d owners, want 2", b.id, len(owners))
+		return fmt.Errorf("%s has %d owners, want 2", b.ID, len(owners))
 	}
 	for _, ix := range owners {
-		for _, ad := range b.ads {
-			want := make(index)
-			for _, mh := range ad.mhs {
-				want[string(mh)] = b.want[string(mh)]
+		for _, ad := range b.Ads {
+			want := make(harness.Index)
+			for _, mh := range ad.Multihashes {
+				want[string(mh)] = b.Want[string(mh)]
 			}
-			if err := want.checkBatches(ix.Find); err != nil {
-				return fmt.Errorf("%s, %s of %s: %w", ix.name, ad.name, b.id, err)
+			if err := want.CheckBatches(ix.Find); err != nil {
+				return fmt.Errorf("%s, %s of %s: %w", ix.Name, ad.Name, b.ID, err)
 			}
 		}
 	}

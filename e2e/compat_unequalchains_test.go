@@ -10,6 +10,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -40,7 +41,7 @@ func missChanges(c *unequalChain) {
 	c.assign(0, 1, 2)
 	c.publishAds(1)
 	c.update(0)
-	c.withdraw(1)
+	c.Withdraw(1)
 	c.publishAds(1)
 	c.sync(c.ahead, 0, 2, 3, 5)
 }
@@ -59,9 +60,9 @@ func interruptFirstSync(c *unequalChain) {
 // one replica gets further than the other.
 func interruptFirstWalk(c *unequalChain) {
 	c.publishAds(6)
-	c.source.withhold(c.ads[3].cid)
+	c.source.withhold(c.Ads[3].CID)
 	c.assign(4, 5)
-	c.source.withhold(c.ads[1].cid)
+	c.source.withhold(c.Ads[1].CID)
 	c.sync(c.ahead, 2, 3, 4, 5)
 }
 
@@ -70,8 +71,8 @@ func skipAtOneReplica(c *unequalChain) {
 	c.publishAds(3)
 	c.source.withhold(c.entriesOf(1)...)
 	c.assign(0, 2)
-	if err := c.behind.api().Skip(c.t.Context(), c.id, c.ads[1].cid, "the entries are missing"); err != nil {
-		c.t.Fatal(err)
+	if err := c.behind.API().Skip(c.T.Context(), c.ID, c.Ads[1].CID, "the entries are missing"); err != nil {
+		c.T.Fatal(err)
 	}
 	c.source.withhold()
 	c.sync(c.ahead, 0, 1, 2)
@@ -91,64 +92,64 @@ func applyDifferentAds(c *unequalChain) {
 // unequalChain is a publisher that has gone offline and whose two replicas differ. The expected lookup results, in the embedded ledger, are
 // the union of both replicas.
 type unequalChain struct {
-	*ledger
+	*harness.Ledger
 	name          string
 	looksEqual    bool
-	pool          *pool
+	pool          *harness.Pool
 	source        *withholder
 	aheadFirst    bool // whether the indexer c.ahead is upgraded before the indexer c.behind
-	ahead, behind *indexer
-	has           map[*indexer][]int // the advertisements whose content each owner returns, as indexes into ads
+	ahead, behind *harness.Indexer
+	has           map[*harness.Indexer][]int // the advertisements whose content each owner returns, as indexes into ads
 }
 
-func newUnequalChain(t *testing.T, p *pool, d difference, aheadFirst bool) *unequalChain {
-	c := &unequalChain{name: d.name + ", behind first", pool: p, aheadFirst: aheadFirst, has: make(map[*indexer][]int)}
+func newUnequalChain(t *testing.T, p *harness.Pool, d difference, aheadFirst bool) *unequalChain {
+	c := &unequalChain{name: d.name + ", behind first", pool: p, aheadFirst: aheadFirst, has: make(map[*harness.Indexer][]int)}
 	c.looksEqual = d.looksEqual
 	if aheadFirst {
 		c.name = d.name + ", ahead first"
 	}
-	c.ledger = newLedger(t, c.name)
-	c.source = &withholder{Source: c.mem}
-	c.addr = c.serve(ipnisync.NewHandler(c.source))
+	c.Ledger = harness.NewLedger(t, c.name)
+	c.source = &withholder{Source: c.Mem}
+	c.Addr = c.Serve(ipnisync.NewHandler(c.source))
 	d.create(c)
-	c.leave()
-	for n, ad := range c.ads {
+	c.Leave()
+	for n, ad := range c.Ads {
 		if !slices.Contains(c.has[c.ahead], n) && !slices.Contains(c.has[c.behind], n) {
-			c.want.with("", ad.mhs)
+			c.Want.With("", ad.Multihashes)
 		}
 	}
-	t.Logf("%s: publisher %s; %s has %v, and %s has %v", c.name, c.id, c.ahead.name, c.has[c.ahead], c.behind.name, c.has[c.behind])
+	t.Logf("%s: publisher %s; %s has %v, and %s has %v", c.name, c.ID, c.ahead.Name, c.has[c.ahead], c.behind.Name, c.has[c.behind])
 	return c
 }
 
 func (c *unequalChain) publishAds(n int) {
 	for range n {
-		c.publish(8)
+		c.Publish(8)
 	}
 }
 
 // update publishes new metadata for the content of the n-th advertisement. The update is not appended to c.ads.
 func (c *unequalChain) update(n int) {
-	old := c.ads[n]
-	ad := c.ad(old.name, schema.NoEntries)
-	ad.Metadata = bitswapGateway
-	c.push(ad)
-	c.want.with("", old.mhs).with(newHolding(c.id, []byte(old.name), bitswapGateway), old.mhs)
+	old := c.Ads[n]
+	ad := c.Ad(old.Name, schema.NoEntries)
+	ad.Metadata = harness.BitswapGateway
+	c.Push(ad)
+	c.Want.With("", old.Multihashes).With(harness.NewHolding(c.ID, []byte(old.Name), harness.BitswapGateway), old.Multihashes)
 }
 
 // entriesOf returns the CID of the entry chunk of each given advertisement, which has only one. The arguments are indexes into c.ads.
 func (c *unequalChain) entriesOf(ads ...int) (chunks []cid.Cid) {
 	for _, n := range ads {
-		chunks = append(chunks, c.entries(c.ads[n].mhs, 1000)[0])
+		chunks = append(chunks, c.Entries(c.Ads[n].Multihashes, 1000)[0])
 	}
 	return chunks
 }
 
 // assign announces the chain to the pool, and waits until two owners have the content of the given advertisements.
 func (c *unequalChain) assign(ads ...int) {
-	c.announce(c.pool.announce)
-	eventually(c.t, c.name+" has two owners", func() error {
-		owners, err := ownersOf(c.pool.indexers, c.id)
+	c.Announce(c.pool.Announce)
+	harness.Eventually(c.T, c.name+" has two owners", func() error {
+		owners, err := harness.OwnersOf(c.pool.Indexers, c.ID)
 		if err != nil {
 			return err
 		}
@@ -166,8 +167,8 @@ func (c *unequalChain) assign(ads ...int) {
 }
 
 // sync announces the chain to one owner, and waits until it has the content of the given advertisements.
-func (c *unequalChain) sync(ix *indexer, ads ...int) {
-	c.announce(ix.Ingest)
+func (c *unequalChain) sync(ix *harness.Indexer, ads ...int) {
+	c.Announce(ix.Ingest)
 	c.has[ix] = ads
 	c.awaitReplicas()
 }
@@ -175,8 +176,8 @@ func (c *unequalChain) sync(ix *indexer, ads ...int) {
 // awaitReplicas waits until each owner has the content that c.has lists for it, and has finished syncing. A sync that was still running
 // could fetch a block that the test later makes available for the other owner.
 func (c *unequalChain) awaitReplicas() {
-	eventually(c.t, "the setup of "+c.name, func() error {
-		return errors.Join(c.checkReplicas(), syncEnded(c.ahead, c.id), syncEnded(c.behind, c.id))
+	harness.Eventually(c.T, "the setup of "+c.name, func() error {
+		return errors.Join(c.checkReplicas(), harness.SyncEnded(c.ahead, c.ID), harness.SyncEnded(c.behind, c.ID))
 	})
 }
 
@@ -184,8 +185,8 @@ func (c *unequalChain) awaitReplicas() {
 func (c *unequalChain) checkReplicas() error {
 	for ix, want := range c.has {
 		var got []int
-		for n, ad := range c.ads {
-			found, err := c.foundOn(ix, ad.mhs[:min(1, len(ad.mhs))])
+		for n, ad := range c.Ads {
+			found, err := c.FoundOn(ix, ad.Multihashes[:min(1, len(ad.Multihashes))])
 			if err != nil {
 				return err
 			}
@@ -193,9 +194,9 @@ func (c *unequalChain) checkReplicas() error {
 				got = append(got, n)
 			}
 		}
-		isRepaired := c.pool.repairsReplicas() && slices.Equal(got, c.repaired())
+		isRepaired := repairsReplicas(c.pool) && slices.Equal(got, c.repaired())
 		if !slices.Equal(got, want) && !isRepaired {
-			return fmt.Errorf("%s has the content of advertisements %v, want %v", ix.name, got, want)
+			return fmt.Errorf("%s has the content of advertisements %v, want %v", ix.Name, got, want)
 		}
 	}
 	return nil
@@ -203,9 +204,9 @@ func (c *unequalChain) checkReplicas() error {
 
 // repaired returns the advertisements whose content both owners have after a repair, as indexes into c.ads.
 func (c *unequalChain) repaired() (ads []int) {
-	for n, ad := range c.ads {
+	for n, ad := range c.Ads {
 		isStored := slices.Contains(c.has[c.ahead], n) || slices.Contains(c.has[c.behind], n)
-		if isStored && len(c.want[string(ad.mhs[0])]) > 0 {
+		if isStored && len(c.Want[string(ad.Multihashes[0])]) > 0 {
 			ads = append(ads, n)
 		}
 	}
@@ -215,17 +216,17 @@ func (c *unequalChain) repaired() (ads []int) {
 // stored returns the advertisements whose content at least one owner has.
 func (c *unequalChain) stored() (ads []cid.Cid) {
 	for _, n := range slices.Concat(c.has[c.ahead], c.has[c.behind]) {
-		ads = append(ads, c.ads[n].cid)
+		ads = append(ads, c.Ads[n].CID)
 	}
 	return ads
 }
 
 // overlookedOn returns the advertisements for which the older frontend wrongly returns 404 while ix is down. These are the
 // advertisements that only ix has, in a chain whose replicas report the same progress (see difference.looksEqual).
-func (c *unequalChain) overlookedOn(ix *indexer) (ads []cid.Cid) {
+func (c *unequalChain) overlookedOn(ix *harness.Indexer) (ads []cid.Cid) {
 	for _, n := range c.has[ix] {
 		if c.looksEqual && slices.Contains(c.has[c.ahead], n) != slices.Contains(c.has[c.behind], n) {
-			ads = append(ads, c.ads[n].cid)
+			ads = append(ads, c.Ads[n].CID)
 		}
 	}
 	return ads

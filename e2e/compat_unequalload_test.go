@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -35,7 +36,7 @@ const removalGrace = time.Minute
 type auditedContent struct {
 	name     string
 	mhs      []multihash.Multihash
-	versions []holding // the valid lookup results: one for each version of the metadata
+	versions []harness.Holding // the valid lookup results: one for each version of the metadata
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
 	// excusedUntil is set for offline publishers. Until then, lookups may return the content although it has been removed.
@@ -46,9 +47,9 @@ type auditedContent struct {
 // advertisements that the frontend has reported as indexed.
 type auditedLoad struct {
 	t    *testing.T
-	pool *pool
+	pool *harness.Pool
 	// stopPublishing stops the publication of new advertisements, and returns the healthy publishers.
-	stopPublishing func() []*ledger
+	stopPublishing func() []*harness.Ledger
 
 	mu       sync.Mutex
 	dead     []*auditedContent // the content of the offline publishers, which were passed to track
@@ -63,22 +64,22 @@ type auditedLoad struct {
 	wrong           map[string]int // the number of times that each wrong answer was given
 }
 
-func newAuditedLoad(t *testing.T, p *pool) *auditedLoad {
+func newAuditedLoad(t *testing.T, p *harness.Pool) *auditedLoad {
 	return &auditedLoad{t: t, pool: p, reported: make(map[cid.Cid]time.Time), began: time.Now(), wrong: make(map[string]int)}
 }
 
-func startAuditedLoad(t *testing.T, p *pool) *auditedLoad {
+func startAuditedLoad(t *testing.T, p *harness.Pool) *auditedLoad {
 	l := newAuditedLoad(t, p)
-	var publishers []*ledger
+	var publishers []*harness.Ledger
 	for n := range healthyPublishers {
-		publishers = append(publishers, newLedger(t, fmt.Sprint("healthy ", n)))
+		publishers = append(publishers, harness.NewLedger(t, fmt.Sprint("healthy ", n)))
 	}
 	turn := 0
 	stop := callEvery(t, auditPublishEvery, func(ctx context.Context) {
 		l.extend(ctx, publishers[turn%len(publishers)])
 		turn++
 	})
-	l.stopPublishing = func() []*ledger {
+	l.stopPublishing = func() []*harness.Ledger {
 		stop()
 		return publishers
 	}
@@ -105,32 +106,32 @@ func callEvery(t *testing.T, interval time.Duration, f func(context.Context)) (s
 }
 
 // extend adds an advertisement to a healthy publisher's chain. Every third one is a removal.
-func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
+func (l *auditedLoad) extend(ctx context.Context, b *harness.Ledger) {
 	l.mu.Lock() // hold the lock so that no lookup is checked before the new ad is recorded
-	if len(b.ads)%3 == 2 {
-		b.withdrawOldest()
+	if len(b.Ads)%3 == 2 {
+		b.WithdrawOldest()
 	} else {
-		b.publish(8)
+		b.Publish(8)
 	}
-	l.live = l.record(l.live, b, b.ads[len(b.ads)-1])
+	l.live = l.record(l.live, b, b.Ads[len(b.Ads)-1])
 	l.mu.Unlock()
 	// Ignore the error. If the assigner is down, the next announce covers this ad too.
-	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced())
+	_ = announce.NewSender(harness.Client).Send(ctx, l.pool.Announce, b.Announced())
 }
 
 // track makes the load look up the content of an offline publisher too. One of its replicas may have missed a removal, so lookups
 // may return removed content until endExcuses is called.
-func (l *auditedLoad) track(b *ledger) {
+func (l *auditedLoad) track(b *harness.Ledger) {
 	var list []*auditedContent
 	l.mu.Lock()
-	for _, ad := range b.ads {
+	for _, ad := range b.Ads {
 		list = l.record(list, b, ad)
 	}
 	l.mu.Unlock()
 	for _, c := range list {
 		c.excusedUntil = time.Now().Add(time.Hour)
-		eventually(l.t, "a complete answer for "+c.name, func() error {
-			_, err := findJSON(l.pool.frontend, raw(c.mhs[0]))
+		harness.Eventually(l.t, "a complete answer for "+c.name, func() error {
+			_, err := harness.FindJSON(l.pool.Frontend, harness.Raw(c.mhs[0]))
 			return err
 		})
 	}
@@ -140,16 +141,16 @@ func (l *auditedLoad) track(b *ledger) {
 }
 
 // record applies an advertisement to a list of content, and returns the list. The caller must hold l.mu.
-func (l *auditedLoad) record(list []*auditedContent, b *ledger, ad ledgerAd) []*auditedContent {
-	l.reported[ad.cid] = time.Time{}
-	name := fmt.Sprintf("%s of %s", ad.name, b.id)
-	if len(ad.mhs) == 0 {
+func (l *auditedLoad) record(list []*auditedContent, b *harness.Ledger, ad harness.LedgerAd) []*auditedContent {
+	l.reported[ad.CID] = time.Time{}
+	name := fmt.Sprintf("%s of %s", ad.Name, b.ID)
+	if len(ad.Multihashes) == 0 {
 		removed := slices.IndexFunc(list, func(c *auditedContent) bool { return c.name == name })
-		list[removed].removal = ad.cid
+		list[removed].removal = ad.CID
 		return list
 	}
-	versions := append([]holding{newHolding(b.id, []byte(ad.name), bitswap)}, b.want[string(ad.mhs[0])]...)
-	return append(list, &auditedContent{name: name, mhs: ad.mhs, versions: versions, addition: ad.cid})
+	versions := append([]harness.Holding{harness.NewHolding(b.ID, []byte(ad.Name), harness.Bitswap)}, b.Want[string(ad.Multihashes[0])]...)
+	return append(list, &auditedContent{name: name, mhs: ad.Multihashes, versions: versions, addition: ad.CID})
 }
 
 // pollReports asks the frontend for the status of each advertisement that it has not yet reported as indexed.
@@ -161,7 +162,7 @@ func (l *auditedLoad) pollReports() {
 		if !at.IsZero() {
 			continue
 		}
-		if status, err := getAdStatus(l.pool.frontend, ad); err == nil && status.Indexed {
+		if status, err := harness.GetAdStatus(l.pool.Frontend, ad); err == nil && status.Indexed {
 			l.mu.Lock()
 			l.reported[ad] = time.Now()
 			l.mu.Unlock()
@@ -206,7 +207,7 @@ func (l *auditedLoad) pick() *auditedContent {
 	lists := [][]*auditedContent{l.dead, l.dead, l.live, newest, nil}
 	list := lists[rand.IntN(len(lists))]
 	if len(list) == 0 {
-		return &auditedContent{name: "content that was never published", mhs: multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)}
+		return &auditedContent{name: "content that was never published", mhs: harness.Multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)}
 	}
 	return list[rand.IntN(len(list))]
 }
@@ -223,12 +224,12 @@ func (l *auditedLoad) lookUpDead() {
 // wrong answer.
 func (l *auditedLoad) lookUp(c *auditedContent) {
 	sent := time.Now()
-	a, err := get(l.pool.frontend+"/multihash/"+c.mhs[rand.IntN(len(c.mhs))].B58String(), asJSON)
+	a, err := harness.Get(l.pool.Frontend+"/multihash/"+c.mhs[rand.IntN(len(c.mhs))].B58String(), harness.AsJSON)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lookups++
 	l.streak++
-	if err != nil || a.status != http.StatusOK && a.status != http.StatusNotFound || a.header.Get(find.HeaderPartial) != "" {
+	if err != nil || a.Status != http.StatusOK && a.Status != http.StatusNotFound || a.Header.Get(find.HeaderPartial) != "" {
 		l.failed++
 		l.streak = 0
 	}
@@ -241,12 +242,12 @@ func (l *auditedLoad) lookUp(c *auditedContent) {
 }
 
 // judge returns what is wrong with an answer, or "". The caller must hold l.mu.
-func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a answer) string {
+func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a harness.Answer) string {
 	wasReported := func(ad cid.Cid) bool { return !l.reported[ad].IsZero() && l.reported[ad].Before(sent) }
-	if a.status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() && !slices.Contains(l.missable, c.addition) {
+	if a.Status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() && !slices.Contains(l.missable, c.addition) {
 		return "404 for " + c.name + ", which was reported as indexed"
 	}
-	if a.status != http.StatusOK {
+	if a.Status != http.StatusOK {
 		return ""
 	}
 	// The test keeps restarting indexers that lookups need, so a live publisher's removals always have the grace period.
@@ -254,13 +255,13 @@ func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a answer) string 
 		return "found " + c.name + ", whose removal was reported"
 	}
 	var r find.Response
-	if json.Unmarshal(a.body, &r) != nil || len(r.MultihashResults) != 1 {
-		return fmt.Sprintf("malformed answer for %s: %s", c.name, a.body)
+	if json.Unmarshal(a.Body, &r) != nil || len(r.MultihashResults) != 1 {
+		return fmt.Sprintf("malformed answer for %s: %s", c.name, a.Body)
 	}
-	got, err := holdings(r.MultihashResults[0].ProviderResults)
-	isUnknown := func(h holding) bool { return !slices.Contains(c.versions, h) }
+	got, err := harness.Holdings(r.MultihashResults[0].ProviderResults)
+	isUnknown := func(h harness.Holding) bool { return !slices.Contains(c.versions, h) }
 	if err != nil || len(got) == 0 || slices.ContainsFunc(got, isUnknown) {
-		return fmt.Sprintf("unexpected results for %s: %s", c.name, a.body)
+		return fmt.Sprintf("unexpected results for %s: %s", c.name, a.Body)
 	}
 	return ""
 }

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // restartWord is the command-line argument that makes this test binary act as an operator's restart script. The script asks the running
@@ -87,7 +88,7 @@ func (r *restarter) command() string {
 // lists the indexer that is being restarted as missing.
 type upgradeLoad struct {
 	hits, misses, late atomic.Int64
-	restarted          atomic.Pointer[indexer]
+	restarted          atomic.Pointer[harness.Indexer]
 	failed             chan error
 	stop               func()
 }
@@ -109,14 +110,14 @@ func startLoad(t *testing.T, pause time.Duration, frontends []string, known, unk
 				if at/6%2 == 0 {
 					mh, status, count = unknown[at%len(unknown)], http.StatusNotFound, &l.misses
 				}
-				a, err := get(base+"/multihash/"+mh.B58String(), asJSON)
-				missing := a.header.Get(find.HeaderPartial)
-				if missing != "" && (a.status == http.StatusOK || !l.lacksRestarted(missing)) {
+				a, err := harness.Get(base+"/multihash/"+mh.B58String(), harness.AsJSON)
+				missing := a.Header.Get(find.HeaderPartial)
+				if missing != "" && (a.Status == http.StatusOK || !l.lacksRestarted(missing)) {
 					l.late.Add(1)
 					continue
 				}
-				if err == nil && (a.status != status || missing != "") {
-					err = fmt.Errorf("%s at %s: %d, missing %q; want %d", mh.B58String(), base, a.status, missing, status)
+				if err == nil && (a.Status != status || missing != "") {
+					err = fmt.Errorf("%s at %s: %d, missing %q; want %d", mh.B58String(), base, a.Status, missing, status)
 				}
 				if err != nil {
 					return fmt.Errorf("at %s: %w", time.Now().UTC().Format(time.RFC3339Nano), err)
@@ -146,45 +147,27 @@ func (l *upgradeLoad) lacksRestarted(missing string) bool {
 
 // startUpgradedPool starts a pool with n indexers on stable ports, two replicas of each chain, and two frontends: one that reads
 // a pool file and one that follows the assigner.
-func startUpgradedPool(t *testing.T, n int) (p *pool, frontends []string, ledgers []*ledger) {
+func startUpgradedPool(t *testing.T, n int) (p *harness.Pool, frontends []string, ledgers []*harness.Ledger) {
 	t.Helper()
-	dir := workDir(t)
-	p = startPool(t, dir, n, "--replication", "2", "--intents", filepath.Join(dir, "intents.txt"), "--listen-admin", freeAddr(t))
-	follower := spawn(t, dir, "follower", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
+	dir := harness.WorkDir(t)
+	p = harness.StartPool(t, dir, n, "--replication", "2", "--intents", filepath.Join(dir, "intents.txt"),
+		"--listen-admin", harness.FreeAddr(t))
+	follower := harness.Spawn(t, dir, "follower", "frontend", "--listen", harness.AnyPort, "--assigner", p.Announce).AwaitReady().HTTP
 	for n := range 6 {
-		b := newLedger(t, fmt.Sprint("of an upgrade ", n))
+		b := harness.NewLedger(t, fmt.Sprint("of an upgrade ", n))
 		for range 3 {
-			b.publish(8)
+			b.Publish(8)
 		}
-		b.announce(p.announce)
+		b.Announce(p.Announce)
 		ledgers = append(ledgers, b)
 	}
-	p.twoCopies(t, ledgers)
-	return p, []string{p.frontend, follower}, ledgers
+	p.TwoCopies(t, ledgers)
+	return p, []string{p.Frontend, follower}, ledgers
 }
 
-// twoCopies waits until two replicas of each publisher have caught up.
-func (p *pool) twoCopies(t *testing.T, ledgers []*ledger) {
+func indexerByID(t *testing.T, p *harness.Pool, id string) *harness.Indexer {
 	t.Helper()
-	for _, b := range ledgers {
-		eventually(t, "two copies", func() error {
-			n := 0
-			for _, ix := range p.indexers {
-				if b.caughtUp([]*indexer{ix}) == nil {
-					n++
-				}
-			}
-			if n != 2 {
-				return fmt.Errorf("%d indexers have caught up with %s", n, b.id)
-			}
-			return nil
-		})
-	}
-}
-
-func (p *pool) byID(t *testing.T, id string) *indexer {
-	t.Helper()
-	for _, ix := range p.indexers {
+	for _, ix := range p.Indexers {
 		if ix.ID == id {
 			return ix
 		}
@@ -193,10 +176,10 @@ func (p *pool) byID(t *testing.T, id string) *indexer {
 	return nil
 }
 
-// upgrade starts signpost pool upgrade.
-func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
+// upgradePool starts signpost pool upgrade.
+func upgradePool(t testing.TB, p *harness.Pool, name string, flags ...string) *harness.Process {
 	t.Helper()
-	return spawn(t, p.dir, name, append([]string{"pool", "upgrade", "--admin", p.admin}, flags...)...)
+	return harness.Spawn(t, p.Dir, name, append([]string{"pool", "upgrade", "--admin", p.Admin}, flags...)...)
 }
 
 // TestUpgradeFailsNoLookup performs a rolling restart of a pool with two replicas and three indexers (six with SIGNPOST_SOAK=1). Meanwhile,
@@ -206,7 +189,7 @@ func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
 func TestUpgradeFailsNoLookup(t *testing.T) {
 	t.Parallel()
 	indexers, downFor, away, pause := 3, 12*time.Second, time.Second, 80*time.Millisecond
-	if soak() {
+	if harness.Soak() {
 		indexers, pause = 6, 25*time.Millisecond
 		// Keep each indexer down for longer than the pool would tolerate if the restart had not been declared as maintenance.
 		downFor, away = 30*time.Second, 15*time.Second
@@ -214,15 +197,15 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 	p, frontends, ledgers := startUpgradedPool(t, indexers)
 	var known []multihash.Multihash
 	for _, b := range ledgers {
-		for _, a := range b.ads {
-			known = append(known, a.mhs...)
+		for _, a := range b.Ads {
+			known = append(known, a.Multihashes...)
 		}
 	}
-	before := p.placements(t)
-	unknown := multihashes("nobody has it", 50)
-	eventually(t, "frontends know who is there", func() error {
+	before := placementsOf(t, p)
+	unknown := harness.Multihashes("nobody has it", 50)
+	harness.Eventually(t, "frontends know who is there", func() error {
 		for _, base := range frontends {
-			if err := miss(base, unknown[0], http.StatusNotFound, ""); err != nil {
+			if err := harness.Miss(base, unknown[0], http.StatusNotFound, ""); err != nil {
 				return err
 			}
 		}
@@ -231,7 +214,7 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 	load := startLoad(t, pause, frontends, known, unknown)
 	r := newRestarter(t)
 	flags := []string{"--exec", r.command(), "--down-for", downFor.String(), "--back-within", "40s"}
-	cmd := p.upgrade(t, "upgrade-1", flags...)
+	cmd := upgradePool(t, p, "upgrade-1", flags...)
 
 	restarts := make(map[string]int)
 	var silent int64
@@ -239,47 +222,47 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 	for over := false; !over; {
 		select {
 		case a := <-r.asks:
-			ix := p.byID(t, a.id)
+			ix := indexerByID(t, p, a.id)
 			restarts[ix.ID]++
 			for _, b := range ledgers { // the restarting indexer misses these ads
-				b.publish(8)
-				b.announce(p.announce)
+				b.Publish(8)
+				b.Announce(p.Announce)
 			}
 			if len(restarts) == 1 {
-				p.assigner.kill()
+				p.Assigner.Kill()
 			}
 			load.restarted.Store(ix)
-			ix.stop()
+			ix.Stop()
 			was := load.misses.Load()
 			gone := time.Now()
-			eventually(t, "lookups while it is down", func() error {
+			harness.Eventually(t, "lookups while it is down", func() error {
 				if n := load.misses.Load() - was; n < 20 || time.Since(gone) < away {
 					return fmt.Errorf("%d misses", n)
 				}
 				return nil
 			})
 			silent += load.misses.Load() - was
-			ix.restart()
+			ix.Restart()
 			load.restarted.Store(nil) // from now on, a late response from this indexer is tolerated too
 			if len(restarts) == 1 {
-				p.restartAssigner(t)
+				p.RestartAssigner(t)
 			}
 			if len(restarts) == 2 && restarts[ix.ID] == 1 {
-				cmd.signal(syscall.SIGKILL)
-				<-cmd.daemon.Exited()
+				cmd.Signal(syscall.SIGKILL)
+				<-cmd.Daemon.Exited()
 				a.done <- ""
-				cmd = p.upgrade(t, "upgrade-2", append([]string{"--resume"}, flags[:2]...)...)
+				cmd = upgradePool(t, p, "upgrade-2", append([]string{"--resume"}, flags[:2]...)...)
 				continue
 			}
 			a.done <- ""
-		case <-cmd.daemon.Exited():
+		case <-cmd.Daemon.Exited():
 			over = true
 		case <-deadline:
-			t.Fatalf("not over; %s\n%s", command(t, "pool", "tasks", "--admin", p.admin).stdout, cmd.logTail())
+			t.Fatalf("not over; %s\n%s", harness.Command(t, "pool", "tasks", "--admin", p.Admin).Stdout, cmd.LogTail())
 		}
 	}
-	if err := cmd.daemon.Wait(); err != nil {
-		t.Fatalf("the upgrade has ended with %v: %s", err, cmd.logTail())
+	if err := cmd.Daemon.Wait(); err != nil {
+		t.Fatalf("the upgrade has ended with %v: %s", err, cmd.LogTail())
 	}
 	load.stop()
 	if all := load.hits.Load() + load.misses.Load(); load.late.Load()*50 > all {
@@ -290,20 +273,20 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 		t.Errorf("a lookup failed: %v", err)
 	default:
 	}
-	for _, ix := range p.indexers {
+	for _, ix := range p.Indexers {
 		if restarts[ix.ID] != 1 {
-			t.Errorf("%s was restarted %d times", ix.name, restarts[ix.ID])
+			t.Errorf("%s was restarted %d times", ix.Name, restarts[ix.ID])
 		}
 	}
-	p.twoCopies(t, ledgers)
+	p.TwoCopies(t, ledgers)
 	for _, b := range ledgers {
-		b.want.mustFind(t, p.frontend, "after the upgrade")
+		b.Want.MustFind(t, p.Frontend, "after the upgrade")
 	}
-	if after := p.placements(t); fmt.Sprint(before) != fmt.Sprint(after) {
+	if after := placementsOf(t, p); fmt.Sprint(before) != fmt.Sprint(after) {
 		t.Errorf("publishers have moved: %v, before %v", after, before)
 	}
-	if out := command(t, "pool", "tasks", "--admin", p.admin); !strings.Contains(out.stdout, "upgrade-1  done") || strings.Count(out.stdout, "  done") != 1+indexers {
-		t.Errorf("tasks: %s%s", out.stdout, out.stderr)
+	if out := harness.Command(t, "pool", "tasks", "--admin", p.Admin); !strings.Contains(out.Stdout, "upgrade-1  done") || strings.Count(out.Stdout, "  done") != 1+indexers {
+		t.Errorf("tasks: %s%s", out.Stdout, out.Stderr)
 	}
 	t.Logf("%d hits and %d misses, of these %d while an indexer was down; %d answers lacked one that runs", load.hits.Load(), load.misses.Load(), silent, load.late.Load())
 	if load.late.Load() > load.hits.Load()/50 {
@@ -318,51 +301,51 @@ func TestUpgradeStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
 	p, _, ledgers := startUpgradedPool(t, 3)
 	r := newRestarter(t)
-	cmd := p.upgrade(t, "upgrade-1", "--exec", r.command(), "--down-for", "1s", p.indexers[0].ID, p.indexers[1].ID)
+	cmd := upgradePool(t, p, "upgrade-1", "--exec", r.command(), "--down-for", "1s", p.Indexers[0].ID, p.Indexers[1].ID)
 	a := <-r.asks
-	if a.id != p.indexers[0].ID {
+	if a.id != p.Indexers[0].ID {
 		t.Errorf("the first to be restarted is %s", a.id)
 	}
 	a.done <- "no such version"
-	exit := cmd.daemon.Wait()
-	if log := cmd.log(); exit == nil || !strings.Contains(log, "no such version") || !strings.Contains(log, "--resume") {
+	exit := cmd.Daemon.Wait()
+	if log := cmd.Log(); exit == nil || !strings.Contains(log, "no such version") || !strings.Contains(log, "--resume") {
 		t.Fatalf("a command that fails: %v\n%s", exit, log)
 	}
-	if r := command(t, "pool", "upgrade", "--admin", p.admin); r.code != 1 || !strings.Contains(r.stderr, "upgrade-1 is failed") {
-		t.Errorf("another upgrade: %d %s", r.code, r.stderr)
+	if r := harness.Command(t, "pool", "upgrade", "--admin", p.Admin); r.Code != 1 || !strings.Contains(r.Stderr, "upgrade-1 is failed") {
+		t.Errorf("another upgrade: %d %s", r.Code, r.Stderr)
 	}
-	eventually(t, "the indexer takes content again", func() error {
-		if n, err := p.indexers[0].api().Node(t.Context()); err != nil || n.Frozen {
+	harness.Eventually(t, "the indexer takes content again", func() error {
+		if n, err := p.Indexers[0].API().Node(t.Context()); err != nil || n.Frozen {
 			return fmt.Errorf("frozen %v, %w", n.Frozen, err)
 		}
 		return nil
 	})
-	if r := command(t, "pool", "tasks", "skip", "--admin", p.admin, "upgrade-1"); r.code != 2 {
-		t.Errorf("skipped without a reason: %d %s", r.code, r.stderr)
+	if r := harness.Command(t, "pool", "tasks", "skip", "--admin", p.Admin, "upgrade-1"); r.Code != 2 {
+		t.Errorf("skipped without a reason: %d %s", r.Code, r.Stderr)
 	}
-	commandOK(t, "pool", "tasks", "skip", "--admin", p.admin, "upgrade-1", "--reason", "it gets a new disk")
-	cmd = p.upgrade(t, "upgrade-2", "--resume", "--exec", r.command())
+	harness.CommandOK(t, "pool", "tasks", "skip", "--admin", p.Admin, "upgrade-1", "--reason", "it gets a new disk")
+	cmd = upgradePool(t, p, "upgrade-2", "--resume", "--exec", r.command())
 	a = <-r.asks
-	if a.id != p.indexers[1].ID {
+	if a.id != p.Indexers[1].ID {
 		t.Errorf("the second to be restarted is %s", a.id)
 	}
-	p.indexers[1].stop()
-	p.indexers[1].restart()
+	p.Indexers[1].Stop()
+	p.Indexers[1].Restart()
 	a.done <- ""
-	eventually(t, "the restarted indexer takes content again", func() error {
-		if a, err := get(p.indexers[1].Find+"/health", ""); err != nil || a.status != http.StatusOK {
-			return fmt.Errorf("%d %s, %w", a.status, a.body, err)
+	harness.Eventually(t, "the restarted indexer takes content again", func() error {
+		if a, err := harness.Get(p.Indexers[1].Find+"/health", ""); err != nil || a.Status != http.StatusOK {
+			return fmt.Errorf("%d %s, %w", a.Status, a.Body, err)
 		}
 		return nil
 	})
-	cmd.succeeds()
-	out := command(t, "pool", "tasks", "--admin", p.admin).stdout
-	for _, want := range []string{"upgrade-1  done", p.indexers[0].ID + "  skipped", "it gets a new disk", p.indexers[1].ID + "  done"} {
+	cmd.Succeeds()
+	out := harness.Command(t, "pool", "tasks", "--admin", p.Admin).Stdout
+	for _, want := range []string{"upgrade-1  done", p.Indexers[0].ID + "  skipped", "it gets a new disk", p.Indexers[1].ID + "  done"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("tasks lack %q:\n%s", want, out)
 		}
 	}
 	for _, b := range ledgers { // the frontend may not have noticed the restarted indexer yet
-		eventually(t, "all is found", func() error { return errors.Join(b.want.check(p.frontend)) })
+		harness.Eventually(t, "all is found", func() error { return errors.Join(b.Want.Check(p.Frontend)) })
 	}
 }

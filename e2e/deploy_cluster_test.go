@@ -24,6 +24,7 @@ import (
 
 	announce "github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // steadyLoad sends 200 lookups per second for indexed and absent content to a frontend. If it has an announce URL, it also
@@ -36,8 +37,8 @@ type steadyLoad struct {
 	hits, misses, none, lost, taken, refused atomic.Int64
 
 	mu        sync.Mutex
-	wrong     []string  // unexpected responses, guarded by mu
-	announced []*ledger // publishers whose content has not been looked up yet, guarded by mu
+	wrong     []string          // unexpected responses, guarded by mu
+	announced []*harness.Ledger // publishers whose content has not been looked up yet, guarded by mu
 }
 
 func startSteadyLoad(t testing.TB, announceTo, base string, known []multihash.Multihash) *steadyLoad {
@@ -45,7 +46,7 @@ func startSteadyLoad(t testing.TB, announceTo, base string, known []multihash.Mu
 	l := &steadyLoad{t: t, find: base}
 	ctx, cancel := context.WithCancel(context.Background())
 	var workers sync.WaitGroup
-	unknown := multihashes("nobody has it", 1000)
+	unknown := harness.Multihashes("nobody has it", 1000)
 	for n := range 8 {
 		workers.Go(func() {
 			tick := time.NewTicker(40 * time.Millisecond)
@@ -56,26 +57,26 @@ func startSteadyLoad(t testing.TB, announceTo, base string, known []multihash.Mu
 				if at/8%2 == 0 {
 					mh, status, count = unknown[at%len(unknown)], http.StatusNotFound, &l.misses
 				}
-				a, err := get(base+"/multihash/"+mh.B58String(), asJSON)
+				a, err := harness.Get(base+"/multihash/"+mh.B58String(), harness.AsJSON)
 				switch {
-				case err == nil && a.status == status:
+				case err == nil && a.Status == status:
 					count.Add(1)
 					continue
-				case err == nil && a.status == http.StatusServiceUnavailable && status == http.StatusNotFound:
+				case err == nil && a.Status == http.StatusServiceUnavailable && status == http.StatusNotFound:
 					count = &l.none
 				default:
 					count = &l.lost
 				}
 				count.Add(1)
-				l.note("%d, want %d, missing %q, %v", a.status, status, a.header.Get(find.HeaderPartial), err)
+				l.note("%d, want %d, missing %q, %v", a.Status, status, a.Header.Get(find.HeaderPartial), err)
 			}
 		})
 	}
 	workers.Go(func() {
 		for n := 0; ctx.Err() == nil && announceTo != ""; n++ {
-			b := newLedger(t, fmt.Sprint("announced ", n))
-			b.publish(2)
-			if err := announce.NewSender(client).Send(ctx, announceTo, b.announced()); err == nil {
+			b := harness.NewLedger(t, fmt.Sprint("announced ", n))
+			b.Publish(2)
+			if err := announce.NewSender(harness.Client).Send(ctx, announceTo, b.Announced()); err == nil {
 				l.taken.Add(1)
 				l.mu.Lock()
 				l.announced = append(l.announced, b)
@@ -137,7 +138,7 @@ func (l *steadyLoad) during(what string, max503 int64, step func()) {
 		l.t.Errorf("%s: nothing was looked up", what)
 	}
 	for _, b := range announced {
-		eventually(l.t, "what was announced is found", func() error { return b.want.check(l.find) })
+		harness.Eventually(l.t, "what was announced is found", func() error { return b.Want.Check(l.find) })
 	}
 }
 
@@ -172,7 +173,7 @@ func TestKubernetes(t *testing.T) {
 	})
 	from := os.Getenv("FROM")
 	for _, tag := range []string{"v1", "v2"} {
-		archive, program := filepath.Join(dir, tag+".tar"), signpost
+		archive, program := filepath.Join(dir, tag+".tar"), harness.Binary
 		if tag == "v1" && from != "" {
 			program = filepath.Join(from, "bin/signpost")
 		}
@@ -241,16 +242,16 @@ func TestKubernetes(t *testing.T) {
 
 	service := func(name string) string { return kubectl("get", "service", name, "-o", "jsonpath={.spec.clusterIP}") }
 	assigners, frontends := "http://"+service("signpost-assigner")+":3001", "http://"+service("signpost-frontend")
-	serveAt = "10.244.0.1:0" // the address at which pods reach this process
+	harness.ServeAt = "10.244.0.1:0" // the address at which pods reach this process
 	var known []multihash.Multihash
-	var ledgers []*ledger
+	var ledgers []*harness.Ledger
 	for n := range 4 {
-		b := newLedger(t, fmt.Sprint("of Kubernetes ", n))
+		b := harness.NewLedger(t, fmt.Sprint("of Kubernetes ", n))
 		for range 3 {
-			b.publish(20)
-			known = append(known, b.ads[len(b.ads)-1].mhs...)
+			b.Publish(20)
+			known = append(known, b.Ads[len(b.Ads)-1].Multihashes...)
 		}
-		b.announce(assigners)
+		b.Announce(assigners)
 		ledgers = append(ledgers, b)
 	}
 	pool := func(args ...string) string {
@@ -267,13 +268,13 @@ func TestKubernetes(t *testing.T) {
 	copies := func() {
 		t.Helper()
 		for _, b := range ledgers {
-			eventually(t, "two copies", func() error {
+			harness.Eventually(t, "two copies", func() error {
 				var x struct{ Whole int }
-				out := pool("explain", "--json", b.id.String())
+				out := pool("explain", "--json", b.ID.String())
 				if err := json.Unmarshal([]byte(out), &x); err != nil || x.Whole < 2 {
 					return fmt.Errorf("%d copies, %w\n%s", x.Whole, err, out)
 				}
-				return b.want.check(frontends)
+				return b.Want.Check(frontends)
 			})
 		}
 	}
@@ -330,18 +331,18 @@ func TestKubernetes(t *testing.T) {
 		}
 	})
 	load.during("an indexer and a frontend more", 0, func() { helm("upgrade", "indexer.replicas=4", "frontend.replicas=3"); copies() })
-	var single []*ledger // publishers with one replica; some are on the indexers that will be removed
+	var single []*harness.Ledger // publishers with one replica; some are on the indexers that will be removed
 	for n := range 8 {
-		b := newLedger(t, fmt.Sprint("with one copy ", n))
-		b.publish(5)
-		pool("replication", b.id.String(), "1")
-		b.announce(assigners)
+		b := harness.NewLedger(t, fmt.Sprint("with one copy ", n))
+		b.Publish(5)
+		pool("replication", b.ID.String(), "1")
+		b.Announce(assigners)
 		single = append(single, b)
 	}
 	found := func() {
 		t.Helper()
 		for _, b := range single {
-			eventually(t, "what had one copy is found", func() error { return b.want.check(frontends) })
+			harness.Eventually(t, "what had one copy is found", func() error { return b.Want.Check(frontends) })
 		}
 	}
 	found()
@@ -351,7 +352,7 @@ func TestKubernetes(t *testing.T) {
 		copies()
 		time.Sleep(35 * time.Second) // keep up the load until the pool no longer expects the removed indexers to restart
 	})
-	eventually(t, "the pool forgets those that went, and may have them again", func() error {
+	harness.Eventually(t, "the pool forgets those that went, and may have them again", func() error {
 		var x struct {
 			Pool   struct{ Members []struct{ State string } }
 			Wishes struct{ Intents struct{ Drains []any } }
@@ -365,7 +366,7 @@ func TestKubernetes(t *testing.T) {
 	// If the only replica of any content is lost, misses correctly return 503. The next step loses an indexer, so first give all content
 	// two replicas again.
 	for _, b := range single {
-		pool("replication", b.id.String(), "0")
+		pool("replication", b.ID.String(), "0")
 	}
 	ledgers = append(ledgers, single...)
 	copies()
@@ -374,7 +375,7 @@ func TestKubernetes(t *testing.T) {
 		before := members()
 		kubectl("delete", "pvc", "data-signpost-indexer-1", "--wait=false")
 		kubectl("delete", "pod", "signpost-indexer-1", "--force")
-		within(t, 3*patience, "a new indexer has taken its place", func() error {
+		harness.Within(t, 3*harness.Patience, "a new indexer has taken its place", func() error {
 			now := members()
 			if len(now) != 2 || now[0].State != "active" || now[1].State != "active" ||
 				slices.Contains(before, now[0]) && slices.Contains(before, now[1]) {
@@ -390,8 +391,8 @@ func TestKubernetes(t *testing.T) {
 	kubectl("label", "node", "node2", "topology.kubernetes.io/zone=b")
 	helm("install")
 	checkSpread("with zone labels")
-	eventually(t, "all is there again after helm uninstall", func() error {
-		_, err := get("http://"+service("signpost-frontend")+"/health", "")
+	harness.Eventually(t, "all is there again after helm uninstall", func() error {
+		_, err := harness.Get("http://"+service("signpost-frontend")+"/health", "")
 		frontends = "http://" + service("signpost-frontend")
 		return err
 	})

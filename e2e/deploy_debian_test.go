@@ -8,6 +8,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestDebian uses the Debian package to run an indexer, an assigner, a frontend and a publisher under a real systemd, which "make
@@ -22,7 +24,7 @@ func TestDebian(t *testing.T) {
 		t.Helper()
 		return run(t, "nsenter", append([]string{"-t", os.Getenv("DEBIAN_INIT"), "-a"}, args...)...)
 	}
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	write := func(name, text string) {
 		t.Helper()
 		if err := errors.Join(os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o755), os.WriteFile(filepath.Join(root, name), []byte(text), 0o600)); err != nil {
@@ -31,7 +33,7 @@ func TestDebian(t *testing.T) {
 	}
 	t.Setenv("DPKG_DEB_COMPRESSOR_LEVEL", "1") // the highest compression level takes ten seconds per package
 	for _, version := range []string{"v1.0.0", "v1.0.1"} {
-		run(t, "../cmd/signpost/deploy/debian/build.sh", signpost, runtime.GOARCH, version, root)
+		run(t, "../cmd/signpost/deploy/debian/build.sh", harness.Binary, runtime.GOARCH, version, root)
 	}
 	install := func(version string) {
 		t.Helper()
@@ -40,7 +42,8 @@ func TestDebian(t *testing.T) {
 
 	// Write the configuration files before the package is installed, and make them readable only by root.
 	write("etc/signpost/index-secret", strings.Repeat("s", 32))
-	outside := startIndexer(t, dir, "outside", "--assigned-only", "--index-secret", filepath.Join(root, "etc/signpost/index-secret"))
+	outside := harness.StartIndexer(t, dir, "outside", "--assigned-only",
+		"--index-secret", filepath.Join(root, "etc/signpost/index-secret"))
 	const unit = "find=http://127.0.0.1:4000 ingest=http://127.0.0.1:4001 admin=http://127.0.0.1:4002"
 	settings := map[string]string{
 		"indexer.env": "SIGNPOST_ASSIGNED_ONLY=true\nSIGNPOST_INDEX_SECRET=/etc/signpost/index-secret\nSIGNPOST_ALLOW_PRIVATE=true\nSIGNPOST_FREEZE_AT=-1\nSIGNPOST_LISTEN_P2P=none\n" +
@@ -76,9 +79,9 @@ func TestDebian(t *testing.T) {
 	typed("../doc/reference/poolfile.md")
 	units := []string{"signpost-indexer", "signpost-assigner", "signpost-frontend", "signpost-publisher"}
 	in(append([]string{"systemctl", "enable", "--now"}, units...)...)
-	eventually(t, "the assigner and the frontend answer", func() error {
-		_, err := get("http://127.0.0.1:3001/health", "")
-		return errors.Join(err, miss("http://127.0.0.1:3000", multihashes("nobody has it", 1)[0], 404, ""))
+	harness.Eventually(t, "the assigner and the frontend answer", func() error {
+		_, err := harness.Get("http://127.0.0.1:3001/health", "")
+		return errors.Join(err, harness.Miss("http://127.0.0.1:3000", harness.Multihashes("nobody has it", 1)[0], 404, ""))
 	})
 
 	write("srv/photos/hello.txt", "hello")
@@ -88,26 +91,27 @@ func TestDebian(t *testing.T) {
 		t.Errorf("signpost publish: %s", published)
 	}
 	typed("../doc/reference/publish.md")
-	find := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", "http://127.0.0.1:3001").ready().HTTP
-	b := newLedger(t, "of Debian")
-	b.publish(50)
-	b.announce("http://127.0.0.1:3001")
-	within(t, 2*patience, "two copies", func() error {
+	find := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort,
+		"--assigner", "http://127.0.0.1:3001").AwaitReady().HTTP
+	b := harness.NewLedger(t, "of Debian")
+	b.Publish(50)
+	b.Announce("http://127.0.0.1:3001")
+	harness.Within(t, 2*harness.Patience, "two copies", func() error {
 		for _, base := range []string{"http://127.0.0.1:4000", outside.Find} {
-			if err := b.want.check(base); err != nil {
+			if err := b.Want.Check(base); err != nil {
 				return err
 			}
 		}
-		return miss(find, multihashes("nobody has it", 1)[0], 404, "")
+		return harness.Miss(find, harness.Multihashes("nobody has it", 1)[0], 404, "")
 	})
 
-	load := startSteadyLoad(t, "", find, b.ads[0].mhs)
+	load := startSteadyLoad(t, "", find, b.Ads[0].Multihashes)
 	before := in("pidof", "signpost")
 	load.during("apt-get install of the next version", 0, func() {
 		install("1.0.1")
-		eventually(t, "all run again", func() error {
+		harness.Eventually(t, "all run again", func() error {
 			in(append([]string{"systemctl", "is-active"}, units...)...)
-			return miss("http://127.0.0.1:3000", multihashes("nobody has it", 1)[0], 404, "")
+			return harness.Miss("http://127.0.0.1:3000", harness.Multihashes("nobody has it", 1)[0], 404, "")
 		})
 	})
 	for _, pid := range strings.Fields(in("pidof", "signpost")) {

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // debianMachine has the steps of TestDebian that concern the service signpost-serve.
@@ -20,8 +22,8 @@ type debianMachine struct {
 
 func (m debianMachine) awaitServe(when string) {
 	m.t.Helper()
-	eventually(m.t, "signpost serve answers "+when, func() error {
-		return miss("http://127.0.0.1:3000", multihashes("absent", 1)[0], http.StatusNotFound, "")
+	harness.Eventually(m.t, "signpost serve answers "+when, func() error {
+		return harness.Miss("http://127.0.0.1:3000", harness.Multihashes("absent", 1)[0], http.StatusNotFound, "")
 	})
 }
 
@@ -50,7 +52,7 @@ func (m debianMachine) checkStartOrder() {
 
 func (m debianMachine) checkRestartAfterCrash() {
 	m.run("kill", "-QUIT", m.property("signpost-serve", "MainPID")) // the Go runtime exits as it does after a panic
-	eventually(m.t, "systemd restarts the service", func() error {
+	harness.Eventually(m.t, "systemd restarts the service", func() error {
 		if m.property("signpost-serve", "NRestarts") == "0" {
 			return fmt.Errorf("it is %s", m.property("signpost-serve", "SubState"))
 		}
@@ -82,13 +84,13 @@ func (m debianMachine) checkCertbot(recipe string) {
 		"certificate": "/acme/server.crt", "privateKey": "/acme/server.key"}}`)
 	m.write("etc/letsencrypt/cli.ini",
 		"server = https://127.0.0.1:14000/dir\nnon-interactive = true\nagree-tos = true\nregister-unsafely-without-email = true\n")
-	acme := newAuthority(m.t, filepath.Join(m.root, "acme"), "authority")
-	acme.issue("server")
+	acme := harness.NewAuthority(m.t, filepath.Join(m.root, "acme"), "authority")
+	acme.Issue("server")
 	m.run("systemd-run", "-E", "PEBBLE_VA_ALWAYS_VALID=1", "-E", "PEBBLE_VA_NOSLEEP=1", "-E", "PEBBLE_WFE_NONCEREJECT=0",
 		"pebble", "-config", "/acme/pebble.json")
 	roots := x509.NewCertPool()
-	eventually(m.t, "the ACME server responds", func() error {
-		_, root, err := ask(acme.client(""), http.MethodGet, "https://127.0.0.1:15000/roots/0", "")
+	harness.Eventually(m.t, "the ACME server responds", func() error {
+		_, root, err := ask(acme.Client(""), http.MethodGet, "https://127.0.0.1:15000/roots/0", "")
 		roots.AppendCertsFromPEM([]byte(root))
 		return err
 	})
@@ -96,7 +98,7 @@ func (m debianMachine) checkCertbot(recipe string) {
 	var served *x509.Certificate
 	for _, script := range []string{recipe, "certbot renew --force-renewal --no-random-sleep-on-renew"} {
 		m.run("env", "REQUESTS_CA_BUNDLE=/acme/authority.pem", "sh", "-euc", script)
-		eventually(m.t, "the service presents the new certificate", func() error {
+		harness.Eventually(m.t, "the service presents the new certificate", func() error {
 			conn, err := tls.Dial("tcp", "127.0.0.1:443", &tls.Config{RootCAs: roots, ServerName: "index.example.org"})
 			if err != nil {
 				return err

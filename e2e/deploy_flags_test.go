@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // flagDefault matches a line of --help output, and captures the flag's name and default value.
@@ -14,8 +16,8 @@ var flagDefault = regexp.MustCompile(`(?m)^ +--([a-z0-9-]+) .*\(default: "?([^")
 func parsedFlags(t *testing.T, args []string) map[string]string {
 	t.Helper()
 	// With --help, the command parses its flags and does not start.
-	commandOK(t, append([]string{args[0], "--help"}, args[1:]...)...)
-	help := commandOK(t, "help", args[0]).stdout
+	harness.CommandOK(t, append([]string{args[0], "--help"}, args[1:]...)...)
+	help := harness.CommandOK(t, "help", args[0]).Stdout
 	flags := make(map[string]string)
 	for _, match := range flagDefault.FindAllStringSubmatch(help, -1) {
 		flags[match[1]] = match[2]

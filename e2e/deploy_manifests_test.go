@@ -27,6 +27,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const manifestDir = "../cmd/signpost/deploy/kubernetes"
@@ -359,12 +360,12 @@ func (m *manifests) serves(u string) bool {
 // publishers yet.
 func TestProbesAreServed(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
-	poolFile := writePool(t, dir, ix)
-	as := spawn(t, dir, "assigner", "assigner", "--listen", anyPort, "--pool", poolFile,
-		"--identity", filepath.Join(dir, "assigner.key"), "--listen-p2p", "none", "--listen-admin", "none").ready()
-	frontend := startFrontend(t, dir, poolFile)
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
+	poolFile := harness.WritePool(t, dir, ix)
+	as := harness.Spawn(t, dir, "assigner", "assigner", "--listen", harness.AnyPort, "--pool", poolFile,
+		"--identity", filepath.Join(dir, "assigner.key"), "--listen-p2p", "none", "--listen-admin", "none").AwaitReady()
+	frontend := harness.StartFrontend(t, dir, poolFile)
 	urls := map[string]map[string]string{
 		"indexer": {"find": ix.Find, "ingest": ix.Ingest}, "assigner": {"announce": as.HTTP}, "frontend": {"http": frontend},
 	}
@@ -385,7 +386,7 @@ func TestProbesAreServed(t *testing.T) {
 				t.Errorf("%s is probed at port %v", w.name, p.HTTPGet.Port)
 				continue
 			}
-			resp, err := client.Get(u + p.HTTPGet.Path)
+			resp, err := harness.Client.Get(u + p.HTTPGet.Path)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -18,6 +18,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -43,10 +45,10 @@ echo "$GOOS/$GOARCH $flags" >"$out"
 // additional platform would take minutes to compile.
 func TestReleaseIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	dist := filepath.Join(dir, "release")
 	archs := []string{runtime.GOARCH}
-	if soak() {
+	if harness.Soak() {
 		archs = slices.Sorted(maps.Keys(shippedMachines))
 	}
 	goCommand := filepath.Join(dir, "go.sh")
@@ -107,7 +109,8 @@ func TestReleaseIsStaticAndRuns(t *testing.T) {
 	}
 	for want, args := range map[string][]string{
 		shippedVersion: {"--version"},
-		"all in":       {"dev", "--data", filepath.Join(dir, "data"), "--listen", anyPort, "--listen-announce", anyPort, "--demo", content, "--exit"},
+		"all in": {"dev", "--data", filepath.Join(dir, "data"), "--listen", harness.AnyPort, "--listen-announce", harness.AnyPort,
+			"--demo", content, "--exit"},
 	} {
 		cmd := exec.Command(filepath.Join(dist, "signpost-linux-"+runtime.GOARCH), args...)
 		cmd.Env, cmd.Dir = []string{"SIGNPOST_FREEZE_AT=-1"}, dir
@@ -275,7 +278,7 @@ func TestReleasePackageVersionsIncrease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, before := workDir(t), "0~0123abc" // the previous version; initially 0~COMMIT, which existing installations may have
+	dir, before := harness.WorkDir(t), "0~0123abc" // the previous version; initially 0~COMMIT, which existing installations may have
 	in := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)

@@ -1,6 +1,7 @@
 // Package e2e tests real Signpost processes. Publishers, assigners, indexers and frontends communicate over loopback, and
 // the tests kill, freeze, deceive and restart them. The package contains only tests, each named for the promise that it checks.
 // A test of a pool that needs no real kernel or command line belongs in package sim, which runs in virtual time.
+// The benchmarks are in package bench.
 //
 // This directory is a separate Go module. Run all tests with `make processes e2e`, or one with `go test -C e2e -run NAME`.
 //
@@ -11,12 +12,11 @@
 //	advice_    suggested commands and remedies, run as printed under signpost serve and with separate daemons
 //	alerts_    alert rules and health conditions, checked on daemons with real faults
 //	assigner_  failover of assigners, with signals and alerts
-//	bench_     benchmarks; they run only if an environment variable requests them
 //	compat_    data of earlier releases, upgrades and rollbacks
 //	deploy_    release artifacts, the Debian package, the Kubernetes manifests and the Helm chart
 //	docs_      the commands in README.md and doc, run as written
 //	faults_    crashes, hangs, full disks and network failures
-//	harness_   helpers that start processes, publish chains and make lookups; TestMain
+//	harness_   helpers for browsers, disks and monitoring; TestMain. The general ones are in internal/harness
 //	ingest_    announces, syncs, mirrors and following another index
 //	lookup_    lookups through frontends: cache headers, signals, and the memory for disconnects and large responses
 //	operate_   the command line, settings, metrics and traces
@@ -37,12 +37,6 @@
 // test's artifact directory (go test -artifacts).
 //
 // The tests run in parallel and must pass on a busy machine. They therefore wait for a state instead of sleeping. A test
-// with a time limit of a few seconds runs alone, or checks the limit only in its long form. mustFind accepts no failed
-// lookup; use eventually where the test waits for a recovery. SIGNPOST_SOAK=1 selects the long forms.
-//
-// # Benchmarks
-//
-// SIGNPOST_BENCH=1 enables the benchmarks, which produce the figures in doc/reference/benchmarks.md. SIGNPOST_BENCH_CASES
-// selects the cases of TestBenchWholeWay, and SIGNPOST_BENCH_POOL selects the pool sizes. SIGNPOST_BENCH_REPAIR_MHS sets the
-// size of the index in TestBenchRepair.
+// with a time limit of a few seconds runs alone, or checks the limit only in its long form. MustFind accepts no failed
+// lookup; use Eventually where the test waits for a recovery. SIGNPOST_SOAK=1 selects the long forms.
 package e2e

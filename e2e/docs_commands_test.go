@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -87,7 +89,7 @@ type sandbox struct {
 // emptySandbox returns a sandbox with empty home and working directories.
 func emptySandbox(t *testing.T) *sandbox {
 	t.Helper()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	s := &sandbox{t: t, dir: filepath.Join(dir, "work"), home: filepath.Join(dir, "home"), names: make(map[string]string)}
 	for _, d := range []string{s.dir, s.home} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
@@ -101,7 +103,7 @@ func emptySandbox(t *testing.T) *sandbox {
 func newSandbox(t *testing.T) *sandbox {
 	t.Helper()
 	s := emptySandbox(t)
-	if err := os.Symlink(filepath.Dir(signpost), filepath.Join(s.dir, "bin")); err != nil {
+	if err := os.Symlink(filepath.Dir(harness.Binary), filepath.Join(s.dir, "bin")); err != nil {
 		t.Fatal(err)
 	}
 	curl, err := exec.LookPath("curl")
@@ -138,7 +140,7 @@ func (s *sandbox) means(base, port string, hosts ...string) {
 }
 
 // learn maps placeholders to the real addresses in the JSON line that a daemon prints when it is ready.
-func (s *sandbox) learn(r readyLine) {
+func (s *sandbox) learn(r harness.ReadyLine) {
 	if r.Frontend != nil && r.Assigner != nil {
 		s.means(r.Frontend.HTTP, "3000", "127.0.0.1", "FRONTEND")
 		s.means(r.Assigner.HTTP, "3001", "127.0.0.1", "ASSIGNER")
@@ -214,10 +216,10 @@ func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	path := filepath.Join(s.home, "path") + ":"
 	if s.exact {
-		cmd.Env = append(cleanEnv(), "HOME="+s.home, "PATH="+path+os.Getenv("PATH"))
+		cmd.Env = append(harness.CleanEnv(), "HOME="+s.home, "PATH="+path+os.Getenv("PATH"))
 		return cmd
 	}
-	cmd.Env = append(cleanEnv(), "HOME="+s.home, "PATH="+path+filepath.Dir(signpost)+":"+os.Getenv("PATH"),
+	cmd.Env = append(harness.CleanEnv(), "HOME="+s.home, "PATH="+path+filepath.Dir(harness.Binary)+":"+os.Getenv("PATH"),
 		"SIGNPOST_ALLOW_PRIVATE=true", "SIGNPOST_LISTEN_P2P=none")
 	for _, name := range []string{"", "_FIND", "_INGEST", "_ADMIN", "_ANNOUNCE"} {
 		cmd.Env = append(cmd.Env, "SIGNPOST_LISTEN"+name+"=127.0.0.1:0")
@@ -265,13 +267,13 @@ func (s *sandbox) start(page string, b block) {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-ended:
-		case <-time.After(stopPatience):
+		case <-time.After(harness.StopPatience):
 			s.t.Errorf("%s:%d: did not end", page, b.line)
 			_ = cmd.Process.Kill()
 			<-ended
 		}
 	})
-	eventually(s.t, fmt.Sprintf("%s:%d: up", page, b.line), func() error {
+	harness.Eventually(s.t, fmt.Sprintf("%s:%d: up", page, b.line), func() error {
 		select {
 		case err := <-ended:
 			ended <- err
@@ -296,7 +298,7 @@ func (s *sandbox) start(page string, b block) {
 }
 
 // readyIn finds and decodes the ready line in a daemon's output.
-func readyIn(out []byte) (r readyLine, ok bool) {
+func readyIn(out []byte) (r harness.ReadyLine, ok bool) {
 	for line := range bytes.Lines(out) {
 		if bytes.HasPrefix(line, []byte(`{"ready":true`)) && bytes.HasSuffix(line, []byte("\n")) && json.Unmarshal(line, &r) == nil {
 			return r, true
@@ -321,10 +323,10 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	s.indexerFlags = "--admin http://10.0.0.1:3002 --admin-token-file /etc/signpost/admin-token"
 	s.script("sleep", "exec /bin/sleep 0.2")
 	for _, at := range []string{"ASSIGNER:3001", "ASSIGNER:3004", "FRONTEND:3000"} {
-		s.names[at] = freeAddr(t)
+		s.names[at] = harness.FreeAddr(t)
 		s.names["127.0.0.1"+at[strings.Index(at, ":"):]] = s.names[at]
 	}
-	s.script("signpost", `case "$1" in pool) export SIGNPOST_ADMIN=http://`+s.names["ASSIGNER:3004"]+`; esac; exec "`+signpost+`" "$@"`)
+	s.script("signpost", `case "$1" in pool) export SIGNPOST_ADMIN=http://`+s.names["ASSIGNER:3004"]+`; esac; exec "`+harness.Binary+`" "$@"`)
 	listen := map[string][]string{
 		"signpost assigner": {"SIGNPOST_LISTEN=" + s.names["ASSIGNER:3001"], "SIGNPOST_LISTEN_ADMIN=" + s.names["ASSIGNER:3004"]},
 		"signpost frontend": {"SIGNPOST_LISTEN=" + s.names["FRONTEND:3000"]},
@@ -332,7 +334,7 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	hosts := []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	for _, host := range hosts {
 		for _, port := range []string{"3000", "3001", "3002"} {
-			s.names[host+":"+port] = freeAddr(t)
+			s.names[host+":"+port] = harness.FreeAddr(t)
 		}
 	}
 	for _, page := range poolPages {
@@ -373,9 +375,9 @@ func TestDocCommandsRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	pages = slices.DeleteFunc(pages, func(page string) bool { return slices.Contains(poolPages, page) })
-	dir := workDir(t)
-	pool := spawn(t, dir, "dev", "dev", "--data", filepath.Join(dir, "data"), "--indexers", "1",
-		"--listen", anyPort, "--listen-announce", anyPort, "--listen-p2p", "none").ready()
+	dir := harness.WorkDir(t)
+	pool := harness.Spawn(t, dir, "dev", "dev", "--data", filepath.Join(dir, "data"), "--indexers", "1",
+		"--listen", harness.AnyPort, "--listen-announce", harness.AnyPort, "--listen-p2p", "none").AwaitReady()
 	secret := filepath.Join(dir, "data", "index-secret")
 	for _, page := range pages {
 		all := blocks(t, page)

@@ -10,14 +10,16 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	library "github.com/signpost-index/signpost/indexer"
 )
 
 // embed runs an indexer in this process, as doc/reference/go.md shows. It syncs the chain of the publisher b, and closes the indexer once a
 // lookup finds the chain's first multihash.
-func embed(t *testing.T, data string, b *ledger) {
+func embed(t *testing.T, data string, b *harness.Ledger) {
 	t.Helper()
-	ix, err := library.Open(library.Config{DataDir: data, Key: keyOf(t, data), AllowPrivate: true, FreezePercent: -1, StoreMemory: 64 << 20})
+	ix, err := library.Open(library.Config{DataDir: data, Key: harness.KeyOf(t, data), AllowPrivate: true, FreezePercent: -1,
+		StoreMemory: 64 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,11 +32,11 @@ func embed(t *testing.T, data string, b *ledger) {
 			t.Error(err)
 		}
 	}()
-	if err := ix.Admin().Sync(ctx, b.id, admin.SyncOptions{Addr: b.addr}); err != nil {
+	if err := ix.Admin().Sync(ctx, b.ID, admin.SyncOptions{Addr: b.Addr}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the embedded indexer finds the content", func() error {
-		for _, err := range ix.Finder().Find(ctx, b.ads[0].mhs[0]) {
+	harness.Eventually(t, "the embedded indexer finds the content", func() error {
+		for _, err := range ix.Finder().Find(ctx, b.Ads[0].Multihashes[0]) {
 			return err
 		}
 		return errors.New("not found")
@@ -48,7 +50,7 @@ func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 	for _, unkeyed := range []bool{false, true} {
 		t.Run(fmt.Sprint("unkeyed=", unkeyed), func(t *testing.T) {
 			t.Parallel()
-			dir := workDir(t)
+			dir := harness.WorkDir(t)
 			data := filepath.Join(dir, "indexer")
 			secret := filepath.Join(data, "index-secret")
 			if !unkeyed {
@@ -56,27 +58,28 @@ func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			b := newLedger(t, t.Name())
-			b.publish(10)
+			b := harness.NewLedger(t, t.Name())
+			b.Publish(10)
 			embed(t, data, b)
-			commandOK(t, "check", data)
+			harness.CommandOK(t, "check", data)
 
-			ix := startIndexer(t, dir, "indexer")
-			b.want.mustFind(t, ix.Find, "with the command")
-			if warned := strings.Contains(ix.log(), "without an index secret"); warned != unkeyed {
+			ix := harness.StartIndexer(t, dir, "indexer")
+			b.Want.MustFind(t, ix.Find, "with the command")
+			if warned := strings.Contains(ix.Log(), "without an index secret"); warned != unkeyed {
 				t.Errorf("warned about a missing secret: %v, want %v", warned, unkeyed)
 			}
 			// A store that was created without the index secret hashes multihashes differently from the frontend. In that case,
 			// the frontend must not filter lookups by the store's hashes, because it would miss indexed content.
-			frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--index-secret", secret).ready()
-			b.want.mustFind(t, frontend.HTTP, "through a frontend")
+			frontend := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", harness.WritePool(t, dir, ix),
+				"--index-secret", secret).AwaitReady()
+			b.Want.MustFind(t, frontend.HTTP, "through a frontend")
 
 			backup := filepath.Join(dir, "backup")
-			commandOK(t, "snapshot", backup, "--with-keys", "--admin", ix.Admin)
-			ix.stop()
-			commandOK(t, "check", data)
-			commandOK(t, "restore", backup, "--data", filepath.Join(dir, "restored"))
-			b.want.mustFind(t, startIndexer(t, dir, "restored").Find, "after a restore")
+			harness.CommandOK(t, "snapshot", backup, "--with-keys", "--admin", ix.Admin)
+			ix.Stop()
+			harness.CommandOK(t, "check", data)
+			harness.CommandOK(t, "restore", backup, "--data", filepath.Join(dir, "restored"))
+			b.Want.MustFind(t, harness.StartIndexer(t, dir, "restored").Find, "after a restore")
 			embed(t, data, b)
 		})
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // notUnderServe lists the commands of the manual that TestManualUnderServe cannot run, by their beginning. An entry for another program
@@ -119,7 +121,7 @@ func TestManualUnderServe(t *testing.T) {
 			if group == "install" {
 				flags = []string{"--grace", "10s"} // the page removes a lost machine
 			}
-			machines := startServePool(t, workDir(t), flags...)
+			machines := harness.StartServePool(t, harness.WorkDir(t), flags...)
 			for _, page := range slices.DeleteFunc(pages, func(page string) bool { return len(commands[page]) == 0 }) {
 				reader := newManualReader(t, page, machines)
 				for _, b := range commands[page] {

@@ -13,22 +13,24 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // manualReader follows one page of the manual on a pool of signpost serve. It also does what the text between the commands asks for.
 type manualReader struct {
 	*sandbox
 	page     string
-	machines []*served // those on which commands run
-	leaving  *served   // the machine that a page may remove
+	machines []*harness.Served // those on which commands run
+	leaving  *harness.Served   // the machine that a page may remove
 	turn     int
 	outputs  []string // of the commands so far
 
 	restored     []string // data directories that are restored from the pool's backup, and not in use yet
-	restoredPool *served
+	restoredPool *harness.Served
 }
 
-func newManualReader(t *testing.T, page string, machines []*served) *manualReader {
+func newManualReader(t *testing.T, page string, machines []*harness.Served) *manualReader {
 	s := newSandbox(t)
 	r := &manualReader{sandbox: s, page: page, machines: machines, leaving: machines[2]}
 	first := machines[0]
@@ -42,9 +44,9 @@ func newManualReader(t *testing.T, page string, machines []*served) *manualReade
 	for name, value := range map[string]string{
 		"https://cid.contact": first.HTTP, "MEMBER:3002": first.Pool, "INDEXER": first.Pool, "HOST:PORT": first.Pool,
 		"10.0.0.3:3002": r.leaving.Pool, "GONE:3002": r.leaving.Pool, "LEAKED:3002": r.leaving.Pool,
-		"PEERID": s.names["12D3KooW..."], "PROVIDER": s.names["12D3KooW..."], "PUBLISHER...": newChain(t, "delegate").id.String(),
-		"--token-file join-token":    "--token-file " + first.tokenFile(),
-		"/etc/signpost/index-secret": filepath.Join(first.dir, "index-secret"),
+		"PEERID": s.names["12D3KooW..."], "PROVIDER": s.names["12D3KooW..."], "PUBLISHER...": harness.NewChain(t, "delegate").ID.String(),
+		"--token-file join-token":    "--token-file " + first.TokenFile(),
+		"/etc/signpost/index-secret": filepath.Join(first.Dir, "index-secret"),
 		"/var/backups/":              filepath.Join(s.home, "backups") + "/",
 		"/var/lib/signpost-":         filepath.Join(s.home, "signpost-"),
 		"sudo -u signpost ":          "", " -o signpost": "", // the test machine has no such user
@@ -69,7 +71,7 @@ func (r *manualReader) follow(b block) {
 	}
 	r.turn++
 	machine := r.machines[r.turn%len(r.machines)]
-	r.useData(machine.dir)
+	r.useData(machine.Dir)
 	for _, m := range urlHost.FindAllStringSubmatch(r.expand(b.text), -1) {
 		if m[1] != "127.0.0.1" {
 			r.t.Fatalf("%s:%d: no local server stands in for %s", r.page, b.line, m[1])
@@ -83,8 +85,8 @@ func (r *manualReader) follow(b block) {
 	case b.daemon:
 		r.start(r.page, b)
 	case has("pool page"):
-		page := r.spawn(b.text + " --listen " + anyPort)
-		page.await(0, "URL of the page", func(line []byte) bool { return bytes.Contains(line, []byte("http://")) })
+		page := r.spawn(b.text + " --listen " + harness.AnyPort)
+		page.Await(0, "URL of the page", func(line []byte) bool { return bytes.Contains(line, []byte("http://")) })
 	case has("pool upgrade"):
 		r.upgrade(b)
 	case has("pool reindex"):
@@ -104,19 +106,19 @@ func (r *manualReader) follow(b block) {
 }
 
 // prepare creates the situation that the manual describes for a command.
-func (r *manualReader) prepare(b block, machine *served) {
+func (r *manualReader) prepare(b block, machine *harness.Served) {
 	has := func(text string) bool { return strings.Contains(b.text, text) }
 	switch {
 	case has("remove GONE"):
-		r.leaving.kill()
+		r.leaving.Kill()
 		r.awaitSuccess(b.text + " --dry-run")
 	case has("remove MISSING"):
-		r.useData(r.restoredPool.dir)
+		r.useData(r.restoredPool.Dir)
 		r.awaitSuccess(b.text + " --dry-run")
 	case has("pool undrain"):
 		r.mustRun(block{text: "signpost pool drain INDEXER --data DIR"})
 	case has("signpost snapshot"):
-		r.names["./identity.key"] = filepath.Join(machine.dir, "identity.key")
+		r.names["./identity.key"] = filepath.Join(machine.Dir, "identity.key")
 	case has("signpost restore"):
 		r.useData(r.newDataDir())
 	case b.text == "signpost publish --wait":
@@ -134,7 +136,7 @@ func (r *manualReader) newDataDir() string {
 }
 
 func (r *manualReader) try(text string) (string, error) {
-	ctx, cancel := context.WithTimeout(r.t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(r.t.Context(), 2*harness.Patience)
 	defer cancel()
 	out, err := r.command(ctx, text).CombinedOutput()
 	return string(out), err
@@ -149,7 +151,7 @@ func (r *manualReader) mustRun(b block) {
 }
 
 func (r *manualReader) awaitSuccess(text string) {
-	eventually(r.t, text, func() error {
+	harness.Eventually(r.t, text, func() error {
 		if out, err := r.try(text); err != nil {
 			return errors.New(out)
 		}
@@ -158,53 +160,53 @@ func (r *manualReader) awaitSuccess(text string) {
 }
 
 // spawn starts a command in the background, and kills it when the test ends.
-func (r *manualReader) spawn(text string) *process {
+func (r *manualReader) spawn(text string) *harness.Process {
 	shell := r.command(context.Background(), "exec "+text)
-	p := &process{t: r.t, name: text, stderr: r.newDataDir() + ".log", prepare: func(cmd *exec.Cmd) {
+	p := &harness.Process{T: r.t, Name: text, Stderr: r.newDataDir() + ".log", Prepare: func(cmd *exec.Cmd) {
 		cmd.Path, cmd.Args, cmd.Dir, cmd.Env = shell.Path, shell.Args, shell.Dir, shell.Env
 	}}
-	p.launch()
+	p.Launch()
 	r.t.Cleanup(func() {
-		if p.running() {
-			p.kill()
+		if p.Running() {
+			p.Kill()
 		}
 	})
 	return p
 }
 
-// startDaemon starts a daemon as on a further machine, whose data directory is empty or restored.
+// StartDaemon starts a daemon as on a further machine, whose data directory is empty or restored.
 func (r *manualReader) startDaemon(b block) {
-	s := &served{dir: r.newDataDir()}
+	s := &harness.Served{Dir: r.newDataDir()}
 	isRestored := len(r.restored) > 0
 	if isRestored {
-		s.dir, r.restored = r.restored[0], r.restored[1:]
+		s.Dir, r.restored = r.restored[0], r.restored[1:]
 	}
-	r.useData(s.dir)
+	r.useData(s.Dir)
 	if strings.Contains(b.text, "signpost serve") || strings.Contains(b.text, "--join") { // the pool port replaces three others
-		b.text = "env SIGNPOST_LISTEN_ADMIN= SIGNPOST_LISTEN_FIND= SIGNPOST_LISTEN_INGEST= SIGNPOST_LISTEN_POOL=" + anyPort + " " + b.text
+		b.text = "env SIGNPOST_LISTEN_ADMIN= SIGNPOST_LISTEN_FIND= SIGNPOST_LISTEN_INGEST= SIGNPOST_LISTEN_POOL=" + harness.AnyPort + " " + b.text
 	}
-	s.process = r.spawn(b.text)
-	s.readyLine = s.ready()
+	s.Process = r.spawn(b.text)
+	s.ReadyLine = s.AwaitReady()
 	r.means(s.Admin, "3002", "127.0.0.1")
 	if isRestored && r.restoredPool == nil {
 		r.restoredPool = s
-		r.names["MEMBER:3002"], r.names["--token-file join-token"] = s.Pool, "--token-file "+s.tokenFile()
+		r.names["MEMBER:3002"], r.names["--token-file join-token"] = s.Pool, "--token-file "+s.TokenFile()
 	}
 }
 
 // foundPool runs the same command on three new machines, with the token that the page has created.
 func (r *manualReader) foundPool(b block) {
-	addresses := []string{freeAddr(r.t), freeAddr(r.t), freeAddr(r.t)}
+	addresses := []string{harness.FreeAddr(r.t), harness.FreeAddr(r.t), harness.FreeAddr(r.t)}
 	text := strings.NewReplacer("HOST1,HOST2,HOST3", strings.Join(addresses, ","), "join-token", "./join-token").Replace(b.text)
-	var machines []*served
+	var machines []*harness.Served
 	for _, address := range addresses {
 		dir := r.newDataDir()
 		r.useData(dir)
-		machines = append(machines, &served{dir: dir, process: r.spawn("env SIGNPOST_LISTEN_POOL=" + address + " " + text)})
+		machines = append(machines, &harness.Served{Dir: dir, Process: r.spawn("env SIGNPOST_LISTEN_POOL=" + address + " " + text)})
 	}
-	machines[0].awaitActive(r.t, len(machines))
+	machines[0].AwaitActive(r.t, len(machines))
 	for _, m := range machines {
-		m.kill()
+		m.Kill()
 	}
 }
 
@@ -231,22 +233,22 @@ func (r *manualReader) upgrade(b block) {
 	}
 	r.script("ssh", `touch "$HOME/$UPGRADE_ID"; while [ -e "$HOME/$UPGRADE_ID" ]; do sleep 1; done`)
 	upgrade, restarts := r.spawn(b.text), 0
-	within(r.t, 3*patience, "the upgrade ends", func() error {
+	harness.Within(r.t, 3*harness.Patience, "the upgrade ends", func() error {
 		for _, m := range r.machines {
 			request := filepath.Join(r.home, m.ID)
 			if _, err := os.Stat(request); err == nil {
-				m.stop()
-				m.launch()
+				m.Stop()
+				m.Launch()
 				restarts++
 				return cmp.Or(os.Remove(request), errors.New("a machine is restarting"))
 			}
 		}
-		if upgrade.running() {
-			return errors.New(upgrade.log())
+		if upgrade.Running() {
+			return errors.New(upgrade.Log())
 		}
 		return nil
 	})
-	upgrade.succeeds()
+	upgrade.Succeeds()
 	if restarts != len(r.machines) {
 		r.t.Errorf("got %d restarts, want %d", restarts, len(r.machines))
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. Each page maps to the heading of the only
@@ -78,7 +80,7 @@ func newNewcomer(t *testing.T) *sandbox {
 	}
 	port := make(map[string]string)
 	for _, p := range []string{"3000", "3001", "3004", "3104", "4000", "4001", "4002", "5000", "5001", "5002"} {
-		_, free, err := net.SplitHostPort(freeAddr(t))
+		_, free, err := net.SplitHostPort(harness.FreeAddr(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,7 +97,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		"find | status) " + asks + ";;",
 		"pool) export SIGNPOST_ADMIN=http://127.0.0.1:" + port["3004"] + ";;",
 		"health) export HOST_PROC='" + proc + "';;",
-		"esac", "ln -sfn /proc/$$ '" + proc + "'", `exec "` + signpost + `" "$@"`, "",
+		"esac", "ln -sfn /proc/$$ '" + proc + "'", `exec "` + harness.Binary + `" "$@"`, "",
 	}, "\n")
 	program := filepath.Join(s.dir, "bin", "signpost")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(program), 0o755), os.Mkdir(proc, 0o755)); err != nil {

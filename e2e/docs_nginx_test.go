@@ -21,6 +21,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 var nginxBlock = regexp.MustCompile("(?ms)^```nginx\n(.*?)^```$")
@@ -44,10 +45,10 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 	if block == nil {
 		t.Fatal("cdn.md has no nginx configuration")
 	}
-	dir, addr, site := workDir(t), freeAddr(t), string(block[1])
+	dir, addr, site := harness.WorkDir(t), harness.FreeAddr(t), string(block[1])
 	for from, to := range map[string]string{
 		"/var/lib/nginx/signpost": filepath.Join(dir, "cache"),
-		"FRONTEND:3000":           hostport(frontend),
+		"FRONTEND:3000":           harness.HostPort(frontend),
 		"listen 80;":              "listen " + addr + ";",
 		"proxy_http_version 1.0;": "proxy_http_version " + httpVersion + ";",
 	} {
@@ -72,8 +73,8 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // nginx is killed when the test's context ends
-	eventually(t, "nginx responds", func() error {
-		_, err := get("http://"+addr+"/health", "")
+	harness.Eventually(t, "nginx responds", func() error {
+		_, err := harness.Get("http://"+addr+"/health", "")
 		return err
 	})
 	return "http://" + addr
@@ -84,22 +85,22 @@ type cdnLookup struct{ path, accept string }
 
 // cdnLookups returns a lookup of mh for each route and format.
 func cdnLookups(mh multihash.Multihash) (all []cdnLookup) {
-	for _, path := range []string{"/cid/" + raw(mh).String(), "/multihash/" + mh.B58String(), "/routing/v1/providers/" + raw(mh).String()} {
-		all = append(all, cdnLookup{path, asJSON}, cdnLookup{path, asNDJSON})
+	for _, path := range []string{"/cid/" + harness.Raw(mh).String(), "/multihash/" + mh.B58String(), "/routing/v1/providers/" + harness.Raw(mh).String()} {
+		all = append(all, cdnLookup{path, harness.AsJSON}, cdnLookup{path, harness.AsNDJSON})
 	}
 	return all
 }
 
-func (a answer) fromCache() bool { return a.header.Get("X-Cache-Status") == "HIT" }
+func fromCache(a harness.Answer) bool { return a.Header.Get("X-Cache-Status") == "HIT" }
 
 // cachedAnswer repeats a lookup until nginx answers it from its cache. One repetition may not be enough on a busy machine: the frontend may
 // stream its answer, which is not cacheable, or the cached answer may expire before the next request.
-func cachedAnswer(t *testing.T, cdn string, l cdnLookup) (a answer) {
+func cachedAnswer(t *testing.T, cdn string, l cdnLookup) (a harness.Answer) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%v is cached", l), func() error {
-		a = mustGet(t, cdn+l.path, l.accept)
-		if !a.fromCache() {
-			return fmt.Errorf("got %d %v", a.status, a.header)
+	harness.Eventually(t, fmt.Sprintf("%v is cached", l), func() error {
+		a = harness.MustGet(t, cdn+l.path, l.accept)
+		if !fromCache(a) {
+			return fmt.Errorf("got %d %v", a.Status, a.Header)
 		}
 		return nil
 	})
@@ -112,7 +113,7 @@ type faultyIndexer struct {
 	slow, broken sync.Map // the URL paths of the lookups to delay, and of those to fail
 }
 
-func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
+func newFaultyIndexer(t *testing.T, ix *harness.Indexer) *faultyIndexer {
 	t.Helper()
 	target, err := url.Parse(ix.Find)
 	if err != nil {
@@ -141,42 +142,42 @@ func lookupPath(mh multihash.Multihash) string { return "/multihash/" + mh.B58St
 // TestNginxCachingProxy checks which of a frontend's responses nginx caches. The subtests share one pool and run in order.
 func TestNginxCachingProxy(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
-	other := newFaultyIndexer(t, startIndexer(t, dir, "other"))
-	pool := writePoolLines(t, dir, "find="+ix.Find, "find="+other.url)
-	frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", pool,
-		"--hit-max-age", "1h", "--miss-max-age", "2s").ready().HTTP
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
+	other := newFaultyIndexer(t, harness.StartIndexer(t, dir, "other"))
+	pool := harness.WritePoolLines(t, dir, "find="+ix.Find, "find="+other.url)
+	frontend := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", pool,
+		"--hit-max-age", "1h", "--miss-max-age", "2s").AwaitReady().HTTP
 	cdn := startNginx(t, frontend, "1.0")
 	streamingCDN := startNginx(t, frontend, "1.1")
 
-	mhs := multihashes("behind nginx", 6)
+	mhs := harness.Multihashes("behind nginx", 6)
 	small, large, slow, partial, late, absent := mhs[0], mhs[1], mhs[2], mhs[3], mhs[4], mhs[5]
-	peer := newChain(t, "bitswap peer")
-	peer.add("all", mhs[:4])
-	indexedAt(t, ix, peer)
+	peer := harness.NewChain(t, "bitswap peer")
+	peer.Add("all", mhs[:4])
+	harness.IndexedAt(t, ix, peer)
 	// With this many records the JSON answer is compressed, so it also varies by Accept-Encoding.
-	server := newChain(t, "HTTP server")
+	server := harness.NewChain(t, "HTTP server")
 	for n := range 40 {
-		ad := server.ad(fmt.Sprint("context ", n), server.entries([]multihash.Multihash{large}, 1)[0])
+		ad := server.Ad(fmt.Sprint("context ", n), server.Entries([]multihash.Multihash{large}, 1)[0])
 		ad.Metadata = gateway
-		server.push(ad)
+		server.Push(ad)
 	}
-	indexedAt(t, ix, server)
+	harness.IndexedAt(t, ix, server)
 
 	t.Run("hits are cached in each format", func(t *testing.T) {
 		for _, base := range []string{cdn, streamingCDN} {
 			for _, l := range append(cdnLookups(small), cdnLookups(large)...) {
 				a := cachedAnswer(t, base, l)
-				if got := a.header.Get("Content-Type"); a.status != http.StatusOK || !strings.HasPrefix(got, l.accept) {
-					t.Errorf("%v: got %d in %s", l, a.status, got)
+				if got := a.Header.Get("Content-Type"); a.Status != http.StatusOK || !strings.HasPrefix(got, l.accept) {
+					t.Errorf("%v: got %d in %s", l, a.Status, got)
 				}
-				if !bytes.Contains(a.body, []byte(peer.id.String())) {
-					t.Errorf("%v: the provider is missing from %s", l, a.body)
+				if !bytes.Contains(a.Body, []byte(peer.ID.String())) {
+					t.Errorf("%v: the provider is missing from %s", l, a.Body)
 				}
 			}
 			for _, l := range append(cdnLookups(small), cdnLookups(large)...) {
-				if a := mustGet(t, base+l.path, l.accept); !a.fromCache() {
+				if a := harness.MustGet(t, base+l.path, l.accept); !fromCache(a) {
 					t.Errorf("%v: the other format has displaced it from the cache", l)
 				}
 			}
@@ -184,18 +185,18 @@ func TestNginxCachingProxy(t *testing.T) {
 	})
 
 	t.Run("filters do not mix", func(t *testing.T) {
-		routing, cid := "/routing/v1/providers/"+raw(large).String(), "/cid/"+raw(large).String()
+		routing, cid := "/routing/v1/providers/"+harness.Raw(large).String(), "/cid/"+harness.Raw(large).String()
 		for path, want := range map[string][2]bool{
 			routing: {true, true},
 			routing + "?filter-protocols=transport-bitswap":           {true, false},
 			routing + "?filter-protocols=transport-ipfs-gateway-http": {false, true},
 			cid:                                     {true, true},
-			cid + "?provider=" + peer.id.String():   {true, false},
-			cid + "?provider=" + server.id.String(): {false, true},
+			cid + "?provider=" + peer.ID.String():   {true, false},
+			cid + "?provider=" + server.ID.String(): {false, true},
 		} {
-			for _, accept := range []string{asJSON, asNDJSON} {
-				body := string(cachedAnswer(t, cdn, cdnLookup{path, accept}).body)
-				if got := [2]bool{strings.Contains(body, peer.id.String()), strings.Contains(body, server.id.String())}; got != want {
+			for _, accept := range []string{harness.AsJSON, harness.AsNDJSON} {
+				body := string(cachedAnswer(t, cdn, cdnLookup{path, accept}).Body)
+				if got := [2]bool{strings.Contains(body, peer.ID.String()), strings.Contains(body, server.ID.String())}; got != want {
 					t.Errorf("%s as %s: has the Bitswap and the HTTP provider: %v, want %v", path, accept, got, want)
 				}
 			}
@@ -211,8 +212,8 @@ func TestNginxCachingProxy(t *testing.T) {
 					if want {
 						req.Header.Set(find.HeaderPosition, "1")
 					}
-					a, err := do(req)
-					if got := bytes.Contains(a.body, []byte(`"Position"`)); err != nil || got != want {
+					a, err := harness.Do(req)
+					if got := bytes.Contains(a.Body, []byte(`"Position"`)); err != nil || got != want {
 						t.Errorf("%v: has positions: %t, want %t; error %v", l, got, want, err)
 					}
 				}
@@ -222,25 +223,25 @@ func TestNginxCachingProxy(t *testing.T) {
 
 	t.Run("misses expire before hits", func(t *testing.T) {
 		for _, l := range cdnLookups(late) {
-			if a := cachedAnswer(t, cdn, l); a.header.Get("Cache-Control") != "public, max-age=2" {
-				t.Errorf("%v: got %d %v, want a miss with a lifetime of 2 s", l, a.status, a.header)
+			if a := cachedAnswer(t, cdn, l); a.Header.Get("Cache-Control") != "public, max-age=2" {
+				t.Errorf("%v: got %d %v, want a miss with a lifetime of 2 s", l, a.Status, a.Header)
 			}
 		}
-		ad := peer.add("late", []multihash.Multihash{late})
-		peer.announce(ix.Ingest)
-		if state, err := awaitAds(cdn, "50s", ad); state != "indexed" || err != nil {
+		ad := peer.Add("late", []multihash.Multihash{late})
+		peer.Announce(ix.Ingest)
+		if state, err := harness.AwaitAds(cdn, "50s", ad); state != "indexed" || err != nil {
 			t.Fatalf("long poll through nginx: got %q, %v; want indexed", state, err)
 		}
 		for _, l := range cdnLookups(late) {
-			eventually(t, fmt.Sprintf("the miss of %v expires", l), func() error {
-				if a := mustGet(t, cdn+l.path, l.accept); !bytes.Contains(a.body, []byte(peer.id.String())) {
-					return fmt.Errorf("got %d %v", a.status, a.header)
+			harness.Eventually(t, fmt.Sprintf("the miss of %v expires", l), func() error {
+				if a := harness.MustGet(t, cdn+l.path, l.accept); !bytes.Contains(a.Body, []byte(peer.ID.String())) {
+					return fmt.Errorf("got %d %v", a.Status, a.Header)
 				}
 				return nil
 			})
 		}
 		for _, l := range cdnLookups(small) {
-			if a := mustGet(t, cdn+l.path, l.accept); !a.fromCache() {
+			if a := harness.MustGet(t, cdn+l.path, l.accept); !fromCache(a) {
 				t.Errorf("%v: the hit has expired too", l)
 			}
 		}
@@ -251,7 +252,7 @@ func TestNginxCachingProxy(t *testing.T) {
 		defer other.slow.Clear()
 		var lookups sync.WaitGroup
 		for _, l := range cdnLookups(slow) {
-			if l.accept != asNDJSON {
+			if l.accept != harness.AsNDJSON {
 				continue
 			}
 			lookups.Go(func() {
@@ -259,12 +260,12 @@ func TestNginxCachingProxy(t *testing.T) {
 				// complete answer instead of a stream. nginx may cache that answer, so each attempt uses a new URL.
 				for attempt := range 20 {
 					address := fmt.Sprint(streamingCDN, l.path, "?attempt=", attempt)
-					first, err := get(address, l.accept)
-					if err != nil || first.status != http.StatusOK || first.header.Get("Cache-Control") != "no-store" {
+					first, err := harness.Get(address, l.accept)
+					if err != nil || first.Status != http.StatusOK || first.Header.Get("Cache-Control") != "no-store" {
 						continue
 					}
-					if second, err := get(address, l.accept); err != nil || second.fromCache() {
-						t.Errorf("%v: the stream was cached: %v, %v", l, second.header, err)
+					if second, err := harness.Get(address, l.accept); err != nil || fromCache(second) {
+						t.Errorf("%v: the stream was cached: %v, %v", l, second.Header, err)
 					}
 					return
 				}
@@ -279,11 +280,11 @@ func TestNginxCachingProxy(t *testing.T) {
 			other.broken.Store(lookupPath([]byte(mh)), true)
 			for _, l := range cdnLookups([]byte(mh)) {
 				for _, base := range []string{cdn, cdn, streamingCDN, streamingCDN} {
-					a := mustGet(t, base+l.path, l.accept)
-					if a.status != status || a.fromCache() {
-						t.Errorf("%v: got %d %v, want %d and not from the cache", l, a.status, a.header, status)
+					a := harness.MustGet(t, base+l.path, l.accept)
+					if a.Status != status || fromCache(a) {
+						t.Errorf("%v: got %d %v, want %d and not from the cache", l, a.Status, a.Header, status)
 					}
-					if base == cdn && a.header.Get(find.HeaderPartial) == "" {
+					if base == cdn && a.Header.Get(find.HeaderPartial) == "" {
 						t.Errorf("%v: %s is missing", l, find.HeaderPartial)
 					}
 				}
@@ -291,8 +292,8 @@ func TestNginxCachingProxy(t *testing.T) {
 		}
 		other.broken.Clear()
 		for _, l := range cdnLookups(partial) {
-			if a := cachedAnswer(t, cdn, l); a.header.Get(find.HeaderPartial) != "" {
-				t.Errorf("%v: after the recovery, got %v, want a complete answer", l, a.header)
+			if a := cachedAnswer(t, cdn, l); a.Header.Get(find.HeaderPartial) != "" {
+				t.Errorf("%v: after the recovery, got %v, want a complete answer", l, a.Header)
 			}
 		}
 	})

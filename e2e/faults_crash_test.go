@@ -9,6 +9,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // The amount of content that one round of TestKillMidAdResumes publishes.
@@ -31,30 +32,30 @@ const (
 func TestKillMidAdResumes(t *testing.T) {
 	t.Parallel()
 	rounds := 5
-	if soak() {
+	if harness.Soak() {
 		rounds = 50
 	}
-	s := &crashStory{t: t, ix: startIndexer(t, workDir(t), "indexer"), c: newChain(t, "crash")}
+	s := &crashStory{t: t, ix: harness.StartIndexer(t, harness.WorkDir(t), "indexer"), c: harness.NewChain(t, "crash")}
 	for s.round = range rounds {
 		small, large := fmt.Sprintf("small %d", s.round), fmt.Sprintf("large %d", s.round)
-		smallMhs, largeMhs := multihashes(small, crashSmall), multihashes(large, crashChunks*crashPerChunk)
-		s.published(s.c.add(small, smallMhs), newHolding(s.c.id, []byte(small), bitswap), smallMhs)
-		links := s.c.entries(largeMhs, crashPerChunk)
-		s.published(s.c.push(s.c.ad(large, links[0])), newHolding(s.c.id, []byte(large), bitswap), largeMhs)
+		smallMhs, largeMhs := harness.Multihashes(small, crashSmall), harness.Multihashes(large, crashChunks*crashPerChunk)
+		s.published(s.c.Add(small, smallMhs), harness.NewHolding(s.c.ID, []byte(small), harness.Bitswap), smallMhs)
+		links := s.c.Entries(largeMhs, crashPerChunk)
+		s.published(s.c.Push(s.c.Ad(large, links[0])), harness.NewHolding(s.c.ID, []byte(large), harness.Bitswap), largeMhs)
 		if s.round > 0 {
 			before := fmt.Sprintf("small %d", s.round-1)
-			s.published(s.c.remove(before), "", multihashes(before, crashSmall))
+			s.published(s.c.Remove(before), "", harness.Multihashes(before, crashSmall))
 		}
 		s.crash(links[(s.round*7+1)%crashChunks])
 	}
 	for _, e := range s.effects {
-		untilIndexed(t, s.ix.Ingest, e.ad)
+		harness.UntilIndexed(t, s.ix.Ingest, e.ad)
 	}
 	all := s.effectOf(func(effect) (bool, int) { return true, crashChunks * crashPerChunk })
-	all.mustFind(t, s.ix.Find, "in the end")
-	commandOK(t, "store", "compact", "--admin", s.ix.Admin)
-	commandOK(t, "store", "check", "--admin", s.ix.Admin)
-	all.mustFind(t, s.ix.Find, "after a compaction")
+	all.MustFind(t, s.ix.Find, "in the end")
+	harness.CommandOK(t, "store", "compact", "--admin", s.ix.Admin)
+	harness.CommandOK(t, "store", "check", "--admin", s.ix.Admin)
+	all.MustFind(t, s.ix.Find, "after a compaction")
 	s.removeProvider()
 }
 
@@ -62,17 +63,17 @@ func TestKillMidAdResumes(t *testing.T) {
 // report no postings, records or garbage.
 func (s *crashStory) removeProvider() {
 	s.t.Helper()
-	commandOK(s.t, "store", "remove-provider", s.c.id.String(), "--admin", s.ix.Admin)
-	none := make(index)
+	harness.CommandOK(s.t, "store", "remove-provider", s.c.ID.String(), "--admin", s.ix.Admin)
+	none := make(harness.Index)
 	for _, e := range s.effects {
 		for _, mh := range e.mhs[:min(crashSample, len(e.mhs))] {
-			none.with("", []multihash.Multihash{mh})
+			none.With("", []multihash.Multihash{mh})
 		}
 	}
-	none.mustFind(s.t, s.ix.Find, "after the provider was removed")
-	commandOK(s.t, "store", "compact", "--admin", s.ix.Admin)
+	none.MustFind(s.t, s.ix.Find, "after the provider was removed")
+	harness.CommandOK(s.t, "store", "compact", "--admin", s.ix.Admin)
 	var st admin.StoreStatus
-	if err := json.Unmarshal([]byte(commandOK(s.t, "store", "status", "--json", "--admin", s.ix.Admin).stdout), &st); err != nil {
+	if err := json.Unmarshal([]byte(harness.CommandOK(s.t, "store", "status", "--json", "--admin", s.ix.Admin).Stdout), &st); err != nil {
 		s.t.Fatal(err)
 	}
 	if st.Postings != 0 || st.Records != 0 || st.Garbage != 0 || st.Bytes.Total <= 0 {
@@ -83,8 +84,8 @@ func (s *crashStory) removeProvider() {
 // crashStory is the state that all rounds of TestKillMidAdResumes share.
 type crashStory struct {
 	t       *testing.T
-	ix      *indexer
-	c       *chain
+	ix      *harness.Indexer
+	c       *harness.Chain
 	round   int
 	effects []effect // the expected result of each published ad, oldest first
 }
@@ -94,23 +95,23 @@ type crashStory struct {
 type effect struct {
 	ad    cid.Cid
 	round int
-	held  holding
+	held  harness.Holding
 	mhs   []multihash.Multihash
 }
 
-func (s *crashStory) published(ad cid.Cid, held holding, mhs []multihash.Multihash) {
+func (s *crashStory) published(ad cid.Cid, held harness.Holding, mhs []multihash.Multihash) {
 	s.effects = append(s.effects, effect{ad, s.round, held, mhs})
 }
 
 // effectOf returns the combined expected results of a selection of ads. It calls the function choose for each ad, which returns whether to
 // include the ad, and how many of the ad's first multihashes to include.
-func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
-	out := make(index)
+func (s *crashStory) effectOf(choose func(effect) (bool, int)) harness.Index {
+	out := make(harness.Index)
 	for _, e := range s.effects {
 		if ok, n := choose(e); ok {
 			for _, mh := range e.mhs[:min(n, len(e.mhs))] {
 				delete(out, string(mh))
-				out.with(e.held, []multihash.Multihash{mh})
+				out.With(e.held, []multihash.Multihash{mh})
 			}
 		}
 	}
@@ -121,14 +122,14 @@ func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 // that chunk is still unavailable, and then lets the sync finish.
 func (s *crashStory) crash(stallAt cid.Cid) {
 	s.t.Helper()
-	reached := s.c.gate.close(stallAt.String())
-	s.c.announce(s.ix.Ingest)
-	s.c.await(reached)
+	reached := s.c.Gate.Close(stallAt.String())
+	s.c.Announce(s.ix.Ingest)
+	s.c.Await(reached)
 	before := s.indexed()
-	s.ix.kill()
-	s.ix.restart()
+	s.ix.Kill()
+	s.ix.Restart()
 	if s.round > 0 {
-		untilIndexed(s.t, s.ix.Ingest, s.c.head) // the head is a removal, which must be applied although an earlier ad is stalled
+		harness.UntilIndexed(s.t, s.ix.Ingest, s.c.Head) // the head is a removal, which must be applied although an earlier ad is stalled
 	}
 	after := s.indexed()
 	for ad := range before {
@@ -148,11 +149,11 @@ func (s *crashStory) crash(stallAt cid.Cid) {
 			return after[e.ad], crashSample
 		}
 		return after[e.ad], len(e.mhs)
-	}).mustFind(s.t, s.ix.Find, fmt.Sprintf("round %d, right after the restart", s.round))
-	commandOK(s.t, "store", "check", "--admin", s.ix.Admin)
-	s.c.gate.letGo()
-	untilIndexed(s.t, s.ix.Ingest, large.ad)
-	untilIndexed(s.t, s.ix.Ingest, s.c.head)
+	}).MustFind(s.t, s.ix.Find, fmt.Sprintf("round %d, right after the restart", s.round))
+	harness.CommandOK(s.t, "store", "check", "--admin", s.ix.Admin)
+	s.c.Gate.LetGo()
+	harness.UntilIndexed(s.t, s.ix.Ingest, large.ad)
+	harness.UntilIndexed(s.t, s.ix.Ingest, s.c.Head)
 }
 
 // indexed returns the set of ads that the indexer reports as indexed.
@@ -160,7 +161,7 @@ func (s *crashStory) indexed() map[cid.Cid]bool {
 	s.t.Helper()
 	out := make(map[cid.Cid]bool)
 	for _, e := range s.effects {
-		st, err := getAdStatus(s.ix.Ingest, e.ad)
+		st, err := harness.GetAdStatus(s.ix.Ingest, e.ad)
 		if err != nil {
 			s.t.Fatal(err)
 		}

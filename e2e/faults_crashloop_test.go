@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestCrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down for the
@@ -17,28 +18,28 @@ import (
 func TestCrashLoopingNodeIsHandedOff(t *testing.T) {
 	t.Parallel()
 	const noticed = "it has restarted 5 times within 10m0s"
-	p := startPool(t, workDir(t), 2, "--grace", "8s", "--listen-metrics", anyPort)
-	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
-	b := newLedger(t, "at a node that crashes")
+	p := harness.StartPool(t, harness.WorkDir(t), 2, "--grace", "8s", "--listen-metrics", harness.AnyPort)
+	o := &observed{t: t, dir: p.Dir, daemons: map[string]string{"assigner": p.Assigner.AwaitReady().Metrics}}
+	b := harness.NewLedger(t, "at a node that crashes")
 	for range 3 {
-		b.publish(20)
+		b.Publish(20)
 	}
-	b.announce(p.announce)
-	bad := p.owner(t, b.id)
-	good := p.others(bad)
-	untilDone(t, bad.Ingest, b.chain)
+	b.Announce(p.Announce)
+	bad := p.Owner(t, b.ID)
+	good := p.Others(bad)
+	harness.UntilDone(t, bad.Ingest, b.Chain)
 	o.untilHealthy()
 
 	f := o.after(func() {
 		began, handed := time.Now(), false
 		for n := 1; !handed; n++ {
-			p.crash(t, bad, n)
-			owners, err := ownersOf(good, b.id)
+			crashInPool(t, p, bad, n)
+			owners, err := harness.OwnersOf(good, b.ID)
 			if err != nil {
 				t.Fatal(err)
 			}
 			handed = len(owners) == 1
-			if handed && n < 5 || time.Since(began) > 2*patience {
+			if handed && n < 5 || time.Since(began) > 2*harness.Patience {
 				t.Fatalf("after %d crashes in %v: handed off %v", n, time.Since(began), handed)
 			}
 			if handed {
@@ -46,42 +47,42 @@ func TestCrashLoopingNodeIsHandedOff(t *testing.T) {
 			}
 		}
 	}, map[string]string{"assigner": "pool-node-silent"})
-	f.fires(t, p.dir, map[string][]string{"SignpostPoolNodeSilent": {"assigner"}, "SignpostAssignerNoRoom": nil})
+	f.fires(t, p.Dir, map[string][]string{"SignpostPoolNodeSilent": {"assigner"}, "SignpostAssignerNoRoom": nil})
 
 	// The crashing indexer is running and has the lowest load, but must not get new publishers.
-	p.newcomers(t, "beside a node that crashes", 2, bad)
-	if err := p.stateIs(bad, assigner.StateLost); err != nil {
+	newcomers(t, p, "beside a node that crashes", 2, bad)
+	if err := stateIs(p, bad, assigner.StateLost); err != nil {
 		t.Error(err)
 	}
 	for _, what := range []string{"list", "events"} {
-		if r := p.command(t, what); r.code != 0 || !strings.Contains(r.stdout, noticed) {
-			t.Errorf("signpost pool %s does not say %q\n%s%s", what, noticed, r.stdout, r.stderr)
+		if r := p.Command(t, what); r.Code != 0 || !strings.Contains(r.Stdout, noticed) {
+			t.Errorf("signpost pool %s does not say %q\n%s%s", what, noticed, r.Stdout, r.Stderr)
 		}
 	}
-	if r := command(t, "health", "--admin", o.daemons["assigner"]); !strings.Contains(r.stdout, bad.Admin+" is lost") {
-		t.Errorf("signpost health does not name the node:\n%s", r.stdout)
+	if r := harness.Command(t, "health", "--admin", o.daemons["assigner"]); !strings.Contains(r.Stdout, bad.Admin+" is lost") {
+		t.Errorf("signpost health does not name the node:\n%s", r.Stdout)
 	}
-	b.publish(20)
-	b.announce(p.announce)
-	untilIndexed(t, good[0].Ingest, b.head)
-	b.want.mustFind(t, p.frontend, "with an ad that is new")
-	b.want.mustFind(t, good[0].Find, "at the new owner")
+	b.Publish(20)
+	b.Announce(p.Announce)
+	harness.UntilIndexed(t, good[0].Ingest, b.Head)
+	b.Want.MustFind(t, p.Frontend, "with an ad that is new")
+	b.Want.MustFind(t, good[0].Find, "at the new owner")
 }
 
-// crash kills an indexer for the n-th time, restarts it, and waits until the assigner has recorded the restart.
-func (p *pool) crash(t *testing.T, ix *indexer, n int) {
+// crashInPool kills an indexer for the n-th time, restarts it, and waits until the assigner has recorded the restart.
+func crashInPool(t *testing.T, p *harness.Pool, ix *harness.Indexer, n int) {
 	t.Helper()
-	ix.kill()
-	client.CloseIdleConnections()
-	ix.restart()
-	eventually(t, fmt.Sprintf("restart %d of %s is seen", n, ix.name), func() error {
-		a, err := get(p.admin+assigner.EventsPath, "")
+	ix.Kill()
+	harness.Client.CloseIdleConnections()
+	ix.Restart()
+	harness.Eventually(t, fmt.Sprintf("restart %d of %s is seen", n, ix.Name), func() error {
+		a, err := harness.Get(p.Admin+assigner.EventsPath, "")
 		if err != nil {
 			return err
 		}
 		var page assigner.EventPage
-		if err := json.Unmarshal(a.body, &page); err != nil {
-			return fmt.Errorf("%w: %s", err, a.body)
+		if err := json.Unmarshal(a.Body, &page); err != nil {
+			return fmt.Errorf("%w: %s", err, a.Body)
 		}
 		seen := 0
 		for _, e := range page.Events {

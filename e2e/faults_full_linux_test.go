@@ -15,14 +15,15 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // fullStory holds the state of TestFullDiskCausesHandoff: a publisher, and a pool in which each indexer has its own small disk.
 type fullStory struct {
 	t     *testing.T
-	p     *pool
-	b     *ledger
-	disks map[*indexer]string
+	p     *harness.Pool
+	b     *harness.Ledger
+	disks map[*harness.Indexer]string
 	batch int // ads per batch
 	mhs   int // multihashes per ad
 	heads []cid.Cid
@@ -41,55 +42,55 @@ const (
 func TestFullDiskCausesHandoff(t *testing.T) {
 	t.Parallel()
 	size, room := 128<<20, 1<<20
-	s := &fullStory{t: t, b: newLedger(t, "fills disks"), disks: make(map[*indexer]string), batch: 250, mhs: 1}
-	if soak() {
+	s := &fullStory{t: t, b: harness.NewLedger(t, "fills disks"), disks: make(map[*harness.Indexer]string), batch: 250, mhs: 1}
+	if harness.Soak() {
 		size, room, s.mhs = 256<<20, 24<<20, 20
 	}
 	s.start(size)
 	s.publish()
-	full := s.p.owner(t, s.b.id)
-	untilDone(t, full.Ingest, s.b.chain) // ensure that the indexer has a checkpoint before its disk fills up
+	full := s.p.Owner(t, s.b.ID)
+	harness.UntilDone(t, full.Ingest, s.b.Chain) // ensure that the indexer has a checkpoint before its disk fills up
 	s.fillBut(full, room)
 	s.untilHandedOff(full)
-	to := s.p.owner(t, s.b.id)
+	to := s.p.Owner(t, s.b.ID)
 	for range 3 {
 		s.publish()
 	}
-	untilIndexed(t, to.Ingest, s.b.head)
+	harness.UntilIndexed(t, to.Ingest, s.b.Head)
 
 	s.withdrawn(full, to)
 	s.mustBeSound(full)
-	full.kill()
-	client.CloseIdleConnections()
-	full.restart()
+	full.Kill()
+	harness.Client.CloseIdleConnections()
+	full.Restart()
 	s.withdrawn(full, to)
 	s.publish()
-	untilIndexed(t, to.Ingest, s.b.head)
-	s.p.mustEnd(t, s.b)
+	harness.UntilIndexed(t, to.Ingest, s.b.Head)
+	s.p.MustEnd(t, s.b)
 	s.mustBeSound(full)
-	t.Logf("%d ads, %d multihashes", len(s.b.ads), len(s.b.want))
+	t.Logf("%d ads, %d multihashes", len(s.b.Ads), len(s.b.Want))
 }
 
 func (s *fullStory) start(size int) {
 	s.t.Helper()
-	dir := workDir(s.t)
-	s.p = &pool{dir: dir}
+	dir := harness.WorkDir(s.t)
+	s.p = &harness.Pool{Dir: dir}
 	for n := range 3 {
 		name := fmt.Sprintf("indexer-%d", n+1)
 		disk := smallDisk(s.t, filepath.Join(dir, "disk of "+name), size)
-		ix := startIndexer(s.t, dir, name, "--assigned-only", "--data", filepath.Join(disk, "data"),
+		ix := harness.StartIndexer(s.t, dir, name, "--assigned-only", "--data", filepath.Join(disk, "data"),
 			"--freeze-at", fmt.Sprint(fullFreezeAt), "--disk-reserve", fmt.Sprint(fullReserve),
 			"--store-memory", "64MiB", "--ingest-memory", "32MiB")
 		s.disks[ix] = disk
-		s.p.indexers = append(s.p.indexers, ix)
+		s.p.Indexers = append(s.p.Indexers, ix)
 	}
-	s.p.file = writePool(s.t, dir, s.p.indexers...)
-	s.p.startAssigner(s.t, anyPort, "--journal", filepath.Join(dir, "journal"))
-	s.p.frontend = startFrontend(s.t, dir, s.p.file)
+	s.p.File = harness.WritePool(s.t, dir, s.p.Indexers...)
+	s.p.StartAssigner(s.t, harness.AnyPort, "--journal", filepath.Join(dir, "journal"))
+	s.p.Frontend = harness.StartFrontend(s.t, dir, s.p.File)
 }
 
 // fillBut writes an unrelated file to an indexer's disk. The argument room is the number of bytes to leave below the usage limit.
-func (s *fullStory) fillBut(ix *indexer, room int) {
+func (s *fullStory) fillBut(ix *harness.Indexer, room int) {
 	s.t.Helper()
 	size, free := fileSystem(s.t, s.disks[ix])
 	n := int(size*fullFreezeAt/100-(size-free)) - room
@@ -105,71 +106,71 @@ func (s *fullStory) publish() {
 	for range s.batch {
 		metadata := make([]byte, 1000)
 		_, _ = rand.Read(metadata) // never fails
-		s.b.publishWith(fmt.Sprintf("context %d", len(s.b.ads)), s.mhs, append(bitswap[:2:2], metadata...))
+		s.b.PublishWith(fmt.Sprintf("context %d", len(s.b.Ads)), s.mhs, append(harness.Bitswap[:2:2], metadata...))
 	}
-	s.heads = append(s.heads, s.b.head)
-	s.b.announce(s.p.announce)
+	s.heads = append(s.heads, s.b.Head)
+	s.b.Announce(s.p.Announce)
 	if len(s.heads) < 3 {
 		return
 	}
-	s.p.untilSomewhere(s.t, s.heads[len(s.heads)-3])
+	s.p.UntilSomewhere(s.t, s.heads[len(s.heads)-3])
 }
 
 // untilHandedOff keeps publishing until the given indexer has frozen and another indexer has taken over the publisher.
-func (s *fullStory) untilHandedOff(full *indexer) {
+func (s *fullStory) untilHandedOff(full *harness.Indexer) {
 	s.t.Helper()
 	var frozen time.Time
 	for began := time.Now(); ; {
 		s.publish()
-		n, err := full.api().Node(s.t.Context())
+		n, err := full.API().Node(s.t.Context())
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		if n.Frozen && frozen.IsZero() {
 			frozen = time.Now()
-			s.t.Logf("frozen after %v and %d ads: %s", time.Since(began).Round(time.Millisecond), len(s.b.ads), n.FrozenWhy)
+			s.t.Logf("frozen after %v and %d ads: %s", time.Since(began).Round(time.Millisecond), len(s.b.Ads), n.FrozenWhy)
 			if n.FrozenBy != admin.FrozenByPercent {
 				s.t.Errorf("frozen by %s, want by %s", n.FrozenBy, admin.FrozenByPercent)
 			}
 		}
-		owners, err := ownersOf(s.p.others(full), s.b.id)
+		owners, err := harness.OwnersOf(s.p.Others(full), s.b.ID)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		if len(owners) == 1 {
-			s.t.Logf("handed off %v later, at %d ads", time.Since(frozen).Round(time.Millisecond), len(s.b.ads))
+			s.t.Logf("handed off %v later, at %d ads", time.Since(frozen).Round(time.Millisecond), len(s.b.Ads))
 			return
 		}
-		if time.Since(began) > 5*patience {
-			s.t.Fatalf("not handed off after %d ads: node %+v", len(s.b.ads), n)
+		if time.Since(began) > 5*harness.Patience {
+			s.t.Fatalf("not handed off after %d ads: node %+v", len(s.b.Ads), n)
 		}
 	}
 }
 
 // withdrawn publishes removals of content on both the frozen indexer and its successor, and checks that they take effect within a minute.
-func (s *fullStory) withdrawn(full, to *indexer) {
+func (s *fullStory) withdrawn(full, to *harness.Indexer) {
 	s.t.Helper()
-	parts, _, err := s.b.parts(s.p.indexers)
+	parts, _, err := s.b.Parts(s.p.Indexers)
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	gone := make(index)
-	done := map[*indexer]int{}
+	gone := make(harness.Index)
+	done := map[*harness.Indexer]int{}
 	for _, p := range parts {
-		for n := p.from + 1; n <= p.to && done[p.on] < 3; n++ {
-			if a := &s.b.ads[n]; len(a.mhs) > 0 && !a.gone {
-				s.b.withdraw(n)
-				gone.with("", s.b.ads[n].mhs)
-				done[p.on]++
+		for n := p.From + 1; n <= p.To && done[p.On] < 3; n++ {
+			if a := &s.b.Ads[n]; len(a.Multihashes) > 0 && !a.Gone {
+				s.b.Withdraw(n)
+				gone.With("", s.b.Ads[n].Multihashes)
+				done[p.On]++
 			}
 		}
 	}
 	if done[full] == 0 || done[to] == 0 {
-		s.t.Fatalf("nothing to remove on one of the nodes: %s", describe(parts))
+		s.t.Fatalf("nothing to remove on one of the nodes: %s", harness.Describe(parts))
 	}
 	began := time.Now()
-	s.b.announce(s.p.announce)
-	eventually(s.t, "what is removed is not found", func() error { return gone.check(s.p.frontend) })
+	s.b.Announce(s.p.Announce)
+	harness.Eventually(s.t, "what is removed is not found", func() error { return gone.Check(s.p.Frontend) })
 	if took := time.Since(began); took > time.Minute {
 		s.t.Errorf("removals took %v, want a minute at most", took)
 	} else {
@@ -178,22 +179,22 @@ func (s *fullStory) withdrawn(full, to *indexer) {
 }
 
 // mustBeSound checks that the indexer is frozen and healthy, and has never run out of disk space.
-func (s *fullStory) mustBeSound(full *indexer) {
+func (s *fullStory) mustBeSound(full *harness.Indexer) {
 	s.t.Helper()
 	if _, free := fileSystem(s.t, s.disks[full]); free < fullReserve {
 		s.t.Errorf("only %d bytes are free on the disk of the frozen node, want the reserve of %d", free, fullReserve)
 	}
-	for _, ix := range s.p.indexers {
-		if a := mustGet(s.t, ix.Admin+"/healthcheck", ""); a.status != http.StatusOK {
-			s.t.Errorf("%s: healthcheck %d %s", ix.name, a.status, a.body)
+	for _, ix := range s.p.Indexers {
+		if a := harness.MustGet(s.t, ix.Admin+"/healthcheck", ""); a.Status != http.StatusOK {
+			s.t.Errorf("%s: healthcheck %d %s", ix.Name, a.Status, a.Body)
 		}
 		for _, bad := range []string{"no space", "write to disk failed", "disk watch"} {
-			if strings.Contains(ix.log(), bad) {
-				s.t.Errorf("%s has logged %q; see %s", ix.name, bad, ix.stderr)
+			if strings.Contains(ix.Log(), bad) {
+				s.t.Errorf("%s has logged %q; see %s", ix.Name, bad, ix.Stderr)
 			}
 		}
 	}
-	if n, err := full.api().Node(s.t.Context()); err != nil || !n.Frozen {
+	if n, err := full.API().Node(s.t.Context()); err != nil || !n.Frozen {
 		s.t.Errorf("node %+v, %v; want it frozen", n, err)
 	}
 }
@@ -202,20 +203,21 @@ func (s *fullStory) mustBeSound(full *indexer) {
 // Unfreezing the indexer must fail before the change, and succeed after it.
 func TestFullDiskCanGrowWithoutRestart(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "grows"), 64<<20)
 	if err := os.WriteFile(filepath.Join(disk, "somebody else's"), bytes.Repeat([]byte{1}, 50<<20), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ix := startIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", fmt.Sprint(fullFreezeAt), "--disk-reserve", "1048576",
+	ix := harness.StartIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", fmt.Sprint(fullFreezeAt),
+		"--disk-reserve", "1048576",
 		"--store-memory", "64MiB", "--ingest-memory", "32MiB")
-	eventually(t, "it is full", func() error {
-		if n, err := ix.api().Node(t.Context()); err != nil || !n.Frozen {
+	harness.Eventually(t, "it is full", func() error {
+		if n, err := ix.API().Node(t.Context()); err != nil || !n.Frozen {
 			return fmt.Errorf("%+v, %w", n, err)
 		}
 		return nil
 	})
-	if err := ix.api().Unfreeze(t.Context()); !errors.Is(err, admin.ErrDiskFull) {
+	if err := ix.API().Unfreeze(t.Context()); !errors.Is(err, admin.ErrDiskFull) {
 		t.Errorf("a full indexer is unfrozen: %v", err)
 	}
 	mounted, err := os.Readlink(disk)
@@ -224,11 +226,11 @@ func TestFullDiskCanGrowWithoutRestart(t *testing.T) {
 	}
 	keeper, at, _ := strings.Cut(strings.TrimPrefix(mounted, "/proc/"), "/root")
 	run(t, "nsenter", "-t", keeper, "-U", "--preserve-credentials", "-m", "mount", "-o", "remount,size=256M", at)
-	if err := ix.api().Unfreeze(t.Context()); err != nil {
+	if err := ix.API().Unfreeze(t.Context()); err != nil {
 		t.Errorf("with a larger disk: %v", err)
 	}
-	b := newLedger(t, "for the larger disk")
-	b.publish(20)
-	b.announce(ix.Ingest)
-	eventually(t, "it takes content", func() error { return b.want.check(ix.Find) })
+	b := harness.NewLedger(t, "for the larger disk")
+	b.Publish(20)
+	b.Announce(ix.Ingest)
+	harness.Eventually(t, "it takes content", func() error { return b.Want.Check(ix.Find) })
 }

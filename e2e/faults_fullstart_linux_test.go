@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestFullDiskAllowsIndexerToStart starts an indexer on a disk that an unrelated file has filled completely. The indexer must serve
@@ -15,44 +16,45 @@ import (
 // that were published meanwhile.
 func TestFullDiskAllowsIndexerToStart(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "small"), 64<<20)
-	ix := startIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", "-1", "--disk-reserve", "1MiB", "--store-memory", "64MiB")
-	c, want := newChain(t, "starts on a full disk"), make(index)
+	ix := harness.StartIndexer(t, dir, "indexer", "--data", filepath.Join(disk, "data"), "--freeze-at", "-1", "--disk-reserve", "1MiB",
+		"--store-memory", "64MiB")
+	c, want := harness.NewChain(t, "starts on a full disk"), make(harness.Index)
 	publish := func(contextID string) {
-		mhs := multihashes(contextID, 100)
-		c.add(contextID, mhs)
-		want.with(newHolding(c.id, []byte(contextID), bitswap), mhs)
+		mhs := harness.Multihashes(contextID, 100)
+		c.Add(contextID, mhs)
+		want.With(harness.NewHolding(c.ID, []byte(contextID), harness.Bitswap), mhs)
 	}
 	publish("kept")
 	publish("withdrawn")
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	for _, end := range []func(){ix.stop, ix.kill} {
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
+	for _, end := range []func(){ix.Stop, ix.Kill} {
 		end()
 		fillDisk(t, disk)
-		client.CloseIdleConnections()
-		ix.restart()
-		if err := want.check(ix.Find); err != nil {
+		harness.Client.CloseIdleConnections()
+		ix.Restart()
+		if err := want.Check(ix.Find); err != nil {
 			t.Errorf("on a full disk: %v", err)
 		}
-		eventually(t, "it says that it cannot write", func() error {
-			a := mustGet(t, ix.Admin+"/signpost/v1/health", "")
-			if body := string(a.body); !strings.Contains(body, "store-failed") || !strings.Contains(body, "no space left on device") {
-				return fmt.Errorf("%d %s", a.status, body)
+		harness.Eventually(t, "it says that it cannot write", func() error {
+			a := harness.MustGet(t, ix.Admin+"/signpost/v1/health", "")
+			if body := string(a.Body); !strings.Contains(body, "store-failed") || !strings.Contains(body, "no space left on device") {
+				return fmt.Errorf("%d %s", a.Status, body)
 			}
 			return nil
 		})
 	}
 	publish("meanwhile")
-	c.remove("withdrawn")
-	want.with("", multihashes("withdrawn", 100))
-	_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced()) // the full indexer may reject the announce
+	c.Remove("withdrawn")
+	want.With("", harness.Multihashes("withdrawn", 100))
+	_ = announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced()) // the full indexer may reject the announce
 	if err := os.Remove(filepath.Join(disk, "somebody else's")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it goes on", func() error {
-		_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced())
-		return want.check(ix.Find)
+	harness.Eventually(t, "it goes on", func() error {
+		_ = announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced())
+		return want.Check(ix.Find)
 	})
 }

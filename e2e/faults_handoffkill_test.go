@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -48,7 +49,7 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 		{"target", "right after the takeover", false, takenLine, 0},
 	}
 	seed := seedtest.Seed(t)
-	if soak() {
+	if harness.Soak() {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		for len(kills) < 40 {
 			k := handoffKill{when: "somewhen", after: time.Duration(rng.Int64N(int64(40 * time.Millisecond)))}
@@ -58,18 +59,18 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 			kills = append(kills, k)
 		}
 	}
-	dir := workDir(t)
-	p := startPool(t, dir, 2, "--intents", filepath.Join(dir, "intents.txt"),
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 2, "--intents", filepath.Join(dir, "intents.txt"),
 		"--journal", filepath.Join(dir, "journal"))
-	b := newLedger(t, "moved to and fro")
-	b.publish(10)
-	b.announce(p.announce)
-	source := p.owner(t, b.id)
-	untilDone(t, source.Ingest, b.chain)
-	killed := make(map[*indexer]int) // kills per indexer since the assigner was last killed
+	b := harness.NewLedger(t, "moved to and fro")
+	b.Publish(10)
+	b.Announce(p.Announce)
+	source := p.Owner(t, b.ID)
+	harness.UntilDone(t, source.Ingest, b.Chain)
+	killed := make(map[*harness.Indexer]int) // kills per indexer since the assigner was last killed
 	for n, k := range kills {
-		target := p.others(source)[0]
-		victim := map[string]*indexer{"source": source, "target": target}[k.victim]
+		target := p.Others(source)[0]
+		victim := map[string]*harness.Indexer{"source": source, "target": target}[k.victim]
 		if killed[victim] == 3 {
 			// The assigner treats an indexer that restarts too often as crash-looping, which would disturb the handoff. Kill the
 			// assigner instead. That also resets the restart counts, which it keeps in memory.
@@ -79,18 +80,18 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 			clear(killed)
 		}
 		started := time.Now()
-		p.killAt(t, k, b, source, target)
-		b.publish(10)
-		b.announce(p.announce)
-		eventually(t, "the publisher is where it was to go", func() error {
-			owners, err := ownersOf(p.indexers, b.id)
+		killAt(t, p, k, b, source, target)
+		b.Publish(10)
+		b.Announce(p.Announce)
+		harness.Eventually(t, "the publisher is where it was to go", func() error {
+			owners, err := harness.OwnersOf(p.Indexers, b.ID)
 			if err == nil && (len(owners) != 1 || owners[0] != target) {
 				err = fmt.Errorf("%d owners", len(owners))
 			}
 			return err
 		})
-		p.untilSomewhere(t, b.head) // the source may have indexed the head before the handoff took effect
-		p.mustEnd(t, b)
+		p.UntilSomewhere(t, b.Head) // the source may have indexed the head before the handoff took effect
+		p.MustEnd(t, b)
 		t.Logf("kill %d: %s, %s: whole again after %v", n+1, k.victim, k.when, time.Since(started).Round(time.Millisecond))
 		if t.Failed() {
 			return
@@ -100,68 +101,68 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 }
 
 // killAt asks the assigner to move b's publisher from source to target. It kills k.victim at the point that k describes, and restarts it.
-func (p *pool) killAt(t *testing.T, k handoffKill, b *ledger, source, target *indexer) {
+func killAt(t *testing.T, p *harness.Pool, k handoffKill, b *harness.Ledger, source, target *harness.Indexer) {
 	t.Helper()
-	for _, ix := range p.indexers { // the assigner may not have polled a restarted indexer yet
-		eventually(t, ix.name+" is active to the assigner", func() error { return p.stateIs(ix, assigner.StateActive) })
+	for _, ix := range p.Indexers { // the assigner may not have polled a restarted indexer yet
+		harness.Eventually(t, ix.Name+" is active to the assigner", func() error { return stateIs(p, ix, assigner.StateActive) })
 	}
 	for range 3 { // these ads are still being ingested when the source closes the publisher
-		b.publish(10)
+		b.Publish(10)
 	}
-	b.withdraw(len(b.ads) - 4)
-	b.withdrawOldest()
-	b.announce(p.announce)
-	of := map[string]*process{"assigner": p.assigner, "source": source.process, "target": target.process}
+	b.Withdraw(len(b.Ads) - 4)
+	b.WithdrawOldest()
+	b.Announce(p.Announce)
+	of := map[string]*harness.Process{"assigner": p.Assigner, "source": source.Process, "target": target.Process}
 	victim := of[k.victim]
-	closed, taken := len(source.log()), len(target.log())
+	closed, taken := len(source.Log()), len(target.Log())
 	if k.stop {
-		target.hang()
+		target.Hang()
 	}
-	p.move(t, b, source, target)
+	moveInPool(t, p, b, source, target)
 	switch k.line {
 	case closedLine:
-		source.logs(closed, closedLine)
+		processLogs(source.Process, closed, closedLine)
 	case takenLine:
-		target.logs(taken, takenLine)
+		processLogs(target.Process, taken, takenLine)
 	}
 	<-time.After(k.after)
-	victim.kill()
-	client.CloseIdleConnections()
+	victim.Kill()
+	harness.Client.CloseIdleConnections()
 	if k.stop && k.victim != "target" {
-		target.signal(syscall.SIGCONT)
+		target.Signal(syscall.SIGCONT)
 	}
 	switch k.victim {
 	case "assigner":
-		p.restartAssigner(t)
+		p.RestartAssigner(t)
 	case "source":
-		source.restart()
+		source.Restart()
 	case "target":
-		target.restart()
+		target.Restart()
 	}
 }
 
-// move asks the assigner to move the ledger's publisher.
-func (p *pool) move(t *testing.T, b *ledger, from, to *indexer) {
+// moveInPool asks the assigner to move the ledger's publisher.
+func moveInPool(t *testing.T, p *harness.Pool, b *harness.Ledger, from, to *harness.Indexer) {
 	t.Helper()
-	q := url.Values{"publisher": {b.id.String()}, "indexer": {to.ID}, "from": {from.ID}}
-	req, err := http.NewRequest(http.MethodPut, p.admin+"/signpost/v1/pool/pin?"+q.Encode(), nil)
+	q := url.Values{"publisher": {b.ID.String()}, "indexer": {to.ID}, "from": {from.ID}}
+	req, err := http.NewRequest(http.MethodPut, p.Admin+"/signpost/v1/pool/pin?"+q.Encode(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if a, err := do(req); err != nil || a.status != http.StatusOK {
-		t.Fatalf("move: %d %s, %v", a.status, a.body, err)
+	if a, err := harness.Do(req); err != nil || a.Status != http.StatusOK {
+		t.Fatalf("move: %d %s, %v", a.Status, a.Body, err)
 	}
 }
 
-// logs waits until text appears in the process's log. The argument beyond is the byte offset at which the search starts. It polls every
+// processLogs waits until text appears in the process's log. The argument beyond is the byte offset at which the search starts. It polls every
 // millisecond, because the caller has to act immediately afterwards.
-func (p *process) logs(beyond int, text string) {
-	p.t.Helper()
+func processLogs(p *harness.Process, beyond int, text string) {
+	p.T.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(patience); !strings.Contains(p.log()[beyond:], text); <-tick.C {
+	for deadline := time.Now().Add(harness.Patience); !strings.Contains(p.Log()[beyond:], text); <-tick.C {
 		if time.Now().After(deadline) {
-			p.t.Fatalf("%s has not logged %s within %v; see %s", p.name, text, patience, p.stderr)
+			p.T.Fatalf("%s has not logged %s within %v; see %s", p.Name, text, harness.Patience, p.Stderr)
 		}
 	}
 }

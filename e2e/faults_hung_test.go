@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // assignWithin is the time within which a new publisher must be assigned, even if other indexers are unresponsive.
@@ -28,40 +29,42 @@ func TestHungNodeNeverResponds(t *testing.T) {
 	// This test does not run in parallel with other tests, because it checks a time limit. Only its subtests run concurrently.
 	for _, tc := range []struct {
 		name string
-		hang func(ix *indexer) (comeBack func())
+		hang func(ix *harness.Indexer) (comeBack func())
 	}{
-		{"stopped", func(ix *indexer) func() {
-			ix.hang()
-			return func() { ix.signal(syscall.SIGCONT) }
+		{"stopped", func(ix *harness.Indexer) func() {
+			ix.Hang()
+			return func() { ix.Signal(syscall.SIGCONT) }
 		}},
-		{"a listener in its place", func(ix *indexer) func() {
-			ix.kill()
-			silent := listenSilently(ix.t, ix.Find, ix.Ingest, ix.Admin)
-			return func() { silent.close(); ix.restart() }
+		{"a listener in its place", func(ix *harness.Indexer) func() {
+			ix.Kill()
+			silent := listenSilently(ix.T, ix.Find, ix.Ingest, ix.Admin)
+			return func() { silent.close(); ix.Restart() }
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			const grace = 3 * time.Second
-			dir := workDir(t)
-			p := startPool(t, dir, 3, "--grace", grace.String(), "--journal", filepath.Join(dir, "journal"))
-			b := newLedger(t, "on a node that hangs: "+tc.name)
+			dir := harness.WorkDir(t)
+			p := harness.StartPool(t, dir, 3, "--grace", grace.String(), "--journal", filepath.Join(dir, "journal"))
+			b := harness.NewLedger(t, "on a node that hangs: "+tc.name)
 			for range 3 {
-				b.publish(20)
+				b.Publish(20)
 			}
-			b.announce(p.announce)
-			hung := p.owner(t, b.id)
-			untilDone(t, hung.Ingest, b.chain)
+			b.Announce(p.Announce)
+			hung := p.Owner(t, b.ID)
+			harness.UntilDone(t, hung.Ingest, b.Chain)
 
 			comeBack := tc.hang(hung)
 			since := time.Now()
-			b.publish(20)
-			b.announce(p.announce)
-			fresh := p.newcomers(t, "right away "+tc.name, 2, hung)
-			eventually(t, "the node is down to the assigner", func() error { return p.stateIs(hung, assigner.StateDown, assigner.StateLost) })
-			fresh = append(fresh, p.newcomers(t, "once it is down "+tc.name, 3, hung)...)
-			eventually(t, "its publisher has another owner", func() error {
-				owners, err := ownersOf(p.others(hung), b.id)
+			b.Publish(20)
+			b.Announce(p.Announce)
+			fresh := newcomers(t, p, "right away "+tc.name, 2, hung)
+			harness.Eventually(t, "the node is down to the assigner", func() error {
+				return stateIs(p, hung, assigner.StateDown, assigner.StateLost)
+			})
+			fresh = append(fresh, newcomers(t, p, "once it is down "+tc.name, 3, hung)...)
+			harness.Eventually(t, "its publisher has another owner", func() error {
+				owners, err := harness.OwnersOf(p.Others(hung), b.ID)
 				if err == nil && len(owners) != 1 {
 					err = fmt.Errorf("%d owners", len(owners))
 				}
@@ -70,22 +73,22 @@ func TestHungNodeNeverResponds(t *testing.T) {
 			if after := time.Since(since); after < grace {
 				t.Errorf("its publisher was given away after %v, want not within %v", after, grace)
 			}
-			b.publish(20)
-			b.announce(p.announce)
-			untilIndexed(t, p.ownerAmong(t, p.others(hung), b.id).Ingest, b.head)
-			b.want.mustFind(t, p.ownerAmong(t, p.others(hung), b.id).Find, "at the new owner, from the publisher")
+			b.Publish(20)
+			b.Announce(p.Announce)
+			harness.UntilIndexed(t, ownerAmong(t, p, p.Others(hung), b.ID).Ingest, b.Head)
+			b.Want.MustFind(t, ownerAmong(t, p, p.Others(hung), b.ID).Find, "at the new owner, from the publisher")
 
 			comeBack()
-			p.owner(t, b.id)
-			b.publish(20)
-			b.withdraw(1)
-			b.announce(p.announce)
-			untilIndexed(t, p.owner(t, b.id).Ingest, b.head)
-			eventually(t, "everything is found", func() error { return b.want.check(p.frontend) })
-			if owners, err := ownersOf(p.indexers, b.id); err != nil || len(owners) != 1 {
+			p.Owner(t, b.ID)
+			b.Publish(20)
+			b.Withdraw(1)
+			b.Announce(p.Announce)
+			harness.UntilIndexed(t, p.Owner(t, b.ID).Ingest, b.Head)
+			harness.Eventually(t, "everything is found", func() error { return b.Want.Check(p.Frontend) })
+			if owners, err := harness.OwnersOf(p.Indexers, b.ID); err != nil || len(owners) != 1 {
 				t.Errorf("%d owners in the end, %v", len(owners), err)
 			}
-			p.mustEnd(t, fresh...)
+			p.MustEnd(t, fresh...)
 		})
 	}
 }
@@ -95,87 +98,87 @@ func TestHungNodeNeverResponds(t *testing.T) {
 // resumes, only one owner may remain.
 func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
-	dir := workDir(t)
-	p := startPool(t, dir, 2, "--journal", filepath.Join(dir, "journal"))
-	busy := newLedger(t, "on the node that goes on")
-	busy.publish(100)
-	busy.announce(p.announce)
-	goesOn := p.owner(t, busy.id)
-	untilDone(t, goesOn.Ingest, busy.chain)
-	hung := p.others(goesOn)[0]
-	hung.signal(syscall.SIGSTOP)
-	b := newLedger(t, "new, and nobody knows yet")
-	b.publish(20)
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 2, "--journal", filepath.Join(dir, "journal"))
+	busy := harness.NewLedger(t, "on the node that goes on")
+	busy.Publish(100)
+	busy.Announce(p.Announce)
+	goesOn := p.Owner(t, busy.ID)
+	harness.UntilDone(t, goesOn.Ingest, busy.Chain)
+	hung := p.Others(goesOn)[0]
+	hung.Signal(syscall.SIGSTOP)
+	b := harness.NewLedger(t, "new, and nobody knows yet")
+	b.Publish(20)
 	began := time.Now()
-	b.announce(p.announce)
-	p.ownerAmong(t, []*indexer{goesOn}, b.id)
+	b.Announce(p.Announce)
+	ownerAmong(t, p, []*harness.Indexer{goesOn}, b.ID)
 	took := time.Since(began)
 	t.Logf("a publisher given to a node that had just hung was at another after %v", took.Round(time.Millisecond))
 	if took > 2*assignWithin {
 		t.Errorf("that took %v, want %v at most", took, 2*assignWithin)
 	}
-	hung.signal(syscall.SIGCONT)
-	b.publish(20)
-	b.announce(p.announce)
-	eventually(t, "everything is found", func() error { return b.want.check(p.frontend) })
+	hung.Signal(syscall.SIGCONT)
+	b.Publish(20)
+	b.Announce(p.Announce)
+	harness.Eventually(t, "everything is found", func() error { return b.Want.Check(p.Frontend) })
 	// Both indexers may own the publisher for a short time.
-	eventually(t, "one of them owns it and has its newest ad", func() error {
-		owners, err := ownersOf(p.indexers, b.id)
+	harness.Eventually(t, "one of them owns it and has its newest ad", func() error {
+		owners, err := harness.OwnersOf(p.Indexers, b.ID)
 		if err != nil || len(owners) != 1 {
 			return fmt.Errorf("%d owners, %w", len(owners), err)
 		}
-		s, err := getAdStatus(owners[0].Ingest, b.head)
+		s, err := harness.GetAdStatus(owners[0].Ingest, b.Head)
 		if err == nil && !s.Indexed {
 			err = fmt.Errorf("status %+v", s)
 		}
 		return err
 	})
-	p.mustEnd(t, busy)
+	p.MustEnd(t, busy)
 }
 
 // newcomers announces n new publishers. It checks that each is assigned within assignWithin to an indexer other than the one passed as the
 // last argument.
-func (p *pool) newcomers(t *testing.T, name string, n int, but *indexer) (ledgers []*ledger) {
+func newcomers(t *testing.T, p *harness.Pool, name string, n int, but *harness.Indexer) (ledgers []*harness.Ledger) {
 	t.Helper()
 	for i := range n {
-		b := newLedger(t, fmt.Sprintf("new, %s, %d", name, i))
-		b.publish(20)
+		b := harness.NewLedger(t, fmt.Sprintf("new, %s, %d", name, i))
+		b.Publish(20)
 		began := time.Now()
-		b.announce(p.announce)
-		ix := p.ownerAmong(t, p.others(but), b.id)
+		b.Announce(p.Announce)
+		ix := ownerAmong(t, p, p.Others(but), b.ID)
 		if took := time.Since(began); took > assignWithin {
 			t.Errorf("%s was assigned after %v, want within %v", name, took, assignWithin)
 		}
-		untilDone(t, ix.Ingest, b.chain)
+		harness.UntilDone(t, ix.Ingest, b.Chain)
 		ledgers = append(ledgers, b)
 	}
 	return ledgers
 }
 
-func (p *pool) ownerAmong(t *testing.T, some []*indexer, publisher peer.ID) *indexer {
+func ownerAmong(t *testing.T, p *harness.Pool, some []*harness.Indexer, publisher peer.ID) *harness.Indexer {
 	t.Helper()
-	return (&pool{indexers: some}).owner(t, publisher)
+	return (&harness.Pool{Indexers: some}).Owner(t, publisher)
 }
 
 // stateIs returns nil if the assigner reports the indexer in one of the given states.
-func (p *pool) stateIs(ix *indexer, states ...assigner.State) error {
-	a, err := get(p.announce+assigner.PoolPath, "")
+func stateIs(p *harness.Pool, ix *harness.Indexer, states ...assigner.State) error {
+	a, err := harness.Get(p.Announce+assigner.PoolPath, "")
 	if err != nil {
 		return err
 	}
 	var page assigner.PoolPage
-	if err := json.Unmarshal(a.body, &page); err != nil {
+	if err := json.Unmarshal(a.Body, &page); err != nil {
 		return err
 	}
 	for _, m := range page.Members {
 		if m.Admin == ix.Admin {
 			if !slices.Contains(states, m.State) {
-				return fmt.Errorf("%s is %s: %s", ix.name, m.State, m.Error)
+				return fmt.Errorf("%s is %s: %s", ix.Name, m.State, m.Error)
 			}
 			return nil
 		}
 	}
-	return fmt.Errorf("%s is not in the pool", ix.name)
+	return fmt.Errorf("%s is not in the pool", ix.Name)
 }
 
 // silentListeners accept connections and never respond.
@@ -191,7 +194,7 @@ func listenSilently(t testing.TB, urls ...string) *silentListeners {
 	s := new(silentListeners)
 	t.Cleanup(s.close)
 	for _, u := range urls {
-		ln, err := net.Listen("tcp", hostport(u))
+		ln, err := net.Listen("tcp", harness.HostPort(u))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,37 +230,37 @@ func (s *silentListeners) close() {
 // the unreachable indexer's publisher, even when that publisher announces. It must still assign new publishers within seconds.
 func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	p := startPool(t, dir, 3, "--journal", filepath.Join(dir, "journal"))
-	b := newLedger(t, "on a node that is down")
-	b.publish(20)
-	b.publish(20)
-	b.announce(p.announce)
-	down := p.owner(t, b.id)
-	untilDone(t, down.Ingest, b.chain)
-	for _, ix := range p.others(down) {
-		eventually(t, "the pool map is left", func() error { return ix.mapNames(down, b.id) })
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 3, "--journal", filepath.Join(dir, "journal"))
+	b := harness.NewLedger(t, "on a node that is down")
+	b.Publish(20)
+	b.Publish(20)
+	b.Announce(p.Announce)
+	down := p.Owner(t, b.ID)
+	harness.UntilDone(t, down.Ingest, b.Chain)
+	for _, ix := range p.Others(down) {
+		harness.Eventually(t, "the pool map is left", func() error { return mapNames(ix, down, b.ID) })
 	}
-	p.assigner.kill()
-	down.kill()
-	client.CloseIdleConnections()
-	p.restartAssigner(t)
-	b.publish(20)
-	b.announce(p.announce)
-	fresh := p.newcomers(t, "after the restart", 3, down)
-	eventually(t, "the node is down to the assigner", func() error { return p.stateIs(down, assigner.StateDown) })
-	fresh = append(fresh, p.newcomers(t, "later", 2, down)...)
-	if owners, err := ownersOf(p.others(down), b.id); err != nil || len(owners) != 0 {
+	p.Assigner.Kill()
+	down.Kill()
+	harness.Client.CloseIdleConnections()
+	p.RestartAssigner(t)
+	b.Publish(20)
+	b.Announce(p.Announce)
+	fresh := newcomers(t, p, "after the restart", 3, down)
+	harness.Eventually(t, "the node is down to the assigner", func() error { return stateIs(p, down, assigner.StateDown) })
+	fresh = append(fresh, newcomers(t, p, "later", 2, down)...)
+	if owners, err := harness.OwnersOf(p.Others(down), b.ID); err != nil || len(owners) != 0 {
 		t.Errorf("the publisher of the node that is down was given to %d others, %v", len(owners), err)
 	}
-	down.restart()
-	untilIndexed(t, down.Ingest, b.head)
-	p.mustEnd(t, append(fresh, b)...)
+	down.Restart()
+	harness.UntilIndexed(t, down.Ingest, b.Head)
+	p.MustEnd(t, append(fresh, b)...)
 }
 
 // mapNames returns nil if the pool map stored on ix says that the given publisher is assigned to the indexer in the first argument.
-func (ix *indexer) mapNames(of *indexer, publisher peer.ID) error {
-	m, err := ix.api().PoolMap(ix.t.Context())
+func mapNames(ix *harness.Indexer, of *harness.Indexer, publisher peer.ID) error {
+	m, err := ix.API().PoolMap(ix.T.Context())
 	if err != nil {
 		return err
 	}
@@ -266,5 +269,5 @@ func (ix *indexer) mapNames(of *indexer, publisher peer.ID) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the map of %s does not name it", ix.name)
+	return fmt.Errorf("the map of %s does not name it", ix.Name)
 }

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/ipfs/go-cid"
-
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -36,22 +36,22 @@ const (
 // In this file, a life is the time from one start of the indexer to the next kill.
 func TestKillAnywhereInALongChain(t *testing.T) {
 	kills, delay, mean := 5, 5*time.Millisecond, 600*time.Millisecond
-	if soak() {
+	if harness.Soak() {
 		kills, delay, mean = 50, 15*time.Millisecond, 600*time.Millisecond
 	}
 	seed := seedtest.Seed(t)
 	s := &killStory{
-		t: t, k: newKillChain(newChain(t, "kill"), seed), rng: rand.New(rand.NewPCG(seed, 1)),
+		t: t, k: newKillChain(harness.NewChain(t, "kill"), seed), rng: rand.New(rand.NewPCG(seed, 1)),
 		fetched: newFetchLog(), indexed: make(map[int]bool),
 	}
 	for _, a := range s.k.ads {
 		s.fetched.ads[a.ad.String()] = true
 	}
-	s.wire = newWire(s.k.chain, delay)
-	s.wire.served = s.fetched.served
-	s.wire.start()
-	s.ix = startIndexer(t, workDir(t), "indexer")
-	s.k.announce(s.ix.Ingest)
+	s.wire = harness.NewWire(s.k.Chain, delay)
+	s.wire.Served = s.fetched.served
+	s.wire.Start()
+	s.ix = harness.StartIndexer(t, harness.WorkDir(t), "indexer")
+	s.k.Announce(s.ix.Ingest)
 	for long := false; s.kills < kills; long = !long {
 		// Alternate between short and long lives. A short life may end before the indexer has saved any progress. A long life lasts until
 		// at least one more ad is indexed, however busy the machine is.
@@ -62,11 +62,11 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 		s.watch(life, long)
 		s.kill()
 		if s.rng.IntN(5) == 0 && s.kills < kills {
-			s.ix.launch() // do not wait until it is ready, so that the next kill interrupts its startup
+			s.ix.Launch() // do not wait until it is ready, so that the next kill interrupts its startup
 			<-time.After(time.Duration(s.rng.Int64N(int64(60 * time.Millisecond))))
 			s.kill()
 		}
-		s.ix.restart()
+		s.ix.Restart()
 		s.mustKeep()
 	}
 	s.mustEnd()
@@ -76,9 +76,9 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 // killStory holds the state of TestKillAnywhereInALongChain across restarts of the indexer.
 type killStory struct {
 	t       *testing.T
-	ix      *indexer
+	ix      *harness.Indexer
 	k       *killChain
-	wire    *wire
+	wire    *harness.Wire
 	rng     *rand.Rand
 	fetched *fetchLog
 
@@ -102,7 +102,7 @@ func (s *killStory) watch(d time.Duration, progress bool) {
 			if _, done := s.indexed[at]; !done {
 				some = append(some, at)
 			}
-			if at = (at + 1) % len(s.k.ads); len(some) == 4*workers {
+			if at = (at + 1) % len(s.k.ads); len(some) == 4*harness.Workers {
 				break
 			}
 		}
@@ -122,7 +122,7 @@ func (s *killStory) ask(ads []int) (map[int]bool, error) {
 	var mu sync.Mutex
 	out := make(map[int]bool)
 	err := s.each(ads, func(n int) error {
-		st, err := getAdStatus(s.ix.Ingest, s.k.ads[n].ad)
+		st, err := harness.GetAdStatus(s.ix.Ingest, s.k.ads[n].ad)
 		if err == nil && st.Indexed {
 			mu.Lock()
 			out[n] = true
@@ -135,7 +135,7 @@ func (s *killStory) ask(ads []int) (map[int]bool, error) {
 
 func (s *killStory) each(ads []int, do func(n int) error) error {
 	g := new(errgroup.Group)
-	g.SetLimit(workers)
+	g.SetLimit(harness.Workers)
 	for _, n := range ads {
 		g.Go(func() error {
 			if err := do(n); err != nil {
@@ -150,14 +150,14 @@ func (s *killStory) each(ads []int, do func(n int) error) error {
 func (s *killStory) kill() {
 	s.t.Helper()
 	at := time.Now()
-	s.ix.kill()
+	s.ix.Kill()
 	s.kills++
 	if n := len(s.indexed); s.before < n && n < len(s.k.ads) {
 		s.midway++
 	}
 	s.before = len(s.indexed)
-	s.walked += s.fetched.next(s.wire.life.Add(1), at.Add(-killWalk))
-	client.CloseIdleConnections()
+	s.walked += s.fetched.next(s.wire.Life.Add(1), at.Add(-killWalk))
+	harness.Client.CloseIdleConnections()
 }
 
 // mustKeep checks that every ad that was reported as indexed before the kill still is, and that its content is found. For ads
@@ -192,21 +192,21 @@ func (s *killStory) mustKeep() {
 	}
 }
 
-// mustEnd waits until every ad is indexed, and checks that lookups match the chain exactly.
+// MustEnd waits until every ad is indexed, and checks that lookups match the chain exactly.
 func (s *killStory) mustEnd() {
 	s.t.Helper()
 	verdicts := make(map[string]int)
 	for _, a := range s.k.ads {
-		untilIndexed(s.t, s.ix.Ingest, a.ad)
-		st, err := getAdStatus(s.ix.Ingest, a.ad)
+		harness.UntilIndexed(s.t, s.ix.Ingest, a.ad)
+		st, err := harness.GetAdStatus(s.ix.Ingest, a.ad)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		verdicts[st.Verdict]++
 	}
 	out := s.k.outcome()
-	out.mustFind(s.t, s.ix.Find, "in the end")
-	commandOK(s.t, "store", "check", "--admin", s.ix.Admin)
+	out.MustFind(s.t, s.ix.Find, "in the end")
+	harness.CommandOK(s.t, "store", "check", "--admin", s.ix.Admin)
 	s.t.Logf("%d multihashes as the chain says; verdicts %v; %d of %d kills amid progress, %d ads indexed before the last",
 		len(out), verdicts, s.midway, s.kills, s.before)
 	// A life that is shorter than the store's sync interval of 500 ms may make no durable progress.

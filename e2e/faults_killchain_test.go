@@ -8,6 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -34,7 +35,7 @@ type killAd struct {
 // killChain is a random chain that exercises every kind of ad: small and large ads, reused contexts, removals, contexts that are
 // added again after their removal, metadata updates, and multihashes that belong to several contexts.
 type killChain struct {
-	*chain
+	*harness.Chain
 	rng    *rand.Rand
 	shared []multihash.Multihash
 	ads    []killAd
@@ -42,12 +43,12 @@ type killChain struct {
 	gone   []string // contexts that were removed and not added again
 }
 
-func newKillChain(c *chain, seed uint64) *killChain {
-	k := &killChain{chain: c, rng: rand.New(rand.NewPCG(seed, 0)), shared: multihashes("kill shared", killShared)}
+func newKillChain(c *harness.Chain, seed uint64) *killChain {
+	k := &killChain{Chain: c, rng: rand.New(rand.NewPCG(seed, 0)), shared: harness.Multihashes("kill shared", killShared)}
 	for n := range killAds {
 		switch kind := k.rng.IntN(100); {
 		case n%killLargeEach == killLargeEach/2:
-			k.content(fmt.Sprintf("large %d", n), multihashes(fmt.Sprintf("kill %d", n), killChunks*killPerChunk))
+			k.content(fmt.Sprintf("large %d", n), harness.Multihashes(fmt.Sprintf("kill %d", n), killChunks*killPerChunk))
 		case kind < 15 && len(k.live) > 0:
 			k.removal()
 		case kind < 25 && len(k.live) > 0:
@@ -67,7 +68,7 @@ func (k *killChain) some(contexts []string) string { return contexts[k.rng.IntN(
 
 // small returns the multihashes of a small ad: a few unique ones, and sometimes a shared one.
 func (k *killChain) small(n int) []multihash.Multihash {
-	mhs := multihashes(fmt.Sprintf("kill %d", n), 1+k.rng.IntN(killSmallMost))
+	mhs := harness.Multihashes(fmt.Sprintf("kill %d", n), 1+k.rng.IntN(killSmallMost))
 	if k.rng.IntN(4) == 0 {
 		mhs = append(mhs, k.shared[k.rng.IntN(killShared)])
 	}
@@ -76,16 +77,16 @@ func (k *killChain) small(n int) []multihash.Multihash {
 
 func (k *killChain) anyMetadata() []byte {
 	if k.rng.IntN(2) == 0 {
-		return bitswap
+		return harness.Bitswap
 	}
-	return bitswapGateway
+	return harness.BitswapGateway
 }
 
 func (k *killChain) content(contextID string, mhs []multihash.Multihash) {
-	chunks := k.entries(mhs, killPerChunk)
-	ad := k.chain.ad(contextID, chunks[0])
+	chunks := k.Entries(mhs, killPerChunk)
+	ad := k.Chain.Ad(contextID, chunks[0])
 	ad.Metadata = k.anyMetadata()
-	k.ads = append(k.ads, killAd{ad: k.push(ad), contextID: contextID, metadata: ad.Metadata, mhs: mhs, chunks: chunks})
+	k.ads = append(k.ads, killAd{ad: k.Push(ad), contextID: contextID, metadata: ad.Metadata, mhs: mhs, chunks: chunks})
 	k.gone = slices.DeleteFunc(k.gone, func(o string) bool { return o == contextID })
 	if !slices.Contains(k.live, contextID) {
 		k.live = append(k.live, contextID)
@@ -94,26 +95,26 @@ func (k *killChain) content(contextID string, mhs []multihash.Multihash) {
 
 func (k *killChain) removal() {
 	contextID := k.some(k.live)
-	k.ads = append(k.ads, killAd{ad: k.remove(contextID), contextID: contextID, isRm: true})
+	k.ads = append(k.ads, killAd{ad: k.Remove(contextID), contextID: contextID, isRm: true})
 	k.live = slices.DeleteFunc(k.live, func(o string) bool { return o == contextID })
 	k.gone = append(k.gone, contextID)
 }
 
 func (k *killChain) update() {
 	contextID := k.some(k.live)
-	ad := k.chain.ad(contextID, schema.NoEntries)
+	ad := k.Chain.Ad(contextID, schema.NoEntries)
 	ad.Metadata = k.anyMetadata()
-	k.ads = append(k.ads, killAd{ad: k.push(ad), contextID: contextID, metadata: ad.Metadata})
+	k.ads = append(k.ads, killAd{ad: k.Push(ad), contextID: contextID, metadata: ad.Metadata})
 }
 
 // outcome returns the expected results after all ads have been applied: the multihashes of the existing contexts, with their
 // latest metadata, and nothing else.
-func (k *killChain) outcome() index {
+func (k *killChain) outcome() harness.Index {
 	metadata := make(map[string][]byte)
 	members := make(map[string]map[string]bool)
-	out := make(index)
+	out := make(harness.Index)
 	for _, a := range k.ads {
-		out.with("", a.mhs)
+		out.With("", a.mhs)
 		if a.isRm {
 			delete(members, a.contextID)
 			delete(metadata, a.contextID)
@@ -128,7 +129,7 @@ func (k *killChain) outcome() index {
 		}
 	}
 	for contextID, mhs := range members {
-		h := newHolding(k.id, []byte(contextID), metadata[contextID])
+		h := harness.NewHolding(k.ID, []byte(contextID), metadata[contextID])
 		for mh := range mhs {
 			out[mh] = append(out[mh], h)
 		}
@@ -140,8 +141,8 @@ func (k *killChain) outcome() index {
 // progress of other ads.
 type promise struct {
 	mhs     []multihash.Multihash
-	held    []holding // a lookup must return at least one of these results, which differ only in their metadata
-	notHeld []holding // a lookup must return none of these results
+	held    []harness.Holding // a lookup must return at least one of these results, which differ only in their metadata
+	notHeld []harness.Holding // a lookup must return none of these results
 }
 
 // promise returns the promise of ad n. Nothing is promised for content that a later ad removes, because that content may be visible for
@@ -154,7 +155,7 @@ func (k *killChain) promise(n int) promise {
 		p.notHeld = k.ways(ad.contextID)
 		return p
 	}
-	p.held = append(p.held, newHolding(k.id, []byte(ad.contextID), ad.metadata))
+	p.held = append(p.held, harness.NewHolding(k.ID, []byte(ad.contextID), ad.metadata))
 	for _, later := range k.ads[n+1:] {
 		if later.contextID != ad.contextID {
 			continue
@@ -162,7 +163,7 @@ func (k *killChain) promise(n int) promise {
 		if later.isRm {
 			return promise{}
 		}
-		p.held = append(p.held, newHolding(k.id, []byte(ad.contextID), later.metadata))
+		p.held = append(p.held, harness.NewHolding(k.ID, []byte(ad.contextID), later.metadata))
 	}
 	p.mhs = ad.mhs
 	return p
@@ -193,18 +194,19 @@ func (k *killChain) removedBy(n int) []multihash.Multihash {
 }
 
 // ways returns every lookup result that a context can have during the test, one for each kind of metadata.
-func (k *killChain) ways(contextID string) []holding {
-	return []holding{newHolding(k.id, []byte(contextID), bitswap), newHolding(k.id, []byte(contextID), bitswapGateway)}
+func (k *killChain) ways(contextID string) []harness.Holding {
+	return []harness.Holding{harness.NewHolding(k.ID, []byte(contextID), harness.Bitswap),
+		harness.NewHolding(k.ID, []byte(contextID), harness.BitswapGateway)}
 }
 
 // check looks up mhs at base, and returns an error if a result violates the promise.
 func (p promise) check(base string, mhs []multihash.Multihash) error {
 	for _, mh := range mhs {
-		got, err := findJSON(base, raw(mh))
+		got, err := harness.FindJSON(base, harness.Raw(mh))
 		if err != nil {
 			return err
 		}
-		is := func(h holding) bool { return slices.Contains(got, h) }
+		is := func(h harness.Holding) bool { return slices.Contains(got, h) }
 		if p.held != nil && !slices.ContainsFunc(p.held, is) {
 			return fmt.Errorf("%s is held by %q, want one of %q", mh.B58String(), got, p.held)
 		}

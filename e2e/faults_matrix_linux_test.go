@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -36,7 +37,7 @@ const (
 // shortRows, and has no such time limit because it shares the CPUs with other tests.
 func TestFailureMatrix(t *testing.T) {
 	rows := matrixRows()
-	if !soak() {
+	if !harness.Soak() {
 		t.Parallel()
 		rows = slices.DeleteFunc(rows, func(r matrixRow) bool { return !slices.Contains(shortRows, r.name) })
 		if len(rows) != len(shortRows) {
@@ -75,7 +76,7 @@ type matrixRun struct {
 // runMatrixRow tests one failure on a new pool, and returns a line for the Markdown table of results.
 func runMatrixRow(t *testing.T, row matrixRow) string {
 	if row.network {
-		needNamespaces(t)
+		harness.NeedNamespaces(t)
 	}
 	var flags []string
 	if row.grace > 0 {
@@ -87,7 +88,7 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	} else {
 		r.pool = startRedundantPool(t, flags...)
 	}
-	r.load = startCheckedLoad(r.pool, r.pool.outside, r.pool.publishers.netMachine)
+	r.load = startCheckedLoad(r.pool, r.pool.Outside, r.pool.publishers.NetMachine)
 	r.warmUp()
 	if row.prepare != nil {
 		row.prepare(r.pool)
@@ -106,8 +107,8 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	r.observe("after the repair", recoveryTime, r.checkRecovery)
 	r.load.stop()
 	for _, d := range r.pool.daemons() {
-		if !d.proc.running() {
-			t.Errorf("%s has exited: %v\n%s", d.name, d.proc.daemon.Wait(), d.proc.logTail())
+		if !d.Proc.Running() {
+			t.Errorf("%s has exited: %v\n%s", d.Name, d.Proc.Daemon.Wait(), d.Proc.LogTail())
 		}
 	}
 	return r.judge()
@@ -117,14 +118,14 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 func (r *matrixRun) warmUp() {
 	began := time.Now()
 	published := began.Add(firstPublishers * publishEvery)
-	eventually(r.t, "the publishers are replicated", func() error { return r.pool.checkReplicas(firstPublishers) })
-	eventually(r.t, "their first advertisements are indexed", func() error { return r.load.checkIndexed(published) })
+	harness.Eventually(r.t, "the publishers are replicated", func() error { return r.pool.checkReplicas(firstPublishers) })
+	harness.Eventually(r.t, "their first advertisements are indexed", func() error { return r.load.checkIndexed(published) })
 	for name, fault := range publisherFaults {
 		r.load.addFaultyPublisher(name, fault)
 	}
-	eventually(r.t, "the frontend has the fingerprints", r.pool.checkFingerprints)
-	eventually(r.t, "lookups succeed", func() error { return r.load.checkSteady(began) })
-	eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
+	harness.Eventually(r.t, "the frontend has the fingerprints", r.pool.checkFingerprints)
+	harness.Eventually(r.t, "lookups succeed", func() error { return r.load.checkSteady(began) })
+	harness.Eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
 }
 
 // observe calls check every second until it succeeds. In a soak run, observe does not return before the duration atLeast has passed. A
@@ -133,11 +134,11 @@ func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() er
 	began := time.Now()
 	for range time.Tick(time.Second) {
 		err := check()
-		if err == nil && (!soak() || time.Since(began) >= atLeast) {
+		if err == nil && (!harness.Soak() || time.Since(began) >= atLeast) {
 			return
 		}
-		if err != nil && time.Since(began) > patience {
-			r.t.Errorf("%s, after %v: %v", phase, patience, err)
+		if err != nil && time.Since(began) > harness.Patience {
+			r.t.Errorf("%s, after %v: %v", phase, harness.Patience, err)
 			return
 		}
 	}
@@ -145,7 +146,7 @@ func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() er
 
 // names reports whether an alarm has the row's health code and mentions one of the components in row.named.
 func (r *matrixRun) names(alarm health.Condition) bool {
-	mentioned := func(c component) bool { return r.pool.daemon(c).namedIn(alarm.From + " " + alarm.Detail) }
+	mentioned := func(c component) bool { return r.pool.daemon(c).NamedIn(alarm.From + " " + alarm.Detail) }
 	return alarm.Code == r.row.code && slices.ContainsFunc(r.row.named, mentioned)
 }
 
@@ -219,7 +220,7 @@ func (r *matrixRun) judge() string {
 	for _, kind := range kinds[:min(len(kinds), 20)] {
 		r.t.Logf("%s (%d lookups)", kind, lateBySecond[kind])
 	}
-	if late > 0 && soak() {
+	if late > 0 && harness.Soak() {
 		r.t.Errorf("%d lookups failed later than %v after the failure, want none", late, limit)
 	}
 	named := "–"

@@ -19,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -47,7 +48,7 @@ const (
 
 // checkedAd is an advertisement that a checkedLoad has published.
 type checkedAd struct {
-	ledgerAd
+	harness.LedgerAd
 	provider  peer.ID
 	published time.Time
 	reported  time.Time  // when a frontend first reported it as indexed; guarded by checkedLoad.mu
@@ -67,9 +68,9 @@ type lookupResult struct {
 // loadTarget is the pool that a checkedLoad publishes to and queries. Its methods must be safe for concurrent use.
 type loadTarget interface {
 	announceURLs() []string
-	frontends() []*netDaemon
+	frontends() []*harness.NetDaemon
 	// entry returns the daemon to which a client sends its next lookup.
-	entry() *netDaemon
+	entry() *harness.NetDaemon
 }
 
 // checkedLoad publishes to a pool and checks its answers. It sends lookups to the daemon that loadTarget.entry returns, at a constant
@@ -77,7 +78,7 @@ type loadTarget interface {
 // content that was never published.
 type checkedLoad struct {
 	pool                loadTarget
-	clients, publishers *netMachine
+	clients, publishers *harness.NetMachine
 	running             sync.WaitGroup
 	stop                func() // ends the load, and waits for the answers to the lookups that were sent
 
@@ -90,13 +91,13 @@ type checkedLoad struct {
 	faultChanged time.Time // when a fault last began or ended
 }
 
-func startCheckedLoad(pool loadTarget, clients, publisherHost *netMachine) *checkedLoad {
-	t := clients.net.t
+func startCheckedLoad(pool loadTarget, clients, publisherHost *harness.NetMachine) *checkedLoad {
+	t := clients.Net.T
 	l := &checkedLoad{pool: pool, clients: clients, publishers: publisherHost, ads: make(map[cid.Cid]*checkedAd)}
-	var publishers []*ledger
+	var publishers []*harness.Ledger
 	for n := range maxPublishers {
-		b := newLedger(t, fmt.Sprint("publisher ", n))
-		b.addr = addrOf(t, publisherHost.serve(delayRepeats(ipnisync.NewHandler(b.mem))))
+		b := harness.NewLedger(t, fmt.Sprint("publisher ", n))
+		b.Addr = harness.AddrOf(t, publisherHost.Serve(delayRepeats(ipnisync.NewHandler(b.Mem))))
 		publishers = append(publishers, b)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -122,8 +123,8 @@ func delayRepeats(h http.Handler) http.Handler {
 }
 
 // publish makes the publishers add advertisements in turn, until ctx is done. Each announce goes to all of the pool's announce URLs.
-func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
-	sender := announce.NewSender(l.publishers.client)
+func (l *checkedLoad) publish(ctx context.Context, publishers []*harness.Ledger) {
+	sender := announce.NewSender(l.publishers.Client)
 	began := time.Now()
 	tick := time.Tick(publishEvery)
 	for turn := 0; ctx.Err() == nil; turn++ {
@@ -136,9 +137,9 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 }
 
 // publishNext adds an advertisement to b's chain, and announces and watches it in the background.
-func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, b *ledger) {
+func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, b *harness.Ledger) {
 	ad := l.extend(b)
-	message := b.announced()
+	message := b.Announced()
 	for _, url := range l.pool.announceURLs() {
 		l.running.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -150,19 +151,21 @@ func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, 
 }
 
 // extend adds an advertisement to b's chain. The advertisement either adds new content, or removes b's oldest indexed content.
-func (l *checkedLoad) extend(b *ledger) *checkedAd {
+func (l *checkedLoad) extend(b *harness.Ledger) *checkedAd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	oldest := slices.IndexFunc(b.ads, func(a ledgerAd) bool { return len(a.mhs) > 0 && !a.gone && !l.ads[a.cid].reported.IsZero() })
-	ad := &checkedAd{provider: b.id, published: time.Now()}
-	if oldest >= 0 && (len(b.ads)+1)%removeEvery == 0 {
-		b.withdraw(oldest)
-		l.ads[b.ads[oldest].cid].removal = ad
+	oldest := slices.IndexFunc(b.Ads, func(a harness.LedgerAd) bool {
+		return len(a.Multihashes) > 0 && !a.Gone && !l.ads[a.CID].reported.IsZero()
+	})
+	ad := &checkedAd{provider: b.ID, published: time.Now()}
+	if oldest >= 0 && (len(b.Ads)+1)%removeEvery == 0 {
+		b.Withdraw(oldest)
+		l.ads[b.Ads[oldest].CID].removal = ad
 	} else {
-		b.publish(10)
+		b.Publish(10)
 	}
-	ad.ledgerAd = b.ads[len(b.ads)-1]
-	l.ads[ad.cid] = ad
+	ad.LedgerAd = b.Ads[len(b.Ads)-1]
+	l.ads[ad.CID] = ad
 	return ad
 }
 
@@ -204,7 +207,7 @@ func (l *checkedLoad) checkRemoved(since time.Time) error {
 func (l *checkedLoad) watch(ctx context.Context, ad *checkedAd) {
 	frontends := l.pool.frontends()
 	frontend := frontends[rand.IntN(len(frontends))]
-	poll := []func(context.Context, *netDaemon, *checkedAd) bool{l.pollStatus, l.pollProvider}[rand.IntN(2)]
+	poll := []func(context.Context, *harness.NetDaemon, *checkedAd) bool{l.pollStatus, l.pollProvider}[rand.IntN(2)]
 	for ctx.Err() == nil && time.Since(ad.published) < 6*time.Second {
 		time.Sleep(max(time.Since(ad.published)/8, 100*time.Millisecond))
 		if poll(ctx, frontend, ad) {
@@ -214,10 +217,10 @@ func (l *checkedLoad) watch(ctx context.Context, ad *checkedAd) {
 }
 
 // pollStatus reports whether the status of an advertisement is "indexed", and checks the content if so.
-func (l *checkedLoad) pollStatus(ctx context.Context, at *netDaemon, ad *checkedAd) bool {
+func (l *checkedLoad) pollStatus(ctx context.Context, at *harness.NetDaemon, ad *checkedAd) bool {
 	var status struct{ Indexed bool }
-	a, err := l.get(ctx, at, "/sync/status/ad/"+ad.cid.String())
-	if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &status) != nil || !status.Indexed {
+	a, err := l.get(ctx, at, "/sync/status/ad/"+ad.CID.String())
+	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &status) != nil || !status.Indexed {
 		return false
 	}
 	l.checkReported(ad)
@@ -226,10 +229,10 @@ func (l *checkedLoad) pollStatus(ctx context.Context, at *netDaemon, ad *checked
 
 // pollProvider asks a frontend for the provider's last advertisement, and checks that its content is found. It reports whether the last
 // advertisement is at least as new as ad.
-func (l *checkedLoad) pollProvider(ctx context.Context, at *netDaemon, ad *checkedAd) bool {
+func (l *checkedLoad) pollProvider(ctx context.Context, at *harness.NetDaemon, ad *checkedAd) bool {
 	var info find.ProviderInfo
 	a, err := l.get(ctx, at, "/providers/"+ad.provider.String())
-	if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &info) != nil {
+	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &info) != nil {
 		return false
 	}
 	l.mu.Lock()
@@ -251,7 +254,7 @@ func (l *checkedLoad) checkReported(ad *checkedAd) {
 		return
 	}
 	ad.reported = time.Now()
-	if len(ad.mhs) == 0 {
+	if len(ad.Multihashes) == 0 {
 		return
 	}
 	l.reported = append(l.reported, ad)
@@ -287,37 +290,37 @@ func (l *checkedLoad) pick() *checkedAd {
 }
 
 // lookUp looks up one of the multihashes of ad, and checks the answer. If ad is nil, it looks up a multihash that was never published.
-func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
+func (l *checkedLoad) lookUp(at *harness.NetDaemon, ad *checkedAd) lookupResult {
 	var key multihash.Multihash
 	if ad == nil {
-		key = multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)[0]
+		key = harness.Multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)[0]
 	} else {
-		key = ad.mhs[rand.IntN(len(ad.mhs))]
+		key = ad.Multihashes[rand.IntN(len(ad.Multihashes))]
 	}
 	r := lookupResult{sent: time.Now()}
 	a, err := l.get(context.Background(), at, "/multihash/"+key.B58String())
 	withdrawn, due := l.removalState(ad, r.sent)
-	r.removed, r.found = due, a.status == http.StatusOK
+	r.removed, r.found = due, a.Status == http.StatusOK
 	switch {
 	case err != nil:
 		r.failure = "no answer"
-	case a.status == http.StatusOK && due && !l.isInRemovalGrace(ad, r.sent):
-		r.wrong = fmt.Sprintf("%s: found %s of %s, reported as removed at %s", at.name, ad.name, ad.provider, clockTime(ad.removal.reported))
-	case a.status == http.StatusNotFound && ad != nil && !withdrawn:
-		r.wrong = fmt.Sprintf("%s: 404 for %s of %s, reported as indexed at %s", at.name, ad.name, ad.provider, clockTime(ad.reported))
-	case a.status == http.StatusOK && (ad == nil || !ad.isOnlyResultIn(a.body)):
-		r.wrong = fmt.Sprintf("%s: unexpected results for %s: %s", at.name, key.B58String(), a.body)
-	case a.status != http.StatusOK && a.status != http.StatusNotFound || a.header.Get(find.HeaderPartial) != "":
-		r.failure = fmt.Sprintf("status %d, missing %q", a.status, a.header.Get(find.HeaderPartial))
-	case soak() && time.Since(r.sent) > slowLookup:
-		r.failure = fmt.Sprintf("status %d after %v", a.status, time.Since(r.sent).Round(time.Second))
+	case a.Status == http.StatusOK && due && !l.isInRemovalGrace(ad, r.sent):
+		r.wrong = fmt.Sprintf("%s: found %s of %s, reported as removed at %s", at.Name, ad.Name, ad.provider, clockTime(ad.removal.reported))
+	case a.Status == http.StatusNotFound && ad != nil && !withdrawn:
+		r.wrong = fmt.Sprintf("%s: 404 for %s of %s, reported as indexed at %s", at.Name, ad.Name, ad.provider, clockTime(ad.reported))
+	case a.Status == http.StatusOK && (ad == nil || !ad.isOnlyResultIn(a.Body)):
+		r.wrong = fmt.Sprintf("%s: unexpected results for %s: %s", at.Name, key.B58String(), a.Body)
+	case a.Status != http.StatusOK && a.Status != http.StatusNotFound || a.Header.Get(find.HeaderPartial) != "":
+		r.failure = fmt.Sprintf("status %d, missing %q", a.Status, a.Header.Get(find.HeaderPartial))
+	case harness.Soak() && time.Since(r.sent) > slowLookup:
+		r.failure = fmt.Sprintf("status %d after %v", a.Status, time.Since(r.sent).Round(time.Second))
 	}
 	if r.failure != "" || r.wrong != "" {
 		content := "never published"
 		if ad != nil {
-			content = fmt.Sprintf("%s of %s, removal published: %t", ad.name, ad.provider, withdrawn)
+			content = fmt.Sprintf("%s of %s, removal published: %t", ad.Name, ad.provider, withdrawn)
 		}
-		r.detail = fmt.Sprintf("%s (%s): error %v, status %d, headers %v, body %q", key.B58String(), content, err, a.status, a.header, a.body)
+		r.detail = fmt.Sprintf("%s (%s): error %v, status %d, headers %v, body %q", key.B58String(), content, err, a.Status, a.Header, a.Body)
 	}
 	return r
 }
@@ -330,25 +333,25 @@ func (ad *checkedAd) isOnlyResultIn(body []byte) bool {
 	if json.Unmarshal(body, &r) != nil || len(r.MultihashResults) != 1 {
 		return false
 	}
-	got, err := holdings(r.MultihashResults[0].ProviderResults)
-	return err == nil && slices.Equal(got, []holding{newHolding(ad.provider, []byte(ad.name), bitswap)})
+	got, err := harness.Holdings(r.MultihashResults[0].ProviderResults)
+	return err == nil && slices.Equal(got, []harness.Holding{harness.NewHolding(ad.provider, []byte(ad.Name), harness.Bitswap)})
 }
 
-func (l *checkedLoad) get(ctx context.Context, at *netDaemon, path string) (answer, error) {
+func (l *checkedLoad) get(ctx context.Context, at *harness.NetDaemon, path string) (harness.Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at.url(netFindPort)+path, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at.URL(harness.NetFindPort)+path, nil)
 	if err != nil {
-		return answer{}, err
+		return harness.Answer{}, err
 	}
-	req.Header.Set("Accept", asJSON)
-	resp, err := l.clients.client.Do(req)
+	req.Header.Set("Accept", harness.AsJSON)
+	resp, err := l.clients.Client.Do(req)
 	if err != nil {
-		return answer{}, err
+		return harness.Answer{}, err
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	return answer{resp.StatusCode, resp.Header, body}, err
+	return harness.Answer{Status: resp.StatusCode, Header: resp.Header, Body: body}, err
 }
 
 func (l *checkedLoad) record(r lookupResult) {
@@ -399,7 +402,7 @@ func (l *checkedLoad) checkIndexed(before time.Time) error {
 	l.mu.Unlock()
 	for _, ad := range pending {
 		if !l.pollStatus(context.Background(), l.pool.entry(), ad) {
-			return fmt.Errorf("%s of %s, published at %s, is not reported as indexed", ad.name, ad.provider, clockTime(ad.published))
+			return fmt.Errorf("%s of %s, published at %s, is not reported as indexed", ad.Name, ad.provider, clockTime(ad.published))
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -26,13 +27,13 @@ import (
 //
 // In a pool of signpost serve, each of the indexers is also a frontend, two of them are the assigners, and filtering and plain are nil.
 type redundantPool struct {
-	*netPool
-	indexers         []*netDaemon
-	primary, standby *netDaemon
-	filtering        *netDaemon // the frontend that has the index secret, and so can filter lookups by fingerprints
-	plain            *netDaemon // the frontend that does not have the index secret
-	balancer         *netDaemon
-	publishers       *netDaemon // the machine of the publishers; it has no process, because the test serves the chains
+	*harness.NetPool
+	indexers         []*harness.NetDaemon
+	primary, standby *harness.NetDaemon
+	filtering        *harness.NetDaemon // the frontend that has the index secret, and so can filter lookups by fingerprints
+	plain            *harness.NetDaemon // the frontend that does not have the index secret
+	balancer         *harness.NetDaemon
+	publishers       *harness.NetDaemon // the machine of the publishers; it has no process, because the test serves the chains
 
 	// member has the credentials for the pool ports of signpost serve. It is nil in a pool of separate daemons.
 	member *http.Client
@@ -64,22 +65,22 @@ listen lookups
 
 func startRedundantPool(t *testing.T, assignerFlags ...string) *redundantPool {
 	t.Helper()
-	p := &redundantPool{netPool: newNetPool(t)}
-	p.publishers = &netDaemon{netMachine: p.addMachine("publishers")}
+	p := &redundantPool{NetPool: harness.NewNetPool(t)}
+	p.publishers = &harness.NetDaemon{NetMachine: p.AddMachine("publishers")}
 	for n := range 3 {
-		p.indexers = append(p.indexers, p.startIndexer(fmt.Sprint("indexer-", n+1), "--assigned-only"))
+		p.indexers = append(p.indexers, p.StartIndexer(fmt.Sprint("indexer-", n+1), "--assigned-only"))
 	}
-	file := p.writePool(p.indexers...)
-	startAssigner := func(name string, flags ...string) *netDaemon {
-		state := filepath.Join(p.dir, name)
+	file := p.WritePool(p.indexers...)
+	startAssigner := func(name string, flags ...string) *harness.NetDaemon {
+		state := filepath.Join(p.Dir, name)
 		flags = append(flags, "--replication", "2", "--intents", state+".intents", "--journal", state+".journal")
-		return p.startAssigner(name, file, append(flags, assignerFlags...)...)
+		return p.StartAssigner(name, file, append(flags, assignerFlags...)...)
 	}
 	p.primary = startAssigner("primary")
-	primaryURL := p.primary.url(netIngestPort)
+	primaryURL := p.primary.URL(harness.NetIngestPort)
 	p.standby = startAssigner("standby", "--standby-for", primaryURL)
-	p.filtering = p.startFrontend("filtering", "--assigner", primaryURL, "--index-secret", p.secret)
-	p.plain = p.startFrontend("plain", "--assigner", primaryURL)
+	p.filtering = p.StartFrontend("filtering", "--assigner", primaryURL, "--index-secret", p.Secret)
+	p.plain = p.StartFrontend("plain", "--assigner", primaryURL)
 	p.startBalancer()
 	p.killAtEnd()
 	return p
@@ -87,76 +88,78 @@ func startRedundantPool(t *testing.T, assignerFlags ...string) *redundantPool {
 
 // killAtEnd kills the daemons when the test ends, because a clean shutdown would only make it slower.
 func (p *redundantPool) killAtEnd() {
-	p.t.Cleanup(func() {
+	p.T.Cleanup(func() {
 		for _, d := range p.daemons() {
-			if d.proc.running() {
-				d.proc.kill()
+			if d.Proc.Running() {
+				d.Proc.Kill()
 			}
 		}
 	})
 }
 
 func (p *redundantPool) startBalancer() {
-	p.t.Helper()
-	m := p.addMachine("balancer")
-	config := fmt.Appendf(nil, balancerConfig, m.hostPort(netFindPort))
+	p.T.Helper()
+	m := p.AddMachine("balancer")
+	config := fmt.Appendf(nil, balancerConfig, m.HostPort(harness.NetFindPort))
 	for _, f := range p.frontends() {
-		config = fmt.Appendf(config, "\tserver %s %s\n", f.name, f.hostPort(netFindPort))
+		config = fmt.Appendf(config, "\tserver %s %s\n", f.Name, f.HostPort(harness.NetFindPort))
 	}
-	p.balancer = m.startHAProxy(string(config))
+	p.balancer = startHAProxy(m, string(config))
 }
 
-func (p *redundantPool) assigners() []*netDaemon { return []*netDaemon{p.primary, p.standby} }
+func (p *redundantPool) assigners() []*harness.NetDaemon {
+	return []*harness.NetDaemon{p.primary, p.standby}
+}
 
-func (p *redundantPool) frontends() []*netDaemon {
+func (p *redundantPool) frontends() []*harness.NetDaemon {
 	if p.runsServe() {
 		return p.indexers
 	}
-	return []*netDaemon{p.filtering, p.plain}
+	return []*harness.NetDaemon{p.filtering, p.plain}
 }
 
-func (p *redundantPool) entry() *netDaemon { return p.balancer }
+func (p *redundantPool) entry() *harness.NetDaemon { return p.balancer }
 
 // announceURLs returns the URLs of both assigners, or that of the load balancer for signpost serve, as the manual recommends.
 func (p *redundantPool) announceURLs() []string {
 	if p.runsServe() {
-		return []string{p.balancer.url(netFindPort)}
+		return []string{p.balancer.URL(harness.NetFindPort)}
 	}
-	return []string{p.primary.url(netIngestPort), p.standby.url(netIngestPort)}
+	return []string{p.primary.URL(harness.NetIngestPort), p.standby.URL(harness.NetIngestPort)}
 }
 
 // daemons returns all components that have a process.
-func (p *redundantPool) daemons() []*netDaemon {
+func (p *redundantPool) daemons() []*harness.NetDaemon {
 	if p.runsServe() {
 		return append(slices.Clone(p.indexers), p.balancer)
 	}
-	return slices.Concat(p.indexers, p.assigners(), p.frontends(), []*netDaemon{p.balancer})
+	return slices.Concat(p.indexers, p.assigners(), p.frontends(), []*harness.NetDaemon{p.balancer})
 }
 
 // api returns the base URL of one API of a daemon, and a client for it. A separate daemon has it at the port, and signpost serve as the
 // service.
-func (p *redundantPool) api(ix *netDaemon, port int, service membership.Service) (string, *http.Client) {
+func (p *redundantPool) api(ix *harness.NetDaemon, port int, service membership.Service) (string, *http.Client) {
 	if p.runsServe() {
 		return poolPortURL(ix, service), p.member
 	}
-	return ix.url(port), p.outside.client
+	return ix.URL(port), p.Outside.Client
 }
 
 // checkReplicas returns an error unless each of n publishers has two owners, and each indexer owns a publisher.
 func (p *redundantPool) checkReplicas(n int) error {
 	owners := make(map[string]int)
 	for _, ix := range p.indexers {
-		url, hc := p.api(ix, netAdminPort, membership.Admin)
-		c, err := admin.NewClient(url, hc, netToken)
+		url, hc := p.api(ix, harness.NetAdminPort, membership.Admin)
+		c, err := admin.NewClient(url, hc, harness.NetToken)
 		if err != nil {
 			return err
 		}
-		assigned, err := c.Assigned(p.t.Context())
+		assigned, err := c.Assigned(p.T.Context())
 		if err != nil {
 			return err
 		}
 		if len(assigned) == 0 {
-			return fmt.Errorf("%s has no publisher", ix.name)
+			return fmt.Errorf("%s has no publisher", ix.Name)
 		}
 		for _, a := range assigned {
 			owners[a.Publisher.String()]++
@@ -177,7 +180,7 @@ func (p *redundantPool) checkReplicas(n int) error {
 // alarms returns the warnings and critical conditions that the assigners report for the pool, as signpost health shows them. It
 // also returns an error unless two assigners answer.
 func (p *redundantPool) alarms() ([]health.Condition, error) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), 2*time.Second)
+	ctx, cancel := context.WithTimeout(p.T.Context(), 2*time.Second)
 	defer cancel()
 	candidates := p.assigners()
 	if p.runsServe() {
@@ -188,8 +191,8 @@ func (p *redundantPool) alarms() ([]health.Condition, error) {
 	var asking sync.WaitGroup
 	for n, a := range candidates {
 		asking.Go(func() {
-			url, hc := p.api(a, netAdminPort, membership.Operator)
-			report, err := health.Ask(ctx, hc, url, netToken)
+			url, hc := p.api(a, harness.NetAdminPort, membership.Operator)
+			report, err := health.Ask(ctx, hc, url, harness.NetToken)
 			conditions[n], errs[n] = report.Conditions, err
 		})
 	}
@@ -207,17 +210,17 @@ func (p *redundantPool) checkFingerprints() error {
 	if p.runsServe() {
 		return nil // its frontends have no filters
 	}
-	_, metrics, err := p.get(p.filtering.url(netMetricsPort) + "/metrics")
+	_, metrics, err := getOnNetwork(p.NetPool, p.filtering.URL(harness.NetMetricsPort)+"/metrics")
 	if err == nil && !strings.Contains(metrics, fmt.Sprintf("\nsignpost_filter_backends %d\n", len(p.indexers))) {
 		return errors.New("the frontend does not follow the fingerprints of all indexers")
 	}
 	return err
 }
 
-func (p *redundantPool) allMachines() []*netMachine {
-	all := []*netMachine{p.outside, p.publishers.netMachine}
+func (p *redundantPool) allMachines() []*harness.NetMachine {
+	all := []*harness.NetMachine{p.Outside, p.publishers.NetMachine}
 	for _, d := range p.daemons() {
-		all = append(all, d.netMachine)
+		all = append(all, d.NetMachine)
 	}
 	return all
 }
@@ -225,49 +228,49 @@ func (p *redundantPool) allMachines() []*netMachine {
 // heal ends all partitions.
 func (p *redundantPool) heal() {
 	for _, m := range p.allMachines() {
-		m.heal()
+		m.Heal()
 	}
 }
 
 // operate runs a "signpost pool" subcommand against the primary assigner.
 func (p *redundantPool) operate(args ...string) {
-	p.t.Helper()
-	command := []string{signpost, "pool"}
-	p.outside.run(slices.Concat(command, args, []string{"--admin", p.primary.url(netAdminPort), "--admin-token-file", p.token})...)
+	p.T.Helper()
+	command := []string{harness.Binary, "pool"}
+	p.Outside.Run(slices.Concat(command, args, []string{"--admin", p.primary.URL(harness.NetAdminPort), "--admin-token-file", p.Token})...)
 }
 
 // publishLarge adds a large publisher, waits until two indexers have its content, and takes it offline. Further replicas must then be
 // copied from these indexers.
-func (p *redundantPool) publishLarge() *ledger {
-	p.t.Helper()
-	b := newLedger(p.t, "large publisher")
-	url := p.publishers.serve(ipnisync.NewHandler(b.mem))
-	b.addr = addrOf(p.t, url)
-	b.publish(100_000)
-	if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.primary.url(netIngestPort), b.announced()); err != nil {
-		p.t.Fatal(err)
+func (p *redundantPool) publishLarge() *harness.Ledger {
+	p.T.Helper()
+	b := harness.NewLedger(p.T, "large publisher")
+	url := p.publishers.Serve(ipnisync.NewHandler(b.Mem))
+	b.Addr = harness.AddrOf(p.T, url)
+	b.Publish(100_000)
+	if err := announce.NewSender(p.publishers.Client).Send(p.T.Context(), p.primary.URL(harness.NetIngestPort), b.Announced()); err != nil {
+		p.T.Fatal(err)
 	}
 	p.awaitReplicas(b)
-	_, port, _ := strings.Cut(hostport(url), ":")
+	_, port, _ := strings.Cut(harness.HostPort(url), ":")
 	for _, ix := range p.indexers {
-		p.publishers.dropFrom(ix.netMachine, "tcp dport "+port)
+		p.publishers.DropFrom(ix.NetMachine, "tcp dport "+port)
 	}
 	return b
 }
 
 // awaitReplicas waits until two indexers have indexed the publisher's head.
-func (p *redundantPool) awaitReplicas(b *ledger) {
-	p.t.Helper()
-	eventually(p.t, "two indexers have the publisher", func() error {
+func (p *redundantPool) awaitReplicas(b *harness.Ledger) {
+	p.T.Helper()
+	harness.Eventually(p.T, "two indexers have the publisher", func() error {
 		replicas := 0
 		for _, ix := range p.indexers {
-			url, hc := p.api(ix, netFindPort, membership.Find)
-			resp, err := hc.Get(url + "/providers/" + b.id.String())
+			url, hc := p.api(ix, harness.NetFindPort, membership.Find)
+			resp, err := hc.Get(url + "/providers/" + b.ID.String())
 			if err != nil {
 				return err
 			}
 			body, err := io.ReadAll(resp.Body)
-			if errors.Join(err, resp.Body.Close()) == nil && strings.Contains(string(body), b.head.String()) {
+			if errors.Join(err, resp.Body.Close()) == nil && strings.Contains(string(body), b.Head.String()) {
 				replicas++
 			}
 		}

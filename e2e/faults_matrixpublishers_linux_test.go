@@ -8,6 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -26,10 +27,10 @@ var publisherFaults = map[string]http.HandlerFunc{
 // that leave the replicas with different content are tested in package assigner/sim.
 func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 	p := l.pool.(*redundantPool)
-	b := newLedger(p.t, name)
-	honest := ipnisync.NewHandler(b.mem)
+	b := harness.NewLedger(p.T, name)
+	honest := ipnisync.NewHandler(b.Mem)
 	var faulty atomic.Bool
-	b.addr = addrOf(p.t, p.publishers.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	b.Addr = harness.AddrOf(p.T, p.publishers.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if faulty.Load() && fault != nil {
 			fault(w, r)
 			return
@@ -37,8 +38,8 @@ func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 		honest.ServeHTTP(w, r)
 	})))
 	announceHead := func() {
-		if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.announceURLs()[0], b.announced()); err != nil {
-			p.t.Fatal(err)
+		if err := announce.NewSender(p.publishers.Client).Send(p.T.Context(), p.announceURLs()[0], b.Announced()); err != nil {
+			p.T.Fatal(err)
 		}
 	}
 
@@ -46,9 +47,9 @@ func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 	announceHead()
 	p.awaitReplicas(b)
 	published := time.Now()
-	eventually(p.t, "the publisher that "+name+" is indexed", func() error { return l.checkIndexed(published) })
+	harness.Eventually(p.T, "the publisher that "+name+" is indexed", func() error { return l.checkIndexed(published) })
 
 	faulty.Store(true)
-	b.push(b.ad("unavailable", cid.NewCidV1(cid.DagJSON, multihashes("lost entries", 1)[0])))
+	b.Push(b.Ad("unavailable", cid.NewCidV1(cid.DagJSON, harness.Multihashes("lost entries", 1)[0])))
 	announceHead()
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // matrixRow describes one failure that TestFailureMatrix injects into a redundantPool.
@@ -47,8 +48,8 @@ const (
 	theThird       component = "third machine" // of signpost serve, which runs no assigner at first
 )
 
-func (p *redundantPool) daemon(c component) *netDaemon {
-	return map[component]*netDaemon{
+func (p *redundantPool) daemon(c component) *harness.NetDaemon {
+	return map[component]*harness.NetDaemon{
 		anIndexer: p.indexers[0], anotherIndexer: p.indexers[1], thePrimary: p.primary, theStandby: p.standby,
 		filterFrontend: p.filtering, plainFrontend: p.plain, thePublishers: p.publishers, theBalancer: p.balancer,
 		theThird: p.withoutAssigner(),
@@ -121,8 +122,8 @@ func matrixRows() []matrixRow {
 func killed(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " killed"), code: downCodes[c], named: []component{c}}
 	row.inject = func(p *redundantPool) func() {
-		p.daemon(c).proc.kill()
-		return p.daemon(c).restart
+		p.daemon(c).Proc.Kill()
+		return p.daemon(c).Restart
 	}
 	return row
 }
@@ -130,9 +131,9 @@ func killed(c component) matrixRow {
 func hung(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " hung"), code: downCodes[c], named: []component{c}}
 	row.inject = func(p *redundantPool) func() {
-		proc := p.daemon(c).proc
-		proc.signal(syscall.SIGSTOP)
-		return func() { proc.signal(syscall.SIGCONT) }
+		proc := p.daemon(c).Proc
+		proc.Signal(syscall.SIGSTOP)
+		return func() { proc.Signal(syscall.SIGCONT) }
 	}
 	return row
 }
@@ -142,10 +143,10 @@ func hung(c component) matrixRow {
 func isolated(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " cut off from everything"), network: true, code: downCodes[c], named: []component{c}}
 	row.inject = func(p *redundantPool) func() {
-		m := p.daemon(c).netMachine
+		m := p.daemon(c).NetMachine
 		for _, peer := range p.allMachines() {
 			if peer != m {
-				m.partition(peer)
+				m.Partition(peer)
 			}
 		}
 		return p.heal
@@ -156,7 +157,7 @@ func isolated(c component) matrixRow {
 func partitioned(l link) matrixRow {
 	row := matrixRow{name: fmt.Sprint(l.a, " cut off from ", l.b), network: true, code: partitionCodes[l], named: []component{l.a, l.b}}
 	row.inject = func(p *redundantPool) func() {
-		p.daemon(l.a).partition(p.daemon(l.b).netMachine)
+		p.daemon(l.a).Partition(p.daemon(l.b).NetMachine)
 		return p.heal
 	}
 	return row
@@ -167,7 +168,7 @@ func partitioned(l link) matrixRow {
 func dropped(l link) matrixRow {
 	row := matrixRow{name: fmt.Sprint("connections dropped between ", l.a, " and ", l.b), network: true}
 	row.inject = func(p *redundantPool) func() {
-		p.daemon(l.a).dropConnections(p.daemon(l.b).netMachine)
+		p.daemon(l.a).DropConnections(p.daemon(l.b).NetMachine)
 		return func() {}
 	}
 	return row
@@ -177,38 +178,38 @@ func dropped(l link) matrixRow {
 // drops the connection of that copy.
 func droppedCopy() matrixRow {
 	row := matrixRow{name: "connection of a copy between indexers dropped", network: true}
-	var source, target *netDaemon
+	var source, target *harness.NetDaemon
 	row.prepare = func(p *redundantPool) {
 		large := p.publishLarge()
 		for _, ix := range p.indexers {
 			for _, peer := range p.indexers {
-				ix.dropFrom(peer.netMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
+				ix.DropFrom(peer.NetMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
 			}
 		}
 		for _, ix := range p.indexers {
-			if p.lookUp(ix, large.ads[0].mhs[0], http.StatusNotFound) == nil {
+			if lookUpOnNetwork(p.NetPool, ix, large.Ads[0].Multihashes[0], http.StatusNotFound) == nil {
 				target = ix
 			}
 		}
-		p.operate("replication", large.id.String(), "3")
-		eventually(p.t, "the copy starts", func() error {
+		p.operate("replication", large.ID.String(), "3")
+		harness.Eventually(p.T, "the copy starts", func() error {
 			for _, ix := range p.indexers {
-				if strings.Contains(ix.proc.log(), "another indexer copies content") {
+				if strings.Contains(ix.Proc.Log(), "another indexer copies content") {
 					source = ix
 				}
 			}
 			if source == nil || target == nil {
-				return fmt.Errorf("no indexer copies the content of %s", large.id)
+				return fmt.Errorf("no indexer copies the content of %s", large.ID)
 			}
 			return nil
 		})
 	}
 	row.inject = func(p *redundantPool) func() {
-		target.dropConnections(source.netMachine)
+		target.DropConnections(source.NetMachine)
 		return func() {
-			eventually(p.t, "the copy completes", func() error {
-				if !strings.Contains(target.proc.log(), `"finished copying content"`) {
-					return fmt.Errorf("%s is still copying", target.name)
+			harness.Eventually(p.T, "the copy completes", func() error {
+				if !strings.Contains(target.Proc.Log(), `"finished copying content"`) {
+					return fmt.Errorf("%s is still copying", target.Name)
 				}
 				return nil
 			})
@@ -222,9 +223,9 @@ func droppedCopy() matrixRow {
 func afterFailover(row matrixRow) matrixRow {
 	row.name += " while the primary is dead"
 	row.prepare = func(p *redundantPool) {
-		p.primary.proc.kill()
-		eventually(p.t, "the standby takes over", func() error {
-			_, body, err := p.get(p.standby.url(netIngestPort) + "/health")
+		p.primary.Proc.Kill()
+		harness.Eventually(p.T, "the standby takes over", func() error {
+			_, body, err := getOnNetwork(p.NetPool, p.standby.URL(harness.NetIngestPort)+"/health")
 			if err == nil && !strings.Contains(body, "assigner ready") {
 				return fmt.Errorf("its health is %q", body)
 			}
@@ -236,7 +237,7 @@ func afterFailover(row matrixRow) matrixRow {
 		repair := inject(p)
 		return func() {
 			repair()
-			p.primary.restart()
+			p.primary.Restart()
 		}
 	}
 	return row

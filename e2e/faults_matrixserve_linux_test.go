@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -20,31 +21,31 @@ import (
 // startRedundantServePool starts three machines with the same settings, behind a load balancer.
 func startRedundantServePool(t *testing.T, smallDisks bool, flags ...string) *redundantPool {
 	t.Helper()
-	p := &redundantPool{netPool: newNetPool(t)}
-	p.publishers = &netDaemon{netMachine: p.addMachine("publishers")}
-	token := filepath.Join(p.dir, membership.TokenFile)
-	commandOK(t, "pool", "new-token", token)
+	p := &redundantPool{NetPool: harness.NewNetPool(t)}
+	p.publishers = &harness.NetDaemon{NetMachine: p.AddMachine("publishers")}
+	token := filepath.Join(p.Dir, membership.TokenFile)
+	harness.CommandOK(t, "pool", "new-token", token)
 	var addresses []string
 	for n := range 3 {
-		m := p.addMachine(fmt.Sprint("machine-", n+1))
-		p.indexers = append(p.indexers, &netDaemon{netMachine: m})
-		addresses = append(addresses, m.hostPort(netPoolPort))
+		m := p.AddMachine(fmt.Sprint("machine-", n+1))
+		p.indexers = append(p.indexers, &harness.NetDaemon{NetMachine: m})
+		addresses = append(addresses, m.HostPort(netPoolPort))
 	}
 	for _, d := range p.indexers {
 		if smallDisks {
 			smallDisk(t, filepath.Dir(p.disk(d)), 64<<20)
 		}
-		d.proc = d.spawn(signpost, append([]string{
-			"serve", "--data", p.dataDir(d), "--listen", d.hostPort(netFindPort), "--listen-pool", d.hostPort(netPoolPort),
+		d.Proc = d.Spawn(harness.Binary, append([]string{
+			"serve", "--data", p.dataDir(d), "--listen", d.HostPort(harness.NetFindPort), "--listen-pool", d.HostPort(netPoolPort),
 			"--join", strings.Join(addresses, ","), "--token-file", token,
 			"--allow-private", "--store-memory", "64MiB", "--disk-reserve", "1MiB",
 		}, flags...)...)
 	}
 	for _, d := range p.indexers {
-		d.ready = d.proc.ready()
+		d.Ready = d.Proc.AwaitReady()
 	}
 	// The client reads the members from a data directory for each connection. No row damages that file.
-	outside := host.Host{Simulated: machineNetwork{host.Host{}.Network(), p.outside}}
+	outside := host.Host{Simulated: machineNetwork{host.Host{}.Network(), p.Outside}}
 	member, err := membership.NewClientOn(outside, p.dataDir(p.indexers[0]))
 	if err != nil {
 		t.Fatal(err)
@@ -53,33 +54,35 @@ func startRedundantServePool(t *testing.T, smallDisks bool, flags ...string) *re
 	t.Cleanup(p.member.CloseIdleConnections)
 	p.startBalancer()
 	p.killAtEnd()
-	eventually(t, "the pool has two assigners", p.findAssigners)
+	harness.Eventually(t, "the pool has two assigners", p.findAssigners)
 	return p
 }
 
 // machineNetwork opens connections from a machine of a test network.
 type machineNetwork struct {
 	host.Network
-	from *netMachine
+	from *harness.NetMachine
 }
 
-func (n machineNetwork) Dialer(time.Duration) host.DialFunc { return n.from.dial }
+func (n machineNetwork) Dialer(time.Duration) host.DialFunc { return n.from.Dial }
 
-func poolPortURL(d *netDaemon, service membership.Service) string {
-	return membership.Machine{Address: d.hostPort(netPoolPort)}.URL(service)
+func poolPortURL(d *harness.NetDaemon, service membership.Service) string {
+	return membership.Machine{Address: d.HostPort(netPoolPort)}.URL(service)
 }
 
 func (p *redundantPool) runsServe() bool { return p.member != nil }
 
-func (p *redundantPool) disk(d *netDaemon) string { return filepath.Join(p.dir, d.name, "disk") }
+func (p *redundantPool) disk(d *harness.NetDaemon) string {
+	return filepath.Join(p.Dir, d.Name, "disk")
+}
 
-func (p *redundantPool) dataDir(d *netDaemon) string { return filepath.Join(p.disk(d), "data") }
+func (p *redundantPool) dataDir(d *harness.NetDaemon) string { return filepath.Join(p.disk(d), "data") }
 
 // findAssigners sets p.primary and p.standby. It returns an error unless exactly one machine has each role.
 func (p *redundantPool) findAssigners() error {
-	var active, passive []*netDaemon
+	var active, passive []*harness.NetDaemon
 	for _, d := range p.indexers {
-		report, err := health.Ask(p.t.Context(), p.member, poolPortURL(d, membership.Operator), "")
+		report, err := health.Ask(p.T.Context(), p.member, poolPortURL(d, membership.Operator), "")
 		if slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.StandingBy }) {
 			passive = append(passive, d)
 		} else if err == nil {
@@ -94,8 +97,8 @@ func (p *redundantPool) findAssigners() error {
 }
 
 // withoutAssigner returns an indexer whose machine started without an assigner.
-func (p *redundantPool) withoutAssigner() *netDaemon {
-	return p.indexers[slices.IndexFunc(p.indexers, func(d *netDaemon) bool { return d != p.primary && d != p.standby })]
+func (p *redundantPool) withoutAssigner() *harness.NetDaemon {
+	return p.indexers[slices.IndexFunc(p.indexers, func(d *harness.NetDaemon) bool { return d != p.primary && d != p.standby })]
 }
 
 // serveRows returns the rows for signpost serve. A component stands for the whole machine that it runs on.
@@ -133,7 +136,7 @@ func cutOffFromMembers(c component) matrixRow {
 	row.inject = func(p *redundantPool) func() {
 		for _, other := range p.indexers {
 			if other != p.daemon(c) {
-				p.daemon(c).partition(other.netMachine)
+				p.daemon(c).Partition(other.NetMachine)
 			}
 		}
 		return p.heal
@@ -144,8 +147,8 @@ func cutOffFromMembers(c component) matrixRow {
 func restarted(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " restarted cleanly")}
 	row.inject = func(p *redundantPool) func() {
-		p.daemon(c).proc.stop()
-		p.daemon(c).restart()
+		p.daemon(c).Proc.Stop()
+		p.daemon(c).Restart()
 		return func() {}
 	}
 	return row
@@ -156,15 +159,15 @@ func damaged(c component, what, pattern string) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " restarted with a damaged ", what)}
 	row.inject = func(p *redundantPool) func() {
 		d := p.daemon(c)
-		d.proc.kill()
+		d.Proc.Kill()
 		files, err := filepath.Glob(filepath.Join(p.dataDir(d), pattern))
 		for _, file := range files {
 			err = errors.Join(err, os.WriteFile(file, make([]byte, 4<<10), 0o600))
 		}
 		if err != nil || len(files) == 0 {
-			p.t.Fatalf("damage %s: %d files, %v", pattern, len(files), err)
+			p.T.Fatalf("damage %s: %d files, %v", pattern, len(files), err)
 		}
-		d.restart()
+		d.Restart()
 		return func() {}
 	}
 	return row
@@ -174,10 +177,10 @@ func fullDisk(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " has a full disk"), smallDisks: true, named: []component{c}}
 	row.inject = func(p *redundantPool) func() {
 		disk := p.disk(p.daemon(c))
-		fillDisk(p.t, disk)
+		fillDisk(p.T, disk)
 		return func() {
 			if err := os.Remove(filepath.Join(disk, "somebody else's")); err != nil {
-				p.t.Fatal(err)
+				p.T.Fatal(err)
 			}
 		}
 	}
@@ -189,9 +192,9 @@ func restartedOnFullDisk(c component) matrixRow {
 	row.name = fmt.Sprint(c, " restarted on a full disk")
 	fill := row.inject
 	row.inject = func(p *redundantPool) func() {
-		p.daemon(c).proc.kill()
+		p.daemon(c).Proc.Kill()
 		free := fill(p)
-		p.daemon(c).restart()
+		p.daemon(c).Restart()
 		return free
 	}
 	return row

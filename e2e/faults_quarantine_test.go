@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestDamagedNodeComesBackFromQuarantine corrupts files of the store while the indexer is stopped. "signpost check" must name the damaged
@@ -17,21 +19,21 @@ func TestDamagedNodeComesBackFromQuarantine(t *testing.T) {
 	for name, tables := range map[string]string{"postings": "postings/buckets/*.sst", "rows": "rows/MANIFEST-*"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			dir := workDir(t)
-			c, want := newChain(t, "damaged "+name), make(index)
+			dir := harness.WorkDir(t)
+			c, want := harness.NewChain(t, "damaged "+name), make(harness.Index)
 			for n := range 10 {
-				mhs := multihashes(fmt.Sprint(name, n), 100)
-				c.add(fmt.Sprint(n), mhs)
-				want.with(newHolding(c.id, []byte(fmt.Sprint(n)), bitswap), mhs)
+				mhs := harness.Multihashes(fmt.Sprint(name, n), 100)
+				c.Add(fmt.Sprint(n), mhs)
+				want.With(harness.NewHolding(c.ID, []byte(fmt.Sprint(n)), harness.Bitswap), mhs)
 			}
-			ix := startIndexer(t, dir, "node")
-			c.announce(ix.Ingest)
-			untilDone(t, ix.Ingest, c)
-			commandOK(t, "store", "compact", "--admin", ix.Admin)
-			mustExit(t, 2, "check", ix.dir) // the command must refuse to check the directory of a running indexer
-			ix.stop()
-			mustExit(t, 0, "check", ix.dir)
-			files, err := filepath.Glob(filepath.Join(ix.dir, "store", filepath.FromSlash(tables)))
+			ix := harness.StartIndexer(t, dir, "node")
+			c.Announce(ix.Ingest)
+			harness.UntilDone(t, ix.Ingest, c)
+			harness.CommandOK(t, "store", "compact", "--admin", ix.Admin)
+			mustExit(t, 2, "check", ix.Dir) // the command must refuse to check the directory of a running indexer
+			ix.Stop()
+			mustExit(t, 0, "check", ix.Dir)
+			files, err := filepath.Glob(filepath.Join(ix.Dir, "store", filepath.FromSlash(tables)))
 			if err != nil || len(files) == 0 {
 				t.Fatalf("no %s: %v", tables, err)
 			}
@@ -47,34 +49,34 @@ func TestDamagedNodeComesBackFromQuarantine(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if out := mustExit(t, 1, "check", ix.dir); !strings.Contains(out, name) {
+			if out := mustExit(t, 1, "check", ix.Dir); !strings.Contains(out, name) {
 				t.Errorf("check says %q, which does not name %s", out, name)
 			}
-			out := mustExit(t, 1, "check", ix.dir, "--quarantine")
-			if told := strings.Contains(out, c.id.String()) || strings.Contains(out, "nothing is lost"); !told || !strings.Contains(out, "quarantined") {
+			out := mustExit(t, 1, "check", ix.Dir, "--quarantine")
+			if told := strings.Contains(out, c.ID.String()) || strings.Contains(out, "nothing is lost"); !told || !strings.Contains(out, "quarantined") {
 				t.Errorf("quarantine says %q, which neither names the publisher nor says that nothing is lost", out)
 			}
-			ix.restart()
-			eventually(t, "all is found again", func() error { return want.check(ix.Find) })
-			untilDone(t, ix.Ingest, c)
-			eventually(t, "it is whole", func() error {
-				if r := command(t, "store", "mark-whole", "--admin", ix.Admin); r.code != 0 {
-					return errors.New(r.stderr)
+			ix.Restart()
+			harness.Eventually(t, "all is found again", func() error { return want.Check(ix.Find) })
+			harness.UntilDone(t, ix.Ingest, c)
+			harness.Eventually(t, "it is whole", func() error {
+				if r := harness.Command(t, "store", "mark-whole", "--admin", ix.Admin); r.Code != 0 {
+					return errors.New(r.Stderr)
 				}
 				return nil
 			})
-			commandOK(t, "store", "check", "--admin", ix.Admin)
-			ix.stop()
-			mustExit(t, 0, "check", ix.dir)
+			harness.CommandOK(t, "store", "check", "--admin", ix.Admin)
+			ix.Stop()
+			mustExit(t, 0, "check", ix.Dir)
 		})
 	}
 }
 
 func mustExit(t testing.TB, code int, args ...string) (stdout string) {
 	t.Helper()
-	r := command(t, args...)
-	if r.code != code {
-		t.Errorf("signpost %s: status %d, want %d\n%s%s", strings.Join(args, " "), r.code, code, r.stdout, r.stderr)
+	r := harness.Command(t, args...)
+	if r.Code != code {
+		t.Errorf("signpost %s: status %d, want %d\n%s%s", strings.Join(args, " "), r.Code, code, r.Stdout, r.Stderr)
 	}
-	return r.stdout
+	return r.Stdout
 }

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestPoolOutgrowsItsMachines runs a small version of "make growth", which exits with an error if the pool breaks a promise. It spends most
@@ -20,7 +22,7 @@ func TestPoolOutgrowsItsMachines(t *testing.T) {
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("build the job: %v\n%s", err, out)
 	}
-	cmd := exec.Command(job, "-growth", "-entries", "1e6", "-timeout", "8m", "-binary", signpost, "-dir", filepath.Join(dir, "data"))
+	cmd := exec.Command(job, "-growth", "-entries", "1e6", "-timeout", "8m", "-binary", harness.Binary, "-dir", filepath.Join(dir, "data"))
 	var output strings.Builder
 	cmd.Stdout = io.MultiWriter(t.Output(), &output)
 	cmd.Stderr = cmd.Stdout

@@ -22,6 +22,8 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // artefactsEnv is the environment variable that names the directory for test artefacts, such as screenshots.
@@ -71,7 +73,7 @@ func startBrowser(t testing.TB, dir string) *browser {
 	alloc, release := chromedp.NewExecAllocator(context.Background(), opts...)
 	ctx, cancel := chromedp.NewContext(alloc)
 	t.Cleanup(func() {
-		closing, done := context.WithTimeout(ctx, patience)
+		closing, done := context.WithTimeout(ctx, harness.Patience)
 		defer done()
 		if err := chromedp.Cancel(closing); err != nil {
 			t.Errorf("close the browser: %v", err)
@@ -81,7 +83,7 @@ func startBrowser(t testing.TB, dir string) *browser {
 		if t.Failed() {
 			t.Logf("the browser wrote:\n%s", output.String())
 		}
-		eventually(t, "the browser's processes are gone", func() error { return unusedBy(home) })
+		harness.Eventually(t, "the browser's processes are gone", func() error { return unusedBy(home) })
 	})
 	// Start the browser with a context that has no timeout, because the browser exits when the context of its first action ends.
 	if err := chromedp.Do(ctx); err != nil {
@@ -149,7 +151,7 @@ func (tb *tab) heard(event any) {
 // do runs the steps in order, and fails the test if one of them fails.
 func (tb *tab) do(what string, steps ...chromedp.Action[chromedp.Void]) {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, harness.Patience)
 	defer cancel()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		tb.t.Fatalf("%s: %v", what, err)
@@ -173,7 +175,7 @@ func (tb *tab) prefer(scheme string) {
 // load runs steps that load a page, and returns the HTTP response.
 func (tb *tab) load(what string, steps ...chromedp.Action[chromedp.Void]) *network.Response {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, harness.Patience)
 	defer cancel()
 	resp, err := chromedp.RunResponse(ctx, steps...)
 	if err != nil {
@@ -189,7 +191,7 @@ func (tb *tab) load(what string, steps ...chromedp.Action[chromedp.Void]) *netwo
 // read runs an action in a tab and returns its result.
 func read[T any](tb *tab, what string, action chromedp.Action[T]) T {
 	tb.t.Helper()
-	ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	ctx, cancel := context.WithTimeout(tb.ctx, harness.Patience)
 	defer cancel()
 	value, err := chromedp.Run(ctx, action)
 	if err != nil {

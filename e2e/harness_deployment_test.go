@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
@@ -28,7 +29,7 @@ type deployment struct {
 
 // deployedIndexer is the process that runs an indexer of a deployment.
 type deployedIndexer struct {
-	*process
+	*harness.Process
 	dir, adminURL string
 	baseArgs      []string
 }
@@ -47,41 +48,41 @@ func inBothDeployments(t *testing.T, test func(*testing.T, *deployment), flags .
 }
 
 func deployServe(t *testing.T, flags ...string) *deployment {
-	d := &deployment{dir: filepath.Join(workDir(t), "the operator's pool")} // commands must quote this path
+	d := &deployment{dir: filepath.Join(harness.WorkDir(t), "the operator's pool")} // commands must quote this path
 	if err := os.Mkdir(d.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	machines := startServePool(t, d.dir, flags...)
+	machines := harness.StartServePool(t, d.dir, flags...)
 	for _, m := range machines {
-		d.indexers = append(d.indexers, &deployedIndexer{m.process, m.dir, "https://" + m.Pool, m.args})
+		d.indexers = append(d.indexers, &deployedIndexer{m.Process, m.Dir, "https://" + m.Pool, m.Args})
 	}
 	d.announce, d.find = machines[0].HTTP, machines[0].HTTP
-	d.operator, d.access = advice.Setup{DataDir: machines[1].dir}, []string{"--data", machines[1].dir}
+	d.operator, d.access = advice.Setup{DataDir: machines[1].Dir}, []string{"--data", machines[1].Dir}
 	return d
 }
 
 func deploySeparate(t *testing.T, flags ...string) *deployment {
-	d := &deployment{dir: workDir(t)}
+	d := &deployment{dir: harness.WorkDir(t)}
 	d.indexerToken = d.writeFile(t, "indexer-token", "the-token-of-the-indexers-0123456789")
 	var lines []string
 	for i := range 3 {
 		ix := d.startSeparateIndexer(t, fmt.Sprint("indexer-", i+1))
-		d.indexers = append(d.indexers, &deployedIndexer{ix.process, ix.dir, ix.Admin, ix.args})
-		lines = append(lines, poolLine(ix)+" token-file="+d.indexerToken)
+		d.indexers = append(d.indexers, &deployedIndexer{ix.Process, ix.Dir, ix.Admin, ix.Args})
+		lines = append(lines, harness.PoolLine(ix)+" token-file="+d.indexerToken)
 	}
-	p := &pool{dir: d.dir, file: writePoolLines(t, d.dir, lines...)}
-	p.startAssigner(t, anyPort, slices.Concat(flags, []string{
+	p := &harness.Pool{Dir: d.dir, File: harness.WritePoolLines(t, d.dir, lines...)}
+	p.StartAssigner(t, harness.AnyPort, slices.Concat(flags, []string{
 		"--admin-token-file", d.writeFile(t, "assigner-token", assignerToken), "--journal", filepath.Join(d.dir, "journal"),
 	})...)
-	d.announce = p.announce
-	d.find = spawn(t, d.dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
-	d.operator = advice.Setup{Assigner: p.admin, TokenFile: d.writeFile(t, "operator-token", assignerToken)}
-	d.access = []string{"--admin", p.admin, "--admin-token-file", d.operator.TokenFile}
+	d.announce = p.Announce
+	d.find = harness.Spawn(t, d.dir, "frontend", "frontend", "--listen", harness.AnyPort, "--assigner", p.Announce).AwaitReady().HTTP
+	d.operator = advice.Setup{Assigner: p.Admin, TokenFile: d.writeFile(t, "operator-token", assignerToken)}
+	d.access = []string{"--admin", p.Admin, "--admin-token-file", d.operator.TokenFile}
 	return d
 }
 
-func (d *deployment) startSeparateIndexer(t *testing.T, name string) *indexer {
-	return startIndexer(t, d.dir, name, "--assigned-only", "--away-for", "0",
+func (d *deployment) startSeparateIndexer(t *testing.T, name string) *harness.Indexer {
+	return harness.StartIndexer(t, d.dir, name, "--assigned-only", "--away-for", "0",
 		"--admin-token-file", d.indexerToken, "--index-secret", filepath.Join(d.dir, "index-secret"))
 }
 
@@ -95,14 +96,14 @@ func (d *deployment) writeFile(t *testing.T, name, content string) (path string)
 }
 
 // run runs a command about the pool as the operator.
-func (d *deployment) run(t *testing.T, args ...string) result {
+func (d *deployment) run(t *testing.T, args ...string) harness.Result {
 	t.Helper()
-	return command(t, slices.Concat(args, d.access)...)
+	return harness.Command(t, slices.Concat(args, d.access)...)
 }
 
-func (d *deployment) runOK(t *testing.T, args ...string) result {
+func (d *deployment) runOK(t *testing.T, args ...string) harness.Result {
 	t.Helper()
-	return commandOK(t, slices.Concat(args, d.access)...)
+	return harness.CommandOK(t, slices.Concat(args, d.access)...)
 }
 
 // pageURL returns the URL of the operators' pool page.
@@ -111,35 +112,35 @@ func (d *deployment) pageURL(t *testing.T) string {
 		return d.operator.Assigner + "/"
 	}
 	var printed struct{ Page string }
-	page := spawn(t, d.dir, "page", "pool", "page", "--data", d.operator.DataDir, "--listen", anyPort, "--json")
-	page.await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
+	page := harness.Spawn(t, d.dir, "page", "pool", "page", "--data", d.operator.DataDir, "--listen", harness.AnyPort, "--json")
+	page.Await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
 	return printed.Page
 }
 
 // restartWith starts the indexer with its original flags and the given ones, after stopping it if necessary.
 func (ix *deployedIndexer) restartWith(flags ...string) {
-	ix.t.Helper()
-	if ix.running() {
-		ix.stop()
+	ix.T.Helper()
+	if ix.Running() {
+		ix.Stop()
 	}
-	ix.args = slices.Concat(ix.baseArgs, flags)
-	ix.launch()
-	ix.ready()
+	ix.Args = slices.Concat(ix.baseArgs, flags)
+	ix.Launch()
+	ix.AwaitReady()
 }
 
 // paste runs a line in a shell, as an operator who has copied it would.
-func paste(t *testing.T, line string) result {
+func paste(t *testing.T, line string) harness.Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
-	cmd.Env = append(cleanEnv(), "PATH="+filepath.Dir(signpost))
+	cmd.Env = append(harness.CleanEnv(), "PATH="+filepath.Dir(harness.Binary))
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if err := cmd.Run(); cmd.ProcessState == nil || ctx.Err() != nil {
 		t.Fatalf("%s: %v\n%s", line, err, &stderr)
 	}
-	return result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
+	return harness.Result{Code: cmd.ProcessState.ExitCode(), Stdout: stdout.String(), Stderr: stderr.String()}
 }
 
 // suggestedIn returns the commands in a message that contain the given words.
@@ -160,8 +161,8 @@ func followAdvice(t *testing.T, message, words string) {
 		t.Fatalf("no command with %q in:\n%s", words, message)
 	}
 	for _, line := range lines {
-		if r := paste(t, line); r.code != 0 {
-			t.Fatalf("%s: exit code %d\n%s", line, r.code, r.stderr)
+		if r := paste(t, line); r.Code != 0 {
+			t.Fatalf("%s: exit code %d\n%s", line, r.Code, r.Stderr)
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const balancerPage = "../doc/manual/balancer.md"
@@ -25,9 +27,9 @@ func manualHAProxyConfig(t testing.TB) string {
 }
 
 // startHAProxy runs HAProxy on the machine.
-func (m *netMachine) startHAProxy(config string) *netDaemon {
-	haproxy, args := prepareHAProxy(m.net.t, m.net.dir, config)
-	return &netDaemon{netMachine: m, proc: m.spawn(haproxy, args...)}
+func startHAProxy(m *harness.NetMachine, config string) *harness.NetDaemon {
+	haproxy, args := prepareHAProxy(m.Net.T, m.Net.Dir, config)
+	return &harness.NetDaemon{NetMachine: m, Proc: m.Spawn(haproxy, args...)}
 }
 
 // prepareHAProxy writes the configuration to dir, and returns the command that runs it.

@@ -4,6 +4,8 @@ import (
 	"flag"
 	"os"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestMain also runs the helper programs that tests start as child processes.
@@ -14,10 +16,6 @@ func TestMain(m *testing.M) {
 		os.Exit(runHostiles(spec))
 	case len(os.Args) > 1 && os.Args[1] == restartWord:
 		os.Exit(askForRestart(os.Args[2:]))
-	case os.Getenv(staticEnv) != "":
-		os.Exit(serveStatic())
-	case os.Getenv(apartEnv) != "":
-		os.Exit(runApart())
 	}
-	os.Exit(runTests(m, ".."))
+	os.Exit(harness.Main(m, ".."))
 }

@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // prometheusServer is the base URL of a real Prometheus.
@@ -23,7 +25,7 @@ type prometheusServer string
 func startPrometheus(t *testing.T, dir string, daemons ...string) prometheusServer {
 	var targets []string
 	for _, d := range daemons {
-		targets = append(targets, hostport(d))
+		targets = append(targets, harness.HostPort(d))
 	}
 	published, err := os.ReadFile(alertsFile(t))
 	if err != nil {
@@ -42,7 +44,7 @@ func startPrometheus(t *testing.T, dir string, daemons ...string) prometheusServ
 			t.Fatal(err)
 		}
 	}
-	at := freeAddr(t)
+	at := harness.FreeAddr(t)
 	cmd := exec.CommandContext(t.Context(), filepath.Join(filepath.Dir(promtool(t)), "prometheus"), "--web.listen-address", at,
 		"--config.file", filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path", filepath.Join(dir, "prometheus"))
 	if err := cmd.Start(); err != nil {
@@ -62,9 +64,9 @@ func (p prometheusServer) query(expr string) ([]instantSeries, error) {
 	var response struct {
 		Data struct{ Result []instantSeries }
 	}
-	a, err := get(string(p)+"/api/v1/query?query="+url.QueryEscape(expr), "")
-	if err != nil || a.status != http.StatusOK || json.Unmarshal(a.body, &response) != nil {
-		return nil, fmt.Errorf("%s: %s: %v", expr, a.body, err)
+	a, err := harness.Get(string(p)+"/api/v1/query?query="+url.QueryEscape(expr), "")
+	if err != nil || a.Status != http.StatusOK || json.Unmarshal(a.Body, &response) != nil {
+		return nil, fmt.Errorf("%s: %s: %v", expr, a.Body, err)
 	}
 	return response.Data.Result, nil
 }
@@ -72,7 +74,7 @@ func (p prometheusServer) query(expr string) ([]instantSeries, error) {
 // await waits until an expression has a result.
 func (p prometheusServer) await(t *testing.T, expr string) {
 	t.Helper()
-	eventually(t, expr, func() error {
+	harness.Eventually(t, expr, func() error {
 		result, err := p.query(expr)
 		if err != nil || len(result) > 0 {
 			return err

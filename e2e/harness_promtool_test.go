@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // promtool returns the path of Prometheus's promtool, and fails the test if it is not installed.
@@ -82,12 +84,12 @@ func scrape(t testing.TB, daemons map[string]string) scrapes {
 		labels := fmt.Sprintf("instance=%q,job=%q", name, "signpost")
 		up := "up{" + labels + "}"
 		s[up] = 0
-		a, err := get(base+"/metrics/", "")
+		a, err := harness.Get(base+"/metrics/", "")
 		if err != nil {
 			continue
 		}
 		s[up] = 1
-		for line := range strings.Lines(string(a.body)) {
+		for line := range strings.Lines(string(a.Body)) {
 			if !strings.HasPrefix(line, "signpost_") {
 				continue
 			}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // curioAsks queries the status of an ad in the same way as Curio, the Filecoin storage provider software: it uses the base URL for lookups,
@@ -42,20 +44,20 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 // invalid ad as refused, because that indexer might have accepted it.
 func TestAdStatusForCurio(t *testing.T) {
 	t.Parallel()
-	p := startPool(t, workDir(t), 2)
-	b := newLedger(t, "a provider with Curio")
-	b.publish(5)
-	ad := b.ad("without metadata", b.entries(multihashes("bad", 5), 5)[0])
+	p := harness.StartPool(t, harness.WorkDir(t), 2)
+	b := harness.NewLedger(t, "a provider with Curio")
+	b.Publish(5)
+	ad := b.Ad("without metadata", b.Entries(harness.Multihashes("bad", 5), 5)[0])
 	ad.Metadata = nil // make the ad invalid: an ad with entries requires metadata
-	bad := b.push(ad)
-	b.publish(5)
-	b.withdraw(0)
-	good := b.ads[1].cid
-	b.announce(p.announce)
-	for _, base := range []string{p.frontend, p.announce} {
-		eventually(t, "all have their final state at "+base, func() error {
-			for n, ad := range b.ads {
-				synced, refused, err := curioAsks(base, ad.cid)
+	bad := b.Push(ad)
+	b.Publish(5)
+	b.Withdraw(0)
+	good := b.Ads[1].CID
+	b.Announce(p.Announce)
+	for _, base := range []string{p.Frontend, p.Announce} {
+		harness.Eventually(t, "all have their final state at "+base, func() error {
+			for n, ad := range b.Ads {
+				synced, refused, err := curioAsks(base, ad.CID)
 				if err != nil || !synced || refused {
 					return fmt.Errorf("good one %d: synced %v, refused %v, %w", n, synced, refused, err)
 				}
@@ -67,20 +69,20 @@ func TestAdStatusForCurio(t *testing.T) {
 			return nil
 		})
 	}
-	if a, err := get(p.frontend+"/provider/"+bad.String(), ""); err != nil || !strings.Contains(string(a.body), "refused it") {
-		t.Errorf("the page for providers: %v\n%s", err, a.body)
+	if a, err := harness.Get(p.Frontend+"/provider/"+bad.String(), ""); err != nil || !strings.Contains(string(a.Body), "refused it") {
+		t.Errorf("the page for providers: %v\n%s", err, a.Body)
 	}
-	if r := command(t, "status", b.id.String(), "--find", p.frontend); r.code != 0 || !strings.Contains(r.stdout, "Recently refused") {
-		t.Errorf("signpost status: %d\n%s%s", r.code, r.stdout, r.stderr)
+	if r := harness.Command(t, "status", b.ID.String(), "--find", p.Frontend); r.Code != 0 || !strings.Contains(r.Stdout, "Recently refused") {
+		t.Errorf("signpost status: %d\n%s%s", r.Code, r.Stdout, r.Stderr)
 	}
 
-	owner := p.owner(t, b.id)
-	other := p.others(owner)[0]
-	other.stop()
-	if synced, refused, err := curioAsks(p.frontend, bad); err != nil || synced || refused {
+	owner := p.Owner(t, b.ID)
+	other := p.Others(owner)[0]
+	other.Stop()
+	if synced, refused, err := curioAsks(p.Frontend, bad); err != nil || synced || refused {
 		t.Errorf("while an indexer is away, the bad one: synced %v, refused %v, %v; it may know more", synced, refused, err)
 	}
-	if synced, _, err := curioAsks(p.frontend, good); err != nil || !synced {
+	if synced, _, err := curioAsks(p.Frontend, good); err != nil || !synced {
 		t.Errorf("while an indexer is away, the good one: synced %v, %v", synced, err)
 	}
 }

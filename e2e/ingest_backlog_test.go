@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -19,7 +20,7 @@ import (
 // that number, and makes the publisher respond without its artificial delay. For 10,000,000 ads, the publisher needs 9 GiB and an hour.
 func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 	ads := 3_000
-	if soak() {
+	if harness.Soak() {
 		ads = 100_000
 	}
 	delay := time.Millisecond // limits the sync to 750 ads per second
@@ -27,29 +28,29 @@ func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 		ads, delay = n, 0
 	}
 	t.Parallel()
-	c := newChain(t, "long")
-	genesis, blocks := c.long(ads)
-	w := newWire(c, delay)
-	w.archive = blocks
-	w.start()
-	ix := startIndexer(t, workDir(t), "indexer", "--freeze-at", "-1",
+	c := harness.NewChain(t, "long")
+	genesis, blocks := longEntries(c, ads)
+	w := harness.NewWire(c, delay)
+	w.Archive = blocks
+	w.Start()
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer", "--freeze-at", "-1",
 		"--store-memory", strconv.Itoa(memoryStore), "--ingest-memory", strconv.Itoa(memoryFetch))
-	c.announce(ix.Ingest)
-	eventually(t, "the first ads are in", func() error { return foundIn(ix, longMhs(ads - 1)[1]) })
-	fresh := multihashes("fresh", 10)
-	c.add("fresh", fresh)
-	w.publish(c)
+	c.Announce(ix.Ingest)
+	harness.Eventually(t, "the first ads are in", func() error { return foundIn(ix, longMhs(ads - 1)[1]) })
+	fresh := harness.Multihashes("fresh", 10)
+	c.Add("fresh", fresh)
+	w.Publish(c)
 	start := time.Now()
-	c.announce(ix.Ingest)
-	eventually(t, "the new ad is found", func() error { return foundIn(ix, fresh[9]) })
+	c.Announce(ix.Ingest)
+	harness.Eventually(t, "the new ad is found", func() error { return foundIn(ix, fresh[9]) })
 	took := time.Since(start)
 	if took > time.Minute {
 		t.Errorf("the new ad was found after %v, want a minute at most", took)
 	}
-	if st, err := getAdStatus(ix.Ingest, genesis); err != nil || st.Indexed {
+	if st, err := harness.GetAdStatus(ix.Ingest, genesis); err != nil || st.Indexed {
 		t.Errorf("the backlog was done before the new ad, so nothing is shown: %+v, %v", st, err)
 	}
-	untilDurable(t, ix, c, genesis)
+	harness.UntilDurable(t, ix, c, genesis)
 	t.Logf("%d ads in %v, the new one was found after %v", ads, time.Since(start), took)
 	for n := 0; n < ads; n += ads / 500 {
 		if err := foundIn(ix, longMhs(n)[0]); err != nil {
@@ -63,20 +64,20 @@ func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 // run, one has 400 full entry chunks, and the other has a HAMT with a million keys. In a normal run, both are a tenth of that size.
 func TestLargeAdsStayWithinMemory(t *testing.T) {
 	chunks, keys := 40, 100_000
-	if soak() {
+	if harness.Soak() {
 		chunks, keys = 400, 1_000_000
 	}
 	t.Parallel()
-	c := newChain(t, "large")
-	large, tree := multihashes("large", chunks*benchChunkSize), multihashes("tree", keys)
-	c.push(c.ad("large", c.entries(large, benchChunkSize)[0]))
-	c.codec = schema.DagCBOR
-	c.push(c.ad("tree", c.hamt(tree)))
-	ix := startIndexer(t, workDir(t), "indexer", "--freeze-at", "-1",
+	c := harness.NewChain(t, "large")
+	large, tree := harness.Multihashes("large", chunks*harness.BenchChunkSize), harness.Multihashes("tree", keys)
+	c.Push(c.Ad("large", c.Entries(large, harness.BenchChunkSize)[0]))
+	c.Codec = schema.DagCBOR
+	c.Push(c.Ad("tree", hamtEntries(c, tree)))
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer", "--freeze-at", "-1",
 		"--store-memory", strconv.Itoa(memoryStore), "--ingest-memory", strconv.Itoa(memoryFetch))
 	start := time.Now()
-	c.announce(ix.Ingest)
-	untilDurable(t, ix, c, c.genesis())
+	c.Announce(ix.Ingest)
+	harness.UntilDurable(t, ix, c, c.Genesis())
 	t.Logf("%d chunks and %d keys in %v", chunks, keys, time.Since(start))
 	for n := 0; n < keys; n += keys / 500 {
 		if err := foundIn(ix, tree[n]); err != nil {
@@ -91,79 +92,40 @@ func TestLargeAdsStayWithinMemory(t *testing.T) {
 	withinMemory(t, ix)
 }
 
-// archive stores millions of blocks in a few large allocations, which the garbage collector does not have to scan. A nil archive
-// is empty.
-type archive struct {
-	pieces [][]byte
-	at     map[[16]byte]span
-}
-
-type span struct{ piece, from, to uint32 }
-
-// archivePiece is the size of each allocation. It is much larger than any block.
-const archivePiece = 64 << 20
-
-// archiveKey returns a short key for a base32 CID: its last 16 characters, which are part of the digest.
-func archiveKey(resource string) (key [16]byte) {
-	copy(key[:], resource[len(resource)-len(key):])
-	return key
-}
-
-func (a *archive) put(link cid.Cid, b []byte) {
-	if n := len(a.pieces); n == 0 || len(a.pieces[n-1])+len(b) > archivePiece {
-		a.pieces = append(a.pieces, make([]byte, 0, archivePiece))
-	}
-	n := len(a.pieces) - 1
-	from := len(a.pieces[n])
-	a.pieces[n] = append(a.pieces[n], b...)
-	a.at[archiveKey(link.String())] = span{uint32(n), uint32(from), uint32(from + len(b))}
-}
-
-func (a *archive) get(resource string) ([]byte, bool) {
-	if a == nil || len(resource) < 16 {
-		return nil, false
-	}
-	s, ok := a.at[archiveKey(resource)]
-	if !ok {
-		return nil, false
-	}
-	return a.pieces[s.piece][s.from:s.to], true
-}
-
 // longMhs returns the two multihashes of the n-th ad that chain.long publishes.
-func longMhs(n int) []multihash.Multihash { return multihashes(fmt.Sprint("long ", n), 2) }
+func longMhs(n int) []multihash.Multihash { return harness.Multihashes(fmt.Sprint("long ", n), 2) }
 
-// long publishes the given number of ads with two multihashes each. It stores the blocks only in the returned archive and not in
+// longEntries publishes the given number of ads with two multihashes each. It stores the blocks only in the returned archive and not in
 // c, to avoid a second copy of millions of blocks.
-func (c *chain) long(ads int) (genesis cid.Cid, blocks *archive) {
-	c.t.Helper()
-	blocks = &archive{at: make(map[[16]byte]span, 2*ads)}
+func longEntries(c *harness.Chain, ads int) (genesis cid.Cid, blocks *harness.Archive) {
+	c.T.Helper()
+	blocks = &harness.Archive{At: make(map[[16]byte]harness.Span, 2*ads)}
 	put := func(b []byte, err error) cid.Cid {
 		if err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
-		link := schema.LinkOf(c.codec, b)
-		blocks.put(link, b)
+		link := schema.LinkOf(c.Codec, b)
+		blocks.Put(link, b)
 		return link
 	}
 	head := cid.Undef
 	for n := range ads {
-		ad := c.ad(fmt.Sprint(n), put((&schema.EntryChunk{Entries: longMhs(n)}).Encode(c.codec)))
+		ad := c.Ad(fmt.Sprint(n), put((&schema.EntryChunk{Entries: longMhs(n)}).Encode(c.Codec)))
 		ad.PreviousID = head
-		if err := ad.Sign(c.key); err != nil {
-			c.t.Fatal(err)
+		if err := ad.Sign(c.Key); err != nil {
+			c.T.Fatal(err)
 		}
-		head = put(ad.Encode(c.codec))
+		head = put(ad.Encode(c.Codec))
 		if n == 0 {
 			genesis = head
 		}
 	}
-	c.setHead(head)
+	c.SetHead(head)
 	return genesis, blocks
 }
 
-func foundIn(ix *indexer, mh multihash.Multihash) error {
-	got, err := findJSON(ix.Find, raw(mh))
+func foundIn(ix *harness.Indexer, mh multihash.Multihash) error {
+	got, err := harness.FindJSON(ix.Find, harness.Raw(mh))
 	if err == nil && len(got) != 1 {
 		err = fmt.Errorf("%s is held by %q", mh.B58String(), got)
 	}
@@ -171,29 +133,29 @@ func foundIn(ix *indexer, mh multihash.Multihash) error {
 }
 
 // withinMemory checks the daemon's peak memory against its configured budget.
-func withinMemory(t *testing.T, ix *indexer) {
+func withinMemory(t *testing.T, ix *harness.Indexer) {
 	t.Helper()
-	peak, limit := peakMemory(t, ix.process), int64(memoryStore+memoryFetch+memoryProcess)
+	peak, limit := harness.PeakMemory(t, ix.Process), int64(memoryStore+memoryFetch+memoryProcess)
 	t.Logf("peak %d MiB, given %d MiB", peak>>20, limit>>20)
 	if peak > limit {
 		t.Errorf("peak memory %d MiB, above the %d MiB given", peak>>20, limit>>20)
 	}
 }
 
-// hamt stores a HAMT of the usual shape in DAG-CBOR, and returns its root. It distributes the keys by position instead of by
+// hamtEntries stores a HAMT of the usual shape in DAG-CBOR, and returns its root. It distributes the keys by position instead of by
 // hash, which makes no difference to a reader that only enumerates them.
-func (c *chain) hamt(mhs []multihash.Multihash) cid.Cid {
-	c.t.Helper()
-	node := c.hamtNode(mhs)
+func hamtEntries(c *harness.Chain, mhs []multihash.Multihash) cid.Cid {
+	c.T.Helper()
+	node := hamtNode(c, mhs)
 	b := append([]byte{0xa3}, cborText("hamt")...)
 	b = append(b, node...)
 	b = append(append(b, cborText("hashAlg")...), 0x18, 0x22)
 	b = append(append(b, cborText("bucketSize")...), 3)
-	return c.mem.Put(b, schema.DagCBOR)
+	return c.Mem.Put(b, schema.DagCBOR)
 }
 
 // hamtNode encodes a node with 256 slots, each of which is a link or a bucket of at most 3 keys.
-func (c *chain) hamtNode(mhs []multihash.Multihash) []byte {
+func hamtNode(c *harness.Chain, mhs []multihash.Multihash) []byte {
 	const places = 256
 	per := (len(mhs) + places - 1) / places
 	b := append([]byte{0x82}, cborHead(2, 32)...)
@@ -212,7 +174,7 @@ func (c *chain) hamtNode(mhs []multihash.Multihash) []byte {
 			}
 			continue
 		}
-		link := c.mem.Put(c.hamtNode(part), schema.DagCBOR).Bytes()
+		link := c.Mem.Put(hamtNode(c, part), schema.DagCBOR).Bytes()
 		b = append(append(append(b, 0xd8, 0x2a), cborHead(2, len(link)+1)...), 0)
 		b = append(b, link...)
 	}

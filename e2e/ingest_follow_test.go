@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -22,8 +23,8 @@ import (
 // awaitFound waits until the index at base returns one result for the first multihash that is derived from seed.
 func awaitFound(t *testing.T, base, seed string) {
 	t.Helper()
-	eventually(t, base+" finds "+seed, func() error {
-		got, err := findJSON(base, raw(multihashes(seed, 1)[0]))
+	harness.Eventually(t, base+" finds "+seed, func() error {
+		got, err := harness.FindJSON(base, harness.Raw(harness.Multihashes(seed, 1)[0]))
 		if err == nil && len(got) != 1 {
 			err = fmt.Errorf("got %d results, want 1", len(got))
 		}
@@ -33,31 +34,31 @@ func awaitFound(t *testing.T, base, seed string) {
 
 func TestDevAndAStandbyFollow(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	followed := startIndexer(t, dir, "followed")
+	dir := harness.WorkDir(t)
+	followed := harness.StartIndexer(t, dir, "followed")
 	publish := func(name string) {
-		c := newChain(t, name)
-		c.add(name, multihashes(name, 10))
-		c.announce(followed.Ingest)
+		c := harness.NewChain(t, name)
+		c.Add(name, harness.Multihashes(name, 10))
+		c.Announce(followed.Ingest)
 	}
 	publish("before the failover")
 
 	follow := []string{"--follow", followed.Find, "--allow-private"}
-	dev := spawn(t, dir, "dev", append([]string{
-		"dev", "--data", filepath.Join(dir, "dev-data"), "--listen", anyPort, "--listen-announce", anyPort, "--listen-p2p", "none",
-	}, follow...)...).ready()
-	member := startIndexer(t, dir, "member", "--assigned-only")
-	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{member}, follow...)
+	dev := harness.Spawn(t, dir, "dev", append([]string{
+		"dev", "--data", filepath.Join(dir, "dev-data"), "--listen", harness.AnyPort, "--listen-announce", harness.AnyPort, "--listen-p2p", "none",
+	}, follow...)...).AwaitReady()
+	member := harness.StartIndexer(t, dir, "member", "--assigned-only")
+	primary, standby := startPrimaryAndStandby(t, dir, []*harness.Indexer{member}, follow...)
 	awaitFound(t, dev.Frontend.HTTP, "before the failover")
 	awaitFound(t, member.Find, "before the failover")
-	eventually(t, "the passive standby does not follow", func() error {
+	harness.Eventually(t, "the passive standby does not follow", func() error {
 		if list := standby.run("list"); strings.Contains(list, "following ") {
 			return fmt.Errorf("got %s", list)
 		}
 		return nil
 	})
 
-	primary.kill()
+	primary.Kill()
 	publish("after the failover")
 	awaitFound(t, dev.Frontend.HTTP, "after the failover")
 	awaitFound(t, member.Find, "after the failover")
@@ -76,23 +77,23 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 	var listed []find.ProviderInfo
 	for n := range publishers {
 		name := fmt.Sprint("listed ", n)
-		c := &chain{t: t, key: keyOf(t, name), codec: schema.DagJSON}
-		c.mem = ipnisync.NewMemory(c.key, announce.DefaultTopic)
-		c.id = c.mem.ID()
-		c.add(name, multihashes(name, 1))
+		c := &harness.Chain{T: t, Key: harness.KeyOf(t, name), Codec: schema.DagJSON}
+		c.Mem = ipnisync.NewMemory(c.Key, announce.DefaultTopic)
+		c.ID = c.Mem.ID()
+		c.Add(name, harness.Multihashes(name, 1))
 		server, prefix := host, fmt.Sprint("/p", n)
 		switch n % 6 {
 		case 0:
 			server = unresponsive
 		case 3: // register no handler, so that the server responds with 404
 		default:
-			mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(c.mem)))
+			mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(c.Mem)))
 			live++
 		}
 		listed = append(listed, find.ProviderInfo{
-			AddrInfo:          peer.AddrInfo{ID: c.id},
-			LastAdvertisement: c.head,
-			Publisher:         &peer.AddrInfo{ID: c.id, Addrs: []multiaddr.Multiaddr{addrOf(t, server.URL+prefix)}},
+			AddrInfo:          peer.AddrInfo{ID: c.ID},
+			LastAdvertisement: c.Head,
+			Publisher:         &peer.AddrInfo{ID: c.ID, Addrs: []multiaddr.Multiaddr{harness.AddrOf(t, server.URL+prefix)}},
 		})
 	}
 	mux.HandleFunc("/providers", func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(listed) })
@@ -105,15 +106,15 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 func TestDeadPublishersDoNotHoldUpAFollower(t *testing.T) {
 	t.Parallel()
 	publishers := 90
-	if soak() {
+	if harness.Soak() {
 		publishers = 3000
 	}
 	for name, start := range map[string]func(t *testing.T, followed string) (findURL string){
 		"indexer": func(t *testing.T, followed string) string {
-			return startIndexer(t, workDir(t), "indexer", "--follow", followed).Find
+			return harness.StartIndexer(t, harness.WorkDir(t), "indexer", "--follow", followed).Find
 		},
 		"pool": func(t *testing.T, followed string) string {
-			return startPool(t, workDir(t), 1, "--follow", followed, "--allow-private").frontend
+			return harness.StartPool(t, harness.WorkDir(t), 1, "--follow", followed, "--allow-private").Frontend
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -121,9 +122,9 @@ func TestDeadPublishersDoNotHoldUpAFollower(t *testing.T) {
 			followed, live := listManyPublishers(t, publishers)
 			findURL := start(t, followed)
 			began := time.Now()
-			eventually(t, "all live publishers are indexed", func() error {
+			harness.Eventually(t, "all live publishers are indexed", func() error {
 				var providers []json.RawMessage
-				err := json.Unmarshal(mustGet(t, findURL+"/providers", "").body, &providers)
+				err := json.Unmarshal(harness.MustGet(t, findURL+"/providers", "").Body, &providers)
 				if err == nil && len(providers) != live {
 					err = fmt.Errorf("got %d providers, want %d", len(providers), live)
 				}

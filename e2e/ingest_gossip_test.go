@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestGossipAloneLeadsToIndexedAd checks that a publisher is indexed even if it sends no HTTP announces, and only gossips with a single
@@ -14,14 +16,14 @@ func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	t.Parallel()
 	t.Run("indexer", func(t *testing.T) {
 		t.Parallel()
-		dir := workDir(t)
-		ix := startIndexer(t, dir, "indexer", "--listen-p2p", anyPort)
+		dir := harness.WorkDir(t)
+		ix := harness.StartIndexer(t, dir, "indexer", "--listen-p2p", harness.AnyPort)
 		whispered(t, dir, ix.P2P, ix.Find)
 	})
 	t.Run("assigner", func(t *testing.T) {
 		t.Parallel()
-		p := startPool(t, workDir(t), 2, "--listen-p2p", anyPort)
-		whispered(t, p.dir, p.gossip, p.frontend)
+		p := harness.StartPool(t, harness.WorkDir(t), 2, "--listen-p2p", harness.AnyPort)
+		whispered(t, p.Dir, p.Gossip, p.Frontend)
 	})
 }
 
@@ -34,14 +36,15 @@ func whispered(t *testing.T, dir string, addrs []string, find string) {
 	}
 	for n := range 2 {
 		path := writeTree(t, dir, n)
-		pub := spawn(t, dir, filepath.Base(path), publishArgs(filepath.Join(dir, "publisher"), anyPort, "none", find,
-			"--gossip-peer", addrs[0], path)...)
-		pub.event("indexed")
-		if e := pub.events("announced"); len(e) != 1 || e[0]["to"] != "gossip" {
+		pub := harness.Spawn(t, dir, filepath.Base(path),
+			harness.PublishArgs(filepath.Join(dir, "publisher"), harness.AnyPort, "none", find,
+				"--gossip-peer", addrs[0], path)...)
+		pub.Event("indexed")
+		if e := pub.Events("announced"); len(e) != 1 || e[0]["to"] != "gossip" {
 			t.Errorf("announced %v, want once, to gossip", e)
 		}
-		rootIsFound(t, find, pub.event("added"))
-		pub.stop()
+		rootIsFound(t, find, pub.Event("added"))
+		pub.Stop()
 	}
 }
 
@@ -67,7 +70,7 @@ func rootIsFound(t testing.TB, base string, added map[string]any) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := findJSON(base, root); err != nil || len(got) != 1 {
+	if got, err := harness.FindJSON(base, root); err != nil || len(got) != 1 {
 		t.Errorf("%s: root %s is held by %q, %v; want one holder", added["path"], root, got, err)
 	}
 }

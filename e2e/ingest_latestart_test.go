@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -16,33 +17,33 @@ import (
 func TestPublisherDownAtAnnounceIsIndexed(t *testing.T) {
 	t.Parallel()
 	down, soonest, soon := 5*time.Second, 10*time.Second, time.Minute
-	if soak() {
+	if harness.Soak() {
 		down, soon = time.Minute, 5*time.Minute
 	}
-	p := startPool(t, workDir(t), 1)
-	ix := p.indexers[0]
+	p := harness.StartPool(t, harness.WorkDir(t), 1)
+	ix := p.Indexers[0]
 	again, silent := newDownChain(t, "announces again"), newDownChain(t, "silent")
 	for _, c := range []*downChain{again, silent} {
-		c.add("a", multihashes(c.id.String(), 20))
-		c.announce(p.announce)
+		c.Add("a", harness.Multihashes(c.ID.String(), 20))
+		c.Announce(p.Announce)
 	}
-	eventually(t, "status says why", func() error {
-		r := command(t, "status", "--publisher", again.id.String(), "--admin", ix.Admin)
-		if r.code != 0 || !strings.Contains(r.stdout, "never fetched") || !strings.Contains(r.stdout, "refused") || !strings.Contains(r.stdout, "next try") {
-			return errors.New(r.stdout + r.stderr)
+	harness.Eventually(t, "status says why", func() error {
+		r := harness.Command(t, "status", "--publisher", again.ID.String(), "--admin", ix.Admin)
+		if r.Code != 0 || !strings.Contains(r.Stdout, "never fetched") || !strings.Contains(r.Stdout, "refused") || !strings.Contains(r.Stdout, "next try") {
+			return errors.New(r.Stdout + r.Stderr)
 		}
 		return nil
 	})
 	time.Sleep(down)
 	again.up()
 	silent.up()
-	again.announce(p.announce)
-	within(t, soonest, "indexed once announced again", func() error { return indexedHead(ix.Ingest, again.chain) })
-	within(t, soon, "indexed without another announce", func() error { return indexedHead(ix.Ingest, silent.chain) })
+	again.Announce(p.Announce)
+	harness.Within(t, soonest, "indexed once announced again", func() error { return indexedHead(ix.Ingest, again.Chain) })
+	harness.Within(t, soon, "indexed without another announce", func() error { return indexedHead(ix.Ingest, silent.Chain) })
 }
 
-func indexedHead(ingest string, c *chain) error {
-	s, err := getAdStatus(ingest, c.head)
+func indexedHead(ingest string, c *harness.Chain) error {
+	s, err := harness.GetAdStatus(ingest, c.Head)
 	if err == nil && !s.Indexed {
 		err = errors.New("not indexed")
 	}
@@ -51,24 +52,24 @@ func indexedHead(ingest string, c *chain) error {
 
 // downChain is a publisher that is unreachable until up is called.
 type downChain struct {
-	*chain
+	*harness.Chain
 	listen string
 }
 
 func newDownChain(t *testing.T, name string) *downChain {
 	t.Helper()
-	d := &downChain{newChain(t, name), freeAddr(t)}
-	d.addr = addrOf(t, "http://"+d.listen)
+	d := &downChain{harness.NewChain(t, name), harness.FreeAddr(t)}
+	d.Addr = harness.AddrOf(t, "http://"+d.listen)
 	return d
 }
 
 func (d *downChain) up() {
-	d.t.Helper()
+	d.T.Helper()
 	ln, err := net.Listen("tcp", d.listen)
 	if err != nil {
-		d.t.Fatal(err)
+		d.T.Fatal(err)
 	}
-	srv := &http.Server{Handler: ipnisync.NewHandler(d.mem), ReadHeaderTimeout: patience}
+	srv := &http.Server{Handler: ipnisync.NewHandler(d.Mem), ReadHeaderTimeout: harness.Patience}
 	go func() { _ = srv.Serve(ln) }()
-	d.t.Cleanup(func() { _ = srv.Close() })
+	d.T.Cleanup(func() { _ = srv.Close() })
 }

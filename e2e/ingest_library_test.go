@@ -18,6 +18,8 @@ import (
 	"github.com/ipld/go-car/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // libraryLarge lists the largest directories of the Go standard library, three quarters of its size. Only a soak run publishes them.
@@ -31,7 +33,7 @@ var gateway = []byte{0xa0, 0x12, 0x00} // transport-ipfs-gateway-http
 
 // shelf is a "signpost publish" process, together with the part of the standard library that it publishes.
 type shelf struct {
-	*process
+	*harness.Process
 	dir    string
 	listen string
 	paths  []string
@@ -52,15 +54,15 @@ type book struct {
 // through every API. Afterwards, a removal and a metadata update must change only the contexts that they name.
 func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	p := startPool(t, dir, 2)
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 2)
 	shelves := publishLibrary(t, p)
 
-	want := make(index)
+	want := make(harness.Index)
 	ads := 0
 	for _, s := range shelves {
 		for _, b := range s.books {
-			want.with(newHolding(s.id, b.contextID, gateway), b.mhs)
+			want.With(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
 			ads++
 		}
 	}
@@ -70,12 +72,12 @@ func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 	}
 	libraryIsSpread(t, p, shelves)
 
-	want.mustFind(t, p.frontend, "once all is indexed")
+	want.MustFind(t, p.Frontend, "once all is indexed")
 	asked := want
-	if !soak() {
-		asked = want.some(300)
+	if !harness.Soak() {
+		asked = want.Some(300)
 	}
-	if err := asked.each(func(key cid.Cid, held []holding) error { return findEveryWay(p.frontend, key, held) }); err != nil {
+	if err := asked.Each(func(key cid.Cid, held []harness.Holding) error { return findEveryWay(p.Frontend, key, held) }); err != nil {
 		t.Fatal(err)
 	}
 
@@ -85,17 +87,17 @@ func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 }
 
 // publishLibrary starts the publishers and waits until the pool has indexed all of their content. The publishers keep running.
-func publishLibrary(t *testing.T, p *pool) []*shelf {
+func publishLibrary(t *testing.T, p *harness.Pool) []*shelf {
 	shelves := make([]*shelf, libraryShelves)
 	for i := range shelves {
-		shelves[i] = &shelf{dir: filepath.Join(p.dir, fmt.Sprintf("publisher-%d", i+1)), listen: freeAddr(t)}
+		shelves[i] = &shelf{dir: filepath.Join(p.Dir, fmt.Sprintf("publisher-%d", i+1)), listen: harness.FreeAddr(t)}
 	}
 	src := librarySource(t)
 	entries, err := os.ReadDir(src)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !soak() {
+	if !harness.Soak() {
 		entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return slices.Contains(libraryLarge, e.Name()) })
 	}
 	for i, e := range entries {
@@ -104,11 +106,11 @@ func publishLibrary(t *testing.T, p *pool) []*shelf {
 	}
 	start := time.Now()
 	for _, s := range shelves {
-		args := publishArgs(s.dir, s.listen, p.announce, p.frontend, append([]string{"--hidden"}, s.paths...)...)
-		s.process = spawn(t, p.dir, filepath.Base(s.dir), args...)
+		args := harness.PublishArgs(s.dir, s.listen, p.Announce, p.Frontend, append([]string{"--hidden"}, s.paths...)...)
+		s.Process = harness.Spawn(t, p.Dir, filepath.Base(s.dir), args...)
 	}
 	for _, s := range shelves {
-		s.event("indexed")
+		s.Event("indexed")
 		s.read(t)
 	}
 	t.Logf("published and indexed in %v", time.Since(start).Round(time.Millisecond))
@@ -133,14 +135,14 @@ func librarySource(t testing.TB) string {
 func (s *shelf) read(t *testing.T) {
 	t.Helper()
 	var err error
-	if s.id, err = peer.Decode(s.event("serving")["id"].(string)); err != nil {
+	if s.id, err = peer.Decode(s.Event("serving")["id"].(string)); err != nil {
 		t.Fatal(err)
 	}
 	byRoot := readCARs(t, filepath.Join(s.dir, "cars"))
 	s.books = make(map[string]*book)
-	added := s.events("added")
+	added := s.Events("added")
 	if len(added) != len(s.paths) {
-		t.Fatalf("%s: %d paths added, want %d", s.name, len(added), len(s.paths))
+		t.Fatalf("%s: %d paths added, want %d", s.Name, len(added), len(s.paths))
 	}
 	for _, e := range added {
 		if e["unchanged"] == true {
@@ -149,16 +151,16 @@ func (s *shelf) read(t *testing.T) {
 		root := e["roots"].([]any)[0].(string)
 		b := byRoot[root]
 		if b == nil {
-			t.Fatalf("%s: no CAR has root %s of %s", s.name, root, e["path"])
+			t.Fatalf("%s: no CAR has root %s of %s", s.Name, root, e["path"])
 		}
-		b.contextID = unbase64(t, e["context"].(string))
+		b.contextID = harness.Unbase64(t, e["context"].(string))
 		if n := int(e["multihashes"].(float64)); n != len(b.mhs) {
-			t.Errorf("%s: %s has %d multihashes advertised, its CAR %d", s.name, e["path"], n, len(b.mhs))
+			t.Errorf("%s: %s has %d multihashes advertised, its CAR %d", s.Name, e["path"], n, len(b.mhs))
 		}
 		s.books[e["path"].(string)] = b
 	}
 	if len(s.books) != len(byRoot) {
-		t.Errorf("%s: %d contexts, %d CARs", s.name, len(s.books), len(byRoot))
+		t.Errorf("%s: %d contexts, %d CARs", s.Name, len(s.books), len(byRoot))
 	}
 }
 
@@ -214,8 +216,8 @@ func readCAR(name string, into map[string]*book) error {
 }
 
 // findEveryWay looks up one CID as JSON, as NDJSON and through delegated routing.
-func findEveryWay(base string, key cid.Cid, want []holding) error {
-	for how, ask := range map[string]func(string, cid.Cid) ([]holding, error){"JSON": findJSON, "NDJSON": findNDJSON} {
+func findEveryWay(base string, key cid.Cid, want []harness.Holding) error {
+	for how, ask := range map[string]func(string, cid.Cid) ([]harness.Holding, error){"JSON": harness.FindJSON, "NDJSON": harness.FindNDJSON} {
 		got, err := ask(base, key)
 		if err == nil && !slices.Equal(got, want) {
 			err = fmt.Errorf("held by %q, want %q", got, want)
@@ -224,7 +226,7 @@ func findEveryWay(base string, key cid.Cid, want []holding) error {
 			return fmt.Errorf("%s: %w", how, err)
 		}
 	}
-	got, err := findRouting(base, key)
+	got, err := harness.FindRouting(base, key)
 	if err != nil {
 		return fmt.Errorf("delegated routing: %w", err)
 	}
@@ -246,24 +248,24 @@ func findEveryWay(base string, key cid.Cid, want []holding) error {
 }
 
 // libraryIsSpread checks that each publisher is assigned to exactly one indexer, and that both indexers have publishers.
-func libraryIsSpread(t *testing.T, p *pool, shelves []*shelf) {
+func libraryIsSpread(t *testing.T, p *harness.Pool, shelves []*shelf) {
 	t.Helper()
 	placed := 0
-	for _, ix := range p.indexers {
-		assigned := ix.assigned()
+	for _, ix := range p.Indexers {
+		assigned := ix.Assigned()
 		if len(assigned) == 0 {
-			t.Errorf("%s has no publisher", ix.name)
+			t.Errorf("%s has no publisher", ix.Name)
 		}
 		placed += len(assigned)
 		for _, s := range shelves {
 			_, here := assigned[s.id]
 			for _, b := range s.books {
-				got, err := findJSON(ix.Find, b.root)
+				got, err := harness.FindJSON(ix.Find, b.root)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if slices.Contains(got, newHolding(s.id, b.contextID, gateway)) != here {
-					t.Errorf("%s: %s assigned: %v, but its root %s is held by %q", ix.name, s.name, here, b.root, got)
+				if slices.Contains(got, harness.NewHolding(s.id, b.contextID, gateway)) != here {
+					t.Errorf("%s: %s assigned: %v, but its root %s is held by %q", ix.Name, s.Name, here, b.root, got)
 				}
 			}
 		}
@@ -274,18 +276,18 @@ func libraryIsSpread(t *testing.T, p *pool, shelves []*shelf) {
 }
 
 // libraryIsFetched checks that "signpost find --fetch" returns the bytes that were published.
-func libraryIsFetched(t *testing.T, p *pool, s *shelf) {
+func libraryIsFetched(t *testing.T, p *harness.Pool, s *shelf) {
 	t.Helper()
 	b := s.books[slices.Sorted(maps.Keys(s.books))[0]]
 	for mh, want := range b.sample {
-		file := filepath.Join(p.dir, "fetched")
-		key := raw(multihash.Multihash(mh)).String()
+		file := filepath.Join(p.Dir, "fetched")
+		key := harness.Raw(multihash.Multihash(mh)).String()
 		if mh == string(b.root.Hash()) {
 			key = b.root.String()
 		}
-		r := commandOK(t, "find", key, "--fetch", "--output", file, "--find", p.frontend)
-		if !strings.Contains(r.stdout, s.id.String()) {
-			t.Errorf("find %s does not show provider %s:\n%s", key, s.id, r.stdout)
+		r := harness.CommandOK(t, "find", key, "--fetch", "--output", file, "--find", p.Frontend)
+		if !strings.Contains(r.Stdout, s.id.String()) {
+			t.Errorf("find %s does not show provider %s:\n%s", key, s.id, r.Stdout)
 		}
 		got, err := os.ReadFile(file)
 		if err != nil {
@@ -298,7 +300,7 @@ func libraryIsFetched(t *testing.T, p *pool, s *shelf) {
 }
 
 // removeBook removes a publisher's largest context, and checks that only the content unique to that context disappears.
-func removeBook(t *testing.T, p *pool, s *shelf, want index) {
+func removeBook(t *testing.T, p *harness.Pool, s *shelf, want harness.Index) {
 	t.Helper()
 	path := ""
 	for name, b := range s.books {
@@ -308,7 +310,7 @@ func removeBook(t *testing.T, p *pool, s *shelf, want index) {
 	}
 	b := s.books[path]
 	s.change(t, p, "--remove", path)
-	want.drop(newHolding(s.id, b.contextID, gateway), b.mhs)
+	want.Drop(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
 	gone := 0
 	for _, held := range want {
 		if len(held) == 0 {
@@ -318,39 +320,39 @@ func removeBook(t *testing.T, p *pool, s *shelf, want index) {
 	if gone == 0 || gone == len(want) {
 		t.Fatalf("the removal of %s leaves nothing to tell apart: %d of %d are gone", path, gone, len(want))
 	}
-	want.mustFind(t, p.frontend, "after the removal of "+path)
+	want.MustFind(t, p.Frontend, "after the removal of "+path)
 	t.Logf("removed %s: %d of %d CIDs are gone, the rest is found", path, gone, len(want))
 
-	absent := raw(multihash.Multihash(b.root.Hash())).String()
-	if a := mustGet(t, p.frontend+"/cid/"+absent, asJSON); a.status != 404 {
-		t.Errorf("removed root as JSON: status %d, want 404", a.status)
+	absent := harness.Raw(multihash.Multihash(b.root.Hash())).String()
+	if a := harness.MustGet(t, p.Frontend+"/cid/"+absent, harness.AsJSON); a.Status != 404 {
+		t.Errorf("removed root as JSON: status %d, want 404", a.Status)
 	}
-	if a := mustGet(t, p.frontend+"/cid/"+absent, asNDJSON); a.status != 404 {
-		t.Errorf("removed root as NDJSON: status %d, want 404", a.status)
+	if a := harness.MustGet(t, p.Frontend+"/cid/"+absent, harness.AsNDJSON); a.Status != 404 {
+		t.Errorf("removed root as NDJSON: status %d, want 404", a.Status)
 	}
-	if ids, err := findRouting(p.frontend, b.root); err != nil || len(ids) != 0 {
+	if ids, err := harness.FindRouting(p.Frontend, b.root); err != nil || len(ids) != 0 {
 		t.Errorf("removed root by delegated routing: %v, %v; want an empty answer", ids, err)
 	}
-	if r := command(t, "find", absent, "--find", p.frontend); r.code != 1 {
-		t.Errorf("signpost find of a removed CID: status %d, want 1", r.code)
+	if r := harness.Command(t, "find", absent, "--find", p.Frontend); r.Code != 1 {
+		t.Errorf("signpost find of a removed CID: status %d, want 1", r.Code)
 	}
 }
 
 // updateMetadata changes the protocols of a publisher's contexts, and checks that only this publisher's results change.
-func updateMetadata(t *testing.T, p *pool, s *shelf, want index) {
+func updateMetadata(t *testing.T, p *harness.Pool, s *shelf, want harness.Index) {
 	t.Helper()
 	s.change(t, p, "--update-metadata", "bitswap,ipfs-gateway-http")
 	for _, b := range s.books {
-		want.drop(newHolding(s.id, b.contextID, gateway), b.mhs)
-		want.with(newHolding(s.id, b.contextID, bitswapGateway), b.mhs)
+		want.Drop(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
+		want.With(harness.NewHolding(s.id, b.contextID, harness.BitswapGateway), b.mhs)
 	}
-	want.mustFind(t, p.frontend, "after the update of metadata")
+	want.MustFind(t, p.Frontend, "after the update of metadata")
 }
 
 // change stops the publisher, runs "signpost publish" with flags on its data directory, and waits until the pool has indexed the change.
-func (s *shelf) change(t *testing.T, p *pool, flags ...string) {
+func (s *shelf) change(t *testing.T, p *harness.Pool, flags ...string) {
 	t.Helper()
-	s.stop()
-	args := append([]string{"--wait", "--wait-limit", patience.String()}, flags...)
-	commandOK(t, publishArgs(s.dir, s.listen, p.announce, p.frontend, args...)...)
+	s.Stop()
+	args := append([]string{"--wait", "--wait-limit", harness.Patience.String()}, flags...)
+	harness.CommandOK(t, harness.PublishArgs(s.dir, s.listen, p.Announce, p.Frontend, args...)...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -28,25 +29,25 @@ func TestMemoryStaysWithinLimit(t *testing.T) {
 	}
 	t.Parallel()
 	ads := memoryAds
-	if soak() {
+	if harness.Soak() {
 		ads = memoryLong
 	}
-	c := newChain(t, "memory")
+	c := harness.NewChain(t, "memory")
 	var some []multihash.Multihash
 	for n := range ads {
 		if n == ads/2 {
-			c.codec = schema.DagCBOR
+			c.Codec = schema.DagCBOR
 		}
-		mhs := multihashes(fmt.Sprintf("memory %d", n), benchChunks*benchChunkSize)
+		mhs := harness.Multihashes(fmt.Sprintf("memory %d", n), harness.BenchChunks*harness.BenchChunkSize)
 		some = append(some, mhs[n*1000:n*1000+50]...)
-		c.push(c.ad(fmt.Sprintf("memory %d", n), c.entries(mhs, benchChunkSize)[0]))
+		c.Push(c.Ad(fmt.Sprintf("memory %d", n), c.Entries(mhs, harness.BenchChunkSize)[0]))
 	}
-	ix := startIndexer(t, workDir(t), "indexer", "--freeze-at", "-1",
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer", "--freeze-at", "-1",
 		"--store-memory", strconv.Itoa(memoryStore), "--ingest-memory", strconv.Itoa(memoryFetch))
-	c.announce(ix.Ingest)
-	untilDurable(t, ix, c, c.genesis())
+	c.Announce(ix.Ingest)
+	harness.UntilDurable(t, ix, c, c.Genesis())
 	for _, mh := range some {
-		if got, err := findJSON(ix.Find, raw(mh)); err != nil || len(got) != 1 {
+		if got, err := harness.FindJSON(ix.Find, harness.Raw(mh)); err != nil || len(got) != 1 {
 			t.Fatalf("%s is held by %q, %v", mh.B58String(), got, err)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -28,7 +29,7 @@ import (
 // for the head, and for the blocks of ads that are damaged or missing in the mirror.
 func TestMirrorDirectoryFillsNewNode(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	root := filepath.Join(dir, "mirror")
 	mirrorStory(t, dir, root, mirrorDirectory(root))
 }
@@ -42,40 +43,40 @@ func TestMirrorBucketFillsNewNode(t *testing.T) {
 	}
 	srv := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
 	t.Cleanup(srv.Close)
-	mirrorStory(t, workDir(t), "s3://ads/some/prefix?endpoint="+srv.URL, mirrorBucket{backend})
+	mirrorStory(t, harness.WorkDir(t), "s3://ads/some/prefix?endpoint="+srv.URL, mirrorBucket{backend})
 }
 
 // mirrorStory makes a first indexer write a mirror at url, and a second indexer read that mirror. It then damages some of the files, and
 // makes a third indexer read the mirror over HTTP from the first.
 func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
-	c := newChain(t, "mirrored")
+	c := harness.NewChain(t, "mirrored")
 	asked := &askedLog{}
-	c.addr = c.serve(asked.log(ipnisync.NewHandler(c.mem)))
+	c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
 
-	want, blocks := make(index), make(map[string][]cid.Cid)
+	want, blocks := make(harness.Index), make(map[string][]cid.Cid)
 	for n := range 7 {
 		name := fmt.Sprint("context ", n)
-		mhs := multihashes(name, 250)
-		entries := c.entries(mhs, 100)
-		ad := c.push(c.ad(name, entries[0]))
+		mhs := harness.Multihashes(name, 250)
+		entries := c.Entries(mhs, 100)
+		ad := c.Push(c.Ad(name, entries[0]))
 		blocks[name] = append([]cid.Cid{ad}, entries...)
-		want.with(newHolding(c.id, []byte(name), bitswap), mhs)
+		want.With(harness.NewHolding(c.ID, []byte(name), harness.Bitswap), mhs)
 	}
-	first := startIndexer(t, dir, "first", "--mirror", url, "--listen-mirror", anyPort)
-	c.announce(first.Ingest)
-	untilDone(t, first.Ingest, c)
-	update := c.ad("context 1", schema.NoEntries)
-	update.Metadata = bitswapGateway
-	ads := []cid.Cid{c.remove("context 0"), c.push(update)}
-	c.announce(first.Ingest)
-	untilDone(t, first.Ingest, c)
-	want.drop(newHolding(c.id, []byte("context 0"), bitswap), multihashes("context 0", 250))
-	want.drop(newHolding(c.id, []byte("context 1"), bitswap), multihashes("context 1", 250))
-	want.with(newHolding(c.id, []byte("context 1"), bitswapGateway), multihashes("context 1", 250))
+	first := harness.StartIndexer(t, dir, "first", "--mirror", url, "--listen-mirror", harness.AnyPort)
+	c.Announce(first.Ingest)
+	harness.UntilDone(t, first.Ingest, c)
+	update := c.Ad("context 1", schema.NoEntries)
+	update.Metadata = harness.BitswapGateway
+	ads := []cid.Cid{c.Remove("context 0"), c.Push(update)}
+	c.Announce(first.Ingest)
+	harness.UntilDone(t, first.Ingest, c)
+	want.Drop(harness.NewHolding(c.ID, []byte("context 0"), harness.Bitswap), harness.Multihashes("context 0", 250))
+	want.Drop(harness.NewHolding(c.ID, []byte("context 1"), harness.Bitswap), harness.Multihashes("context 1", 250))
+	want.With(harness.NewHolding(c.ID, []byte("context 1"), harness.BitswapGateway), harness.Multihashes("context 1", 250))
 	for _, b := range blocks {
 		ads = append(ads, b[0])
 	}
-	eventually(t, "every ad is in the mirror", func() error {
+	harness.Eventually(t, "every ad is in the mirror", func() error {
 		for _, ad := range ads {
 			if files.read(t, carName(ad)) == nil {
 				return fmt.Errorf("ad %s is not", ad)
@@ -85,10 +86,10 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 	})
 
 	asked.reset()
-	second := startIndexer(t, dir, "second", "--mirror-from", url)
-	c.announce(second.Ingest)
-	untilDone(t, second.Ingest, c)
-	want.mustFind(t, second.Find, "from the mirror alone")
+	second := harness.StartIndexer(t, dir, "second", "--mirror-from", url)
+	c.Announce(second.Ingest)
+	harness.UntilDone(t, second.Ingest, c)
+	want.MustFind(t, second.Find, "from the mirror alone")
 	if got := asked.reset(); len(got) != 0 {
 		t.Errorf("with a whole mirror, the publisher was asked for its head and %v", got)
 	}
@@ -103,10 +104,10 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 		file := carName(blocks[name][0])
 		files.write(t, file, change(files.read(t, file)))
 	}
-	third := startIndexer(t, dir, "third", "--mirror-from", first.Mirror)
-	c.announce(third.Ingest)
-	untilDone(t, third.Ingest, c)
-	want.mustFind(t, third.Find, "from a damaged mirror and the publisher")
+	third := harness.StartIndexer(t, dir, "third", "--mirror-from", first.Mirror)
+	c.Announce(third.Ingest)
+	harness.UntilDone(t, third.Ingest, c)
+	want.MustFind(t, third.Find, "from a damaged mirror and the publisher")
 	got := asked.reset()
 	for name := range damage {
 		of := make(map[string]bool)
@@ -177,7 +178,7 @@ func (d mirrorDirectory) find(t testing.TB, name string) (file string) {
 			file = p
 			return fs.SkipAll
 		}
-		return ignoreGone(err)
+		return harness.IgnoreGone(err)
 	})
 	if err != nil {
 		t.Fatal(err)

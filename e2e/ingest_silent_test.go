@@ -16,12 +16,13 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
 // leaver is a publisher that can go offline and return on the same address.
 type leaver struct {
-	*chain
+	*harness.Chain
 	listen string
 	server *httptest.Server // nil while it is offline
 }
@@ -29,8 +30,8 @@ type leaver struct {
 // newLeaver returns a publisher that is online.
 func newLeaver(t *testing.T, name string) *leaver {
 	t.Helper()
-	l := &leaver{chain: newChain(t, name), listen: freeAddr(t)}
-	l.addr = addrOf(t, "http://"+l.listen)
+	l := &leaver{Chain: harness.NewChain(t, name), listen: harness.FreeAddr(t)}
+	l.Addr = harness.AddrOf(t, "http://"+l.listen)
 	l.comeBack()
 	t.Cleanup(func() {
 		if l.server != nil {
@@ -41,12 +42,12 @@ func newLeaver(t *testing.T, name string) *leaver {
 }
 
 func (l *leaver) comeBack() {
-	l.t.Helper()
+	l.T.Helper()
 	ln, err := net.Listen("tcp", l.listen)
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
-	l.server = &httptest.Server{Listener: ln, Config: &http.Server{Handler: ipnisync.NewHandler(l.mem)}}
+	l.server = &httptest.Server{Listener: ln, Config: &http.Server{Handler: ipnisync.NewHandler(l.Mem)}}
 	l.server.Start()
 }
 
@@ -57,47 +58,48 @@ func (l *leaver) leave() {
 }
 
 // publish adds a context with 50 multihashes that are derived from its name.
-func (l *leaver) publish(want index, name string) (head cid.Cid) {
-	l.t.Helper()
-	head = l.add(name, l.content(name))
-	want.with(newHolding(l.id, []byte(name), bitswap), l.content(name))
+func (l *leaver) publish(want harness.Index, name string) (head cid.Cid) {
+	l.T.Helper()
+	head = l.Add(name, l.content(name))
+	want.With(harness.NewHolding(l.ID, []byte(name), harness.Bitswap), l.content(name))
 	return head
 }
 
 func (l *leaver) content(name string) []multihash.Multihash {
-	return multihashes(l.id.String()+name, 50)
+	return harness.Multihashes(l.ID.String()+name, 50)
 }
 
 // startLeavers starts n publishers, and an indexer that polls them every one to two seconds. The flags are passed to the indexer. It
 // waits until the indexer has indexed a context named "first" from each publisher.
-func startLeavers(t *testing.T, n int, flags ...string) (ix *indexer, all []*leaver, want index) {
+func startLeavers(t *testing.T, n int, flags ...string) (ix *harness.Indexer, all []*leaver, want harness.Index) {
 	t.Helper()
-	ix, want = startIndexer(t, workDir(t), "indexer", append([]string{"--poll-interval", "1s", "--poll-retry", "1s"}, flags...)...), make(index)
+	ix, want = harness.StartIndexer(t, harness.WorkDir(t), "indexer",
+		append([]string{"--poll-interval", "1s", "--poll-retry", "1s"}, flags...)...), make(harness.Index)
 	for k := range n {
 		l := newLeaver(t, fmt.Sprint("leaver ", k))
 		head := l.publish(want, "first")
-		l.announce(ix.Ingest)
-		untilIndexed(t, ix.Ingest, head)
+		l.Announce(ix.Ingest)
+		harness.UntilIndexed(t, ix.Ingest, head)
 		all = append(all, l)
 	}
-	want.mustFind(t, ix.Find, "at first")
+	want.MustFind(t, ix.Find, "at first")
 	return ix, all, want
 }
 
-// publisher returns the indexer's status for the publisher.
-func (ix *indexer) publisher(l *leaver) admin.Publisher {
-	ix.t.Helper()
-	p, err := ix.api().Publisher(ix.t.Context(), l.id)
+// publisherAt returns the indexer's status for the publisher.
+func publisherAt(ix *harness.Indexer, l *leaver) admin.Publisher {
+	ix.T.Helper()
+	p, err := ix.API().Publisher(ix.T.Context(), l.ID)
 	if err != nil {
-		ix.t.Fatal(err)
+		ix.T.Fatal(err)
 	}
 	return p
 }
 
-func (ix *indexer) untilState(l *leaver, state string) {
-	ix.t.Helper()
-	eventually(ix.t, "publisher "+state, func() error {
-		if p := ix.publisher(l); p.State != state {
+func untilState(ix *harness.Indexer, l *leaver, state string) {
+	ix.T.Helper()
+	harness.Eventually(ix.T, "publisher "+state, func() error {
+		if p := publisherAt(ix, l); p.State != state {
 			return fmt.Errorf("%+v", p)
 		}
 		return nil
@@ -105,24 +107,24 @@ func (ix *indexer) untilState(l *leaver, state string) {
 }
 
 // tableSays checks the publisher's row in the output of "signpost status".
-func (ix *indexer) tableSays(l *leaver, state string) {
-	ix.t.Helper()
-	out := commandOK(ix.t, "status", "--admin", ix.Admin).stdout
+func tableSays(ix *harness.Indexer, l *leaver, state string) {
+	ix.T.Helper()
+	out := harness.CommandOK(ix.T, "status", "--admin", ix.Admin).Stdout
 	for row := range strings.Lines(out) {
-		if strings.Contains(row, l.id.String()) && strings.Contains(row, state) {
+		if strings.Contains(row, l.ID.String()) && strings.Contains(row, state) {
 			return
 		}
 	}
-	ix.t.Errorf("status has no row with %s and %q:\n%s", l.id, state, out)
+	ix.T.Errorf("status has no row with %s and %q:\n%s", l.ID, state, out)
 }
 
-// without returns a copy of x without the results of one publisher.
-func (x index) without(l *leaver) index {
-	out := make(index)
+// indexWithout returns a copy of x without the results of one publisher.
+func indexWithout(x harness.Index, l *leaver) harness.Index {
+	out := make(harness.Index)
 	for mh, held := range x {
 		out[mh] = nil
 		for _, h := range held {
-			if !strings.HasPrefix(string(h), l.id.String()) {
+			if !strings.HasPrefix(string(h), l.ID.String()) {
 				out[mh] = append(out[mh], h)
 			}
 		}
@@ -133,7 +135,7 @@ func (x index) without(l *leaver) index {
 // inactiveProviders returns the providers that the provider list marks as inactive.
 func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 	t.Helper()
-	c, err := find.NewClient(base, client)
+	c, err := find.NewClient(base, harness.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,24 +157,24 @@ func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 func TestUnresponsivePublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 	t.Parallel()
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "0")
-	untilIndexed(t, ix.Ingest, all[0].publish(want, "not announced"))
-	want.mustFind(t, ix.Find, "a new head that nobody announced")
+	harness.UntilIndexed(t, ix.Ingest, all[0].publish(want, "not announced"))
+	want.MustFind(t, ix.Find, "a new head that nobody announced")
 
 	gone := all[1]
 	gone.leave()
-	ix.untilState(gone, "inactive")
-	want.without(gone).mustFind(t, ix.Find, "while it is away")
-	if inactive := inactiveProviders(t, ix.Find); !slices.Equal(inactive, []peer.ID{gone.id}) {
-		t.Errorf("inactive in the list of providers: %v, want %v", inactive, gone.id)
+	untilState(ix, gone, "inactive")
+	indexWithout(want, gone).MustFind(t, ix.Find, "while it is away")
+	if inactive := inactiveProviders(t, ix.Find); !slices.Equal(inactive, []peer.ID{gone.ID}) {
+		t.Errorf("inactive in the list of providers: %v, want %v", inactive, gone.ID)
 	}
-	ix.tableSays(gone, "inactive")
-	ix.tableSays(all[2], "active")
+	tableSays(ix, gone, "inactive")
+	tableSays(ix, all[2], "active")
 
 	head := gone.publish(want, "published while away")
 	gone.comeBack()
-	untilIndexed(t, ix.Ingest, head)
-	ix.untilState(gone, "active")
-	want.mustFind(t, ix.Find, "when it is back, unasked")
+	harness.UntilIndexed(t, ix.Ingest, head)
+	untilState(ix, gone, "active")
+	want.MustFind(t, ix.Find, "when it is back, unasked")
 }
 
 // TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns checks that an offline publisher is eventually removed with its content,
@@ -184,26 +186,26 @@ func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "4s")
 	gone := all[0]
 	gone.leave()
-	ix.untilState(gone, "inactive")
-	ix.untilState(gone, "removed")
-	want.without(gone).mustFind(t, ix.Find, "after the removal")
-	if info := providerInfo(t, ix.Find, gone.id); info != nil {
+	untilState(ix, gone, "inactive")
+	untilState(ix, gone, "removed")
+	indexWithout(want, gone).MustFind(t, ix.Find, "after the removal")
+	if info := harness.ProviderInfo(t, ix.Find, gone.ID); info != nil {
 		t.Errorf("removed provider is still known: %+v", info)
 	}
-	ix.tableSays(gone, "removed")
-	if p := ix.publisher(gone); p.Removals != 1 || p.Removed.IsZero() || len(p.Addrs) == 0 {
+	tableSays(ix, gone, "removed")
+	if p := publisherAt(ix, gone); p.Removals != 1 || p.Removed.IsZero() || len(p.Addrs) == 0 {
 		t.Errorf("removed publisher: %+v", p)
 	}
 
 	head := gone.publish(want, "published while away")
 	gone.comeBack()
-	gone.announce(ix.Ingest)
-	eventually(t, "all is found again", func() error { return want.check(ix.Find) })
-	untilIndexed(t, ix.Ingest, head)
-	ix.untilState(gone, "active")
-	want.mustFind(t, ix.Find, "after the return")
+	gone.Announce(ix.Ingest)
+	harness.Eventually(t, "all is found again", func() error { return want.Check(ix.Find) })
+	harness.UntilIndexed(t, ix.Ingest, head)
+	untilState(ix, gone, "active")
+	want.MustFind(t, ix.Find, "after the return")
 	for _, l := range all[1:] {
-		if p := ix.publisher(l); p.Removals != 0 {
+		if p := publisherAt(ix, l); p.Removals != 0 {
 			t.Errorf("one that was there all the time: %+v", p)
 		}
 	}
@@ -221,13 +223,13 @@ func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 	// Make the indexer contact both offline publishers at the same time. If it noticed one failure first, that publisher would
 	// accumulate downtime, because the other would still count as reachable.
 	for _, l := range []*leaver{gone, back} {
-		hint := l.announced()
-		hint.Head = raw(multihashes("not there", 1)[0])
-		send(t, ix.Ingest, hint)
+		hint := l.Announced()
+		hint.Head = harness.Raw(harness.Multihashes("not there", 1)[0])
+		harness.Send(t, ix.Ingest, hint)
 	}
-	eventually(t, "both are tried in vain for longer than any would be kept", func() error {
+	harness.Eventually(t, "both are tried in vain for longer than any would be kept", func() error {
 		for _, l := range []*leaver{gone, back} {
-			p := ix.publisher(l)
+			p := publisherAt(ix, l)
 			if p.State != "active" && p.State != "polled" {
 				t.Fatalf("two of three are out, and one is %+v", p)
 			}
@@ -237,13 +239,13 @@ func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 		}
 		return nil
 	})
-	want.mustFind(t, ix.Find, "while two of three are out")
+	want.MustFind(t, ix.Find, "while two of three are out")
 
 	back.comeBack()
-	ix.untilState(back, "active")
-	ix.untilState(gone, "removed")
-	want.without(gone).mustFind(t, ix.Find, "after the removal")
-	if p := ix.publisher(back); p.Removals != 0 {
+	untilState(ix, back, "active")
+	untilState(ix, gone, "removed")
+	indexWithout(want, gone).MustFind(t, ix.Find, "after the removal")
+	if p := publisherAt(ix, back); p.Removals != 0 {
 		t.Errorf("the one that is back: %+v", p)
 	}
 }

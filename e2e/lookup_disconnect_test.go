@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -34,15 +35,15 @@ const (
 )
 
 // popular returns a chain in which one multihash has n records, each with different metadata.
-func popular(t testing.TB, n, padding int) (*chain, multihash.Multihash) {
+func popular(t testing.TB, n, padding int) (*harness.Chain, multihash.Multihash) {
 	t.Helper()
-	c := newChain(t, "popular")
-	mh := multihashes("popular", 1)
-	links := c.entries(mh, 1)
+	c := harness.NewChain(t, "popular")
+	mh := harness.Multihashes("popular", 1)
+	links := c.Entries(mh, 1)
 	for i := range n {
-		ad := c.ad(fmt.Sprintf("popular %d", i), links[0])
-		ad.Metadata = append(append([]byte{}, bitswap...), fmt.Sprintf("%0*d", padding, i)...)
-		c.push(ad)
+		ad := c.Ad(fmt.Sprintf("popular %d", i), links[0])
+		ad.Metadata = append(append([]byte{}, harness.Bitswap...), fmt.Sprintf("%0*d", padding, i)...)
+		c.Push(ad)
 	}
 	return c, mh[0]
 }
@@ -53,43 +54,46 @@ func popular(t testing.TB, n, padding int) (*chain, multihash.Multihash) {
 func TestDisconnectsFreeEverything(t *testing.T) {
 	t.Parallel()
 	clients := 1000
-	if soak() {
+	if harness.Soak() {
 		clients = 100_000
 	}
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	secret := filepath.Join(dir, "secret")
-	flags := []string{"--index-secret", secret, "--listen-metrics", anyPort}
-	knows, other := startIndexer(t, dir, "knows", flags...), startIndexer(t, dir, "other", flags...)
+	flags := []string{"--index-secret", secret, "--listen-metrics", harness.AnyPort}
+	knows, other := harness.StartIndexer(t, dir, "knows", flags...), harness.StartIndexer(t, dir, "other", flags...)
 	c, mh := popular(t, popularAds, popularPadding)
 	began := time.Now()
-	c.announce(knows.Ingest)
-	untilDone(t, knows.Ingest, c)
-	few := newChain(t, "few")
-	mhs := multihashes("few", 1000)
-	few.add("few", mhs)
-	few.announce(other.Ingest)
-	untilDone(t, other.Ingest, few)
-	fe := spawn(t, dir, "frontend", append([]string{"frontend", "--listen", anyPort, "--pool", writePool(t, dir, knows, other)}, flags...)...)
-	at := fe.ready()
+	c.Announce(knows.Ingest)
+	harness.UntilDone(t, knows.Ingest, c)
+	few := harness.NewChain(t, "few")
+	mhs := harness.Multihashes("few", 1000)
+	few.Add("few", mhs)
+	few.Announce(other.Ingest)
+	harness.UntilDone(t, other.Ingest, few)
+	fe := harness.Spawn(t, dir, "frontend", append([]string{"frontend", "--listen", harness.AnyPort,
+		"--pool", harness.WritePool(t, dir, knows, other)}, flags...)...)
+	at := fe.AwaitReady()
 	whole := func() error {
-		got, err := findNDJSON(at.HTTP, raw(mh))
+		got, err := harness.FindNDJSON(at.HTTP, harness.Raw(mh))
 		if err == nil && len(got) != popularAds {
 			err = fmt.Errorf("%d records of %d", len(got), popularAds)
 		}
 		return err
 	}
-	eventually(t, "all records", whole)
+	harness.Eventually(t, "all records", whole)
 	t.Logf("%d records were indexed in %v", popularAds, time.Since(began).Round(time.Millisecond))
-	watched := []*footprint{{name: "frontend", p: fe, metrics: at.Metrics}, {name: "indexer that knows", p: knows.process, metrics: knows.Metrics},
-		{name: "other indexer", p: other.process, metrics: other.Metrics}}
-	l := leaving{addr: hostport(at.HTTP), popular: mh, few: mhs, often: 10, whole: whole, refused: new(atomic.Bool), begun: new(atomic.Int64)}
+	watched := []*footprint{{name: "frontend", p: fe, metrics: at.Metrics}, {name: "indexer that knows", p: knows.Process, metrics: knows.Metrics},
+		{name: "other indexer", p: other.Process, metrics: other.Metrics}}
+	l := leaving{
+		addr: harness.HostPort(at.HTTP), popular: mh, few: mhs, often: 10, whole: whole, refused: new(atomic.Bool), begun: new(atomic.Int64),
+	}
 	if clients > 1000 {
 		l.often = 50
 	}
 	seed := seedtest.Seed(t)
 
 	l.waves(t, seed, min(clients, 200), true)
-	eventually(t, "all records after clients that stayed", whole)
+	harness.Eventually(t, "all records after clients that stayed", whole)
 	for _, f := range watched {
 		f.before = f.settled(t, nil)
 	}
@@ -107,7 +111,7 @@ func TestDisconnectsFreeEverything(t *testing.T) {
 	if n := l.begun.Load(); n < int64(clients/l.often)/8 {
 		t.Errorf("%d clients left a long answer that had begun: this test tests too little", n)
 	}
-	eventually(t, "all records afterwards", whole)
+	harness.Eventually(t, "all records afterwards", whole)
 }
 
 // use is the resource usage of a process.
@@ -123,7 +127,7 @@ func (u use) String() string {
 // footprint tracks the resource usage of a process.
 type footprint struct {
 	name    string
-	p       *process
+	p       *harness.Process
 	metrics string
 	before  use
 }
@@ -138,8 +142,9 @@ func (f *footprint) memory() int64 {
 
 func (f *footprint) now(t *testing.T) use {
 	t.Helper()
-	page := mustGet(t, f.metrics+"/metrics", "").body
-	return use{metric(t, page, "go_goroutines "), metric(t, page, "process_open_fds "), procNumber(t, f.p, "status", "VmRSS:") << 10}
+	page := harness.MustGet(t, f.metrics+"/metrics", "").Body
+	return use{harness.Metric(t, page, "go_goroutines "), harness.Metric(t, page, "process_open_fds "),
+		harness.ProcNumber(t, f.p, "status", "VmRSS:") << 10}
 }
 
 // settled waits until the process uses no more goroutines and files than recorded in before. It allows for one idle connection between
@@ -147,9 +152,9 @@ func (f *footprint) now(t *testing.T) use {
 // changing.
 func (f *footprint) settled(t *testing.T, before *use) (now use) {
 	t.Helper()
-	client.CloseIdleConnections()
+	harness.Client.CloseIdleConnections()
 	last := use{}
-	eventually(t, f.name+" has let go of everything", func() error {
+	harness.Eventually(t, f.name+" has let go of everything", func() error {
 		last, now = now, f.now(t)
 		if before == nil {
 			if last.goroutines != now.goroutines || last.files != now.files {
@@ -196,7 +201,7 @@ func (l leaving) waves(t *testing.T, seed uint64, n int, stay bool) {
 			t.Fatal(err)
 		}
 		if l.refused.Swap(false) {
-			eventually(t, "all records after so many clients at once", l.whole)
+			harness.Eventually(t, "all records after so many clients at once", l.whole)
 		}
 	}
 }
@@ -207,16 +212,16 @@ func (l leaving) request(random *rand.Rand) string {
 	if random.IntN(l.often) > 0 {
 		mh = l.few[random.IntN(len(l.few))]
 	}
-	path, accept := "/multihash/"+mh.B58String(), asNDJSON
+	path, accept := "/multihash/"+mh.B58String(), harness.AsNDJSON
 	switch random.IntN(8) {
 	case 0:
-		accept = asJSON
+		accept = harness.AsJSON
 	case 1:
-		path = "/multihash/" + multihashes(fmt.Sprint("unknown ", random.Uint64()), 1)[0].B58String()
+		path = "/multihash/" + harness.Multihashes(fmt.Sprint("unknown ", random.Uint64()), 1)[0].B58String()
 	case 2, 3:
-		path = "/routing/v1/providers/" + raw(mh).String()
+		path = "/routing/v1/providers/" + harness.Raw(mh).String()
 	case 4:
-		body := `{"Cids":["` + raw(mh).String() + `","` + raw(l.few[0]).String() + `"]}`
+		body := `{"Cids":["` + harness.Raw(mh).String() + `","` + harness.Raw(l.few[0]).String() + `"]}`
 		return fmt.Sprintf("POST /cid HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body)
 	}
 	return "GET " + path + " HTTP/1.1\r\nHost: x\r\nAccept: " + accept + "\r\n\r\n"
@@ -224,7 +229,7 @@ func (l leaving) request(random *rand.Rand) string {
 
 // ask runs one client. The connection must succeed, but the response is checked only if the client reads all of it.
 func (l leaving) ask(random *rand.Rand, stay bool) error {
-	conn, err := net.DialTimeout("tcp", l.addr, patience)
+	conn, err := net.DialTimeout("tcp", l.addr, harness.Patience)
 	if err != nil {
 		return err
 	}
@@ -233,7 +238,7 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 	if !ok {
 		return errors.New("no TCP")
 	}
-	if err := errors.Join(tcp.SetDeadline(time.Now().Add(patience)), tcp.SetReadBuffer(64<<10)); err != nil {
+	if err := errors.Join(tcp.SetDeadline(time.Now().Add(harness.Patience)), tcp.SetReadBuffer(64<<10)); err != nil {
 		return err
 	}
 	if random.IntN(2) == 0 && !stay {
@@ -281,7 +286,7 @@ func (l leaving) read(conn net.Conn, question string, n int64) error {
 	if _, err := io.ReadFull(conn, begin); err != nil {
 		return err
 	}
-	if long := strings.Contains(question, l.popular.B58String()) || strings.Contains(question, raw(l.popular).String()); long && len(begin) == len(found) {
+	if long := strings.Contains(question, l.popular.B58String()) || strings.Contains(question, harness.Raw(l.popular).String()); long && len(begin) == len(found) {
 		if string(begin) == found {
 			l.begun.Add(1)
 		} else {

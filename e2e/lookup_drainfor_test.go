@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -30,19 +31,20 @@ const (
 // /health periodically. No lookup may fail.
 func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
-	c := newChain(t, "balanced")
-	mhs := multihashes("balanced", 100)
-	c.add("balanced", mhs)
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	file := writePool(t, dir, ix)
-	var frontends []*process
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
+	c := harness.NewChain(t, "balanced")
+	mhs := harness.Multihashes("balanced", 100)
+	c.Add("balanced", mhs)
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
+	file := harness.WritePool(t, dir, ix)
+	var frontends []*harness.Process
 	var urls []string
 	for n := range 2 {
-		p := spawn(t, dir, fmt.Sprint("frontend-", n), "frontend", "--listen", freeAddr(t), "--pool", file, "--drain-for", drainFor.String())
-		frontends, urls = append(frontends, p), append(urls, p.ready().HTTP)
+		p := harness.Spawn(t, dir, fmt.Sprint("frontend-", n), "frontend", "--listen", harness.FreeAddr(t), "--pool", file,
+			"--drain-for", drainFor.String())
+		frontends, urls = append(frontends, p), append(urls, p.AwaitReady().HTTP)
 	}
 	b := newBalancer(t, urls...)
 	b.until(t, 2)
@@ -52,7 +54,7 @@ func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 	for n := range drainClients {
 		load.Go(func() error {
 			for at := n; ctx.Err() == nil; at++ {
-				if err := b.lookUp(mhs[at%len(mhs)].B58String(), raw(mhs[at%len(mhs)]).String()); err != nil {
+				if err := b.lookUp(mhs[at%len(mhs)].B58String(), harness.Raw(mhs[at%len(mhs)]).String()); err != nil {
 					return err
 				}
 			}
@@ -63,9 +65,9 @@ func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 		b.more(t, drainLookups)
 		last := b.last.Load()
 		began := time.Now()
-		p.signal(syscall.SIGTERM)
+		p.Signal(syscall.SIGTERM)
 		untilShuttingDown(t, urls[n])
-		p.succeeds()
+		p.Succeeds()
 		if took := time.Since(began); took < drainFor {
 			t.Errorf("it has gone after %v, before the %v it had for its clients", took, drainFor)
 		}
@@ -73,8 +75,8 @@ func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 			t.Error("no lookup was answered while it was draining: this test tests nothing")
 		}
 		b.more(t, drainLookups)
-		p.launch()
-		p.ready()
+		p.Launch()
+		p.AwaitReady()
 		b.until(t, 2)
 	}
 	b.more(t, drainLookups)
@@ -88,13 +90,14 @@ func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 // TestDrainEndsOnSecondSignal checks that a second SIGTERM ends the drain period of an indexer and of a frontend.
 func TestDrainEndsOnSecondSignal(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer", "--drain-for", "1h")
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--drain-for", "1h")
-	for url, p := range map[string]*process{fe.ready().HTTP: fe, ix.Find: ix.process} {
-		p.signal(syscall.SIGTERM)
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer", "--drain-for", "1h")
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", harness.WritePool(t, dir, ix),
+		"--drain-for", "1h")
+	for url, p := range map[string]*harness.Process{fe.AwaitReady().HTTP: fe, ix.Find: ix.Process} {
+		p.Signal(syscall.SIGTERM)
 		untilShuttingDown(t, url)
-		p.stop()
+		p.Stop()
 	}
 }
 
@@ -102,9 +105,9 @@ func TestDrainEndsOnSecondSignal(t *testing.T) {
 // responds with 503.
 func untilShuttingDown(t *testing.T, url string) {
 	t.Helper()
-	eventually(t, "/health says that it is shutting down", func() error {
-		if a, err := get(url+"/health", ""); err != nil || a.status != http.StatusServiceUnavailable || !strings.Contains(string(a.body), "shutting down") {
-			return fmt.Errorf("%d %s, %v", a.status, a.body, err)
+	harness.Eventually(t, "/health says that it is shutting down", func() error {
+		if a, err := harness.Get(url+"/health", ""); err != nil || a.Status != http.StatusServiceUnavailable || !strings.Contains(string(a.Body), "shutting down") {
+			return fmt.Errorf("%d %s, %v", a.Status, a.Body, err)
 		}
 		return nil
 	})
@@ -123,7 +126,9 @@ type balancer struct {
 }
 
 func newBalancer(t *testing.T, urls ...string) *balancer {
-	b := &balancer{urls: urls, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: drainClients}, Timeout: patience}}
+	b := &balancer{
+		urls: urls, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: drainClients}, Timeout: harness.Patience},
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -150,7 +155,7 @@ func newBalancer(t *testing.T, urls ...string) *balancer {
 func (b *balancer) look() {
 	var good []string
 	for _, u := range b.urls {
-		if a, err := get(u+"/health", ""); err == nil && a.status == http.StatusOK {
+		if a, err := harness.Get(u+"/health", ""); err == nil && a.Status == http.StatusOK {
 			good = append(good, u)
 		}
 	}
@@ -162,7 +167,7 @@ func (b *balancer) look() {
 // until waits until exactly n servers are healthy.
 func (b *balancer) until(t *testing.T, n int) {
 	t.Helper()
-	eventually(t, fmt.Sprint(n, " healthy frontends"), func() error {
+	harness.Eventually(t, fmt.Sprint(n, " healthy frontends"), func() error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		if len(b.good) != n {
@@ -176,7 +181,7 @@ func (b *balancer) until(t *testing.T, n int) {
 func (b *balancer) more(t *testing.T, n int64) {
 	t.Helper()
 	want := b.answered.Load() + n
-	eventually(t, fmt.Sprint(n, " lookups"), func() error {
+	harness.Eventually(t, fmt.Sprint(n, " lookups"), func() error {
 		if got := b.answered.Load(); got < want {
 			return fmt.Errorf("%d of %d", got, want)
 		}

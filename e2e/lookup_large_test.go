@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -26,47 +27,50 @@ const (
 func TestLookupOfThousandsOfRecords(t *testing.T) {
 	t.Parallel()
 	ads := largeAds
-	if soak() {
+	if harness.Soak() {
 		ads = largeLong
 	}
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	secret := filepath.Join(dir, "secret")
-	knows, other := startIndexer(t, dir, "knows", "--index-secret", secret), startIndexer(t, dir, "other", "--index-secret", secret)
+	knows, other := harness.StartIndexer(t, dir, "knows", "--index-secret", secret), harness.StartIndexer(t, dir, "other",
+		"--index-secret", secret)
 	c, mh := popular(t, ads, 50)
-	c.announce(knows.Ingest)
-	untilDone(t, knows.Ingest, c)
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, knows, other), "--index-secret", secret)
-	base := fe.ready().HTTP
-	eventually(t, "health", func() error {
-		if a := mustGet(t, base+"/health", ""); a.status != http.StatusOK {
-			return fmt.Errorf("%d %s", a.status, a.body)
+	c.Announce(knows.Ingest)
+	harness.UntilDone(t, knows.Ingest, c)
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", harness.WritePool(t, dir, knows, other),
+		"--index-secret", secret)
+	base := fe.AwaitReady().HTTP
+	harness.Eventually(t, "health", func() error {
+		if a := harness.MustGet(t, base+"/health", ""); a.Status != http.StatusOK {
+			return fmt.Errorf("%d %s", a.Status, a.Body)
 		}
 		return nil
 	})
-	before := peakMemory(t, fe)
+	before := harness.PeakMemory(t, fe)
 
 	first, all, n := stream(t, base+"/multihash/"+mh.B58String())
-	t.Logf("stream: the first record after %v, all %d after %v; peak %d MiB, before %d MiB", first, n, all, peakMemory(t, fe)>>20, before>>20)
+	t.Logf("stream: the first record after %v, all %d after %v; peak %d MiB, before %d MiB", first, n, all, harness.PeakMemory(t, fe)>>20,
+		before>>20)
 	if n != ads {
 		t.Errorf("%d records, the first after %v, the last after %v", n, first, all)
 	}
-	if more := peakMemory(t, fe) - before; more > largeStreamMemory {
+	if more := harness.PeakMemory(t, fe) - before; more > largeStreamMemory {
 		t.Errorf("a stream takes %d MiB, want %d at most", more>>20, largeStreamMemory>>20)
 	}
 	began := time.Now()
-	got, err := findJSON(base, raw(mh))
-	t.Logf("JSON: %d records after %v; peak %d MiB", len(got), time.Since(began).Round(time.Millisecond), peakMemory(t, fe)>>20)
+	got, err := harness.FindJSON(base, harness.Raw(mh))
+	t.Logf("JSON: %d records after %v; peak %d MiB", len(got), time.Since(began).Round(time.Millisecond), harness.PeakMemory(t, fe)>>20)
 	if err != nil || len(got) != ads {
 		t.Errorf("JSON: %d records of %d, %v", len(got), ads, err)
 	}
-	if more := peakMemory(t, fe) - before; more > largeJSONMemory {
+	if more := harness.PeakMemory(t, fe) - before; more > largeJSONMemory {
 		t.Errorf("JSON takes %d MiB, want %d at most", more>>20, largeJSONMemory>>20)
 	}
 	// Each record has different metadata, so Delegated Routing cannot merge any of them.
-	a := mustGet(t, base+"/routing/v1/providers/"+raw(mh).String(), asJSON)
-	var routed struct{ Providers []routingRecord }
-	if err := json.Unmarshal(a.body, &routed); err != nil || len(routed.Providers) != 100 || a.header.Get(find.HeaderLeftOut) != find.LeftUncounted {
-		t.Errorf("delegated routing: %d records, %q left out, %v", len(routed.Providers), a.header.Get(find.HeaderLeftOut), err)
+	a := harness.MustGet(t, base+"/routing/v1/providers/"+harness.Raw(mh).String(), harness.AsJSON)
+	var routed struct{ Providers []harness.RoutingRecord }
+	if err := json.Unmarshal(a.Body, &routed); err != nil || len(routed.Providers) != 100 || a.Header.Get(find.HeaderLeftOut) != find.LeftUncounted {
+		t.Errorf("delegated routing: %d records, %q left out, %v", len(routed.Providers), a.Header.Get(find.HeaderLeftOut), err)
 	}
 }
 
@@ -77,9 +81,9 @@ func stream(t *testing.T, url string) (first, all time.Duration, lines int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Accept", asNDJSON)
+	req.Header.Set("Accept", harness.AsNDJSON)
 	began := time.Now()
-	resp, err := client.Do(req)
+	resp, err := harness.Client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}

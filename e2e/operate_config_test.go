@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // configFile is the file that a process reads with --config.
@@ -24,11 +26,11 @@ func (f configFile) set(lines ...string) {
 }
 
 // logs waits until a process has logged a line with all of the texts.
-func logs(t *testing.T, p *process, texts ...string) {
+func logs(t *testing.T, p *harness.Process, texts ...string) {
 	t.Helper()
-	eventually(t, "a line of the log", func() error {
+	harness.Eventually(t, "a line of the log", func() error {
 	lines:
-		for line := range strings.Lines(p.log()) {
+		for line := range strings.Lines(p.Log()) {
 			for _, text := range texts {
 				if !strings.Contains(line, text) {
 					continue lines
@@ -36,7 +38,7 @@ func logs(t *testing.T, p *process, texts ...string) {
 			}
 			return nil
 		}
-		return fmt.Errorf("no line with %q in\n%s", texts, p.logTail())
+		return fmt.Errorf("no line with %q in\n%s", texts, p.LogTail())
 	})
 }
 
@@ -45,7 +47,7 @@ func lookups(t *testing.T, url string, n int) map[int]int {
 	t.Helper()
 	got := make(map[int]int)
 	for range n {
-		got[mustGet(t, url+"/cid/bafkqaaa", "").status]++
+		got[harness.MustGet(t, url+"/cid/bafkqaaa", "").Status]++
 	}
 	return got
 }
@@ -53,21 +55,21 @@ func lookups(t *testing.T, url string, n int) map[int]int {
 // TestReloadAppliesChangedSettings checks that SIGHUP applies reloadable settings and logs those that require a restart.
 // An invalid file must change nothing, and must not stop the process.
 func TestReloadAppliesChangedSettings(t *testing.T) {
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
 	common := []string{
 		"indexer:", "  data: " + filepath.Join(dir, "ix"), "  listen-find: 127.0.0.1:0", "  listen-ingest: 127.0.0.1:0",
 		"  listen-admin: 127.0.0.1:0", "  listen-p2p: none", "  store-memory: 128MiB", "  ingest-memory: 128MiB",
 	}
 	file.set(common...)
-	p := spawn(t, dir, "indexer", "indexer", "--config", file.path)
-	at := p.ready()
+	p := harness.Spawn(t, dir, "indexer", "indexer", "--config", file.path)
+	at := p.AwaitReady()
 	if got := lookups(t, at.Find, 100); got[http.StatusNotFound] != 100 {
 		t.Errorf("without a limit: %v", got)
 	}
 
 	file.set(append(common, "  client-rate: 0.01", "  log-level: debug", "  freeze-at: 50", "  publisher-ads: 7")...)
-	p.signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGHUP)
 	logs(t, p, "setting changed", "setting=client-rate", "old=0", "new=0.01", "from="+file.path+":9")
 	logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
 	logs(t, p, "overrides it", "setting=freeze-at", "running=-1", `from="env SIGNPOST_FREEZE_AT"`)
@@ -78,14 +80,14 @@ func TestReloadAppliesChangedSettings(t *testing.T) {
 	}
 
 	file.set(append(common, "  client-rate: 0", "  log-levle: info")...)
-	p.signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGHUP)
 	logs(t, p, "level=ERROR", "the current ones remain in effect", file.path+":10", "did you mean", "log-level")
 	if got := lookups(t, at.Find, 10); got[http.StatusTooManyRequests] != 10 {
 		t.Errorf("after a broken file: %v, want all refused", got)
 	}
 
 	file.set(common...)
-	p.signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGHUP)
 	logs(t, p, "setting changed", "setting=client-rate", "old=0.01", "new=0", "from=default")
 	if got := lookups(t, at.Find, 100); got[http.StatusNotFound] != 100 {
 		t.Errorf("without a limit again: %v", got)
@@ -94,7 +96,7 @@ func TestReloadAppliesChangedSettings(t *testing.T) {
 
 // TestReloadAtFrontendAndAssigner checks that a frontend and an assigner reload their settings from a shared file.
 func TestReloadAtFrontendAndAssigner(t *testing.T) {
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	pool := filepath.Join(dir, "pool.txt")
 	configFile{t, pool}.set("find=http://127.0.0.1:1 ingest=http://127.0.0.1:2 admin=http://127.0.0.1:3")
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
@@ -106,10 +108,10 @@ func TestReloadAtFrontendAndAssigner(t *testing.T) {
 	}
 	file.set(text("info")...)
 	for _, role := range []string{"assigner", "frontend"} {
-		p := spawn(t, dir, role, role, "--config", file.path)
-		p.ready()
+		p := harness.Spawn(t, dir, role, role, "--config", file.path)
+		p.AwaitReady()
 		file.set(text("debug")...)
-		p.signal(syscall.SIGHUP)
+		p.Signal(syscall.SIGHUP)
 		logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
 		logs(t, p, "settings reloaded", "changed=1")
 		logs(t, p, "msg=reloaded") // SIGHUP also reloads the pool file, as it does without --config
@@ -120,7 +122,7 @@ func TestReloadAtFrontendAndAssigner(t *testing.T) {
 // TestReloadAtDevAndPublish checks that "signpost dev" and "signpost publish" reload their --config file on SIGHUP. Without such a
 // file, SIGHUP would terminate them.
 func TestReloadAtDevAndPublish(t *testing.T) {
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
 	text := func(level string) []string {
 		return []string{
@@ -129,13 +131,13 @@ func TestReloadAtDevAndPublish(t *testing.T) {
 		}
 	}
 	file.set(text("info")...)
-	dev := spawn(t, dir, "dev", "dev", "--config", file.path)
-	dev.ready()
-	publish := spawn(t, dir, "publish", "publish", "--config", file.path)
-	publish.event("serving")
+	dev := harness.Spawn(t, dir, "dev", "dev", "--config", file.path)
+	dev.AwaitReady()
+	publish := harness.Spawn(t, dir, "publish", "publish", "--config", file.path)
+	publish.Event("serving")
 	file.set(text("debug")...)
-	for _, p := range []*process{dev, publish} {
-		p.signal(syscall.SIGHUP)
+	for _, p := range []*harness.Process{dev, publish} {
+		p.Signal(syscall.SIGHUP)
 		logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
 		logs(t, p, "settings reloaded", "changed=1")
 	}
@@ -144,10 +146,10 @@ func TestReloadAtDevAndPublish(t *testing.T) {
 // TestReloadWithoutFileKeepsIndexerRunning checks that an indexer without --config survives SIGHUP, and logs that it has nothing
 // to reload.
 func TestReloadWithoutFileKeepsIndexerRunning(t *testing.T) {
-	ix := startIndexer(t, workDir(t), "indexer")
-	ix.signal(syscall.SIGHUP)
-	logs(t, ix.process, "no settings to reload")
-	if a := mustGet(t, ix.Find+"/health", ""); a.status != http.StatusOK {
-		t.Errorf("health: %d", a.status)
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer")
+	ix.Signal(syscall.SIGHUP)
+	logs(t, ix.Process, "no settings to reload")
+	if a := harness.MustGet(t, ix.Find+"/health", ""); a.Status != http.StatusOK {
+		t.Errorf("health: %d", a.Status)
 	}
 }

@@ -7,13 +7,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestMisuse checks that an invalid flag makes the command exit immediately with code 2, an empty stdout, and a message that
 // names the flag.
 func TestMisuse(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	data := filepath.Join(dir, "data")
 	badPool := filepath.Join(dir, "bad-pool.txt")
 	if err := os.WriteFile(badPool, []byte("# one line\ningest=http://127.0.0.1:1\n"), 0o600); err != nil {
@@ -26,11 +28,11 @@ func TestMisuse(t *testing.T) {
 		t.Fatal(err)
 	}
 	indexer := func(flags ...string) []string {
-		return append([]string{"indexer", "--data", data, "--listen-find", anyPort, "--listen-ingest", anyPort,
-			"--listen-admin", anyPort, "--listen-p2p", "none"}, flags...)
+		return append([]string{"indexer", "--data", data, "--listen-find", harness.AnyPort, "--listen-ingest", harness.AnyPort,
+			"--listen-admin", harness.AnyPort, "--listen-p2p", "none"}, flags...)
 	}
 	publish := func(flags ...string) []string {
-		return append([]string{"publish", "--data", data, "--listen", anyPort, "--announce", "none", "--find", "none"}, flags...)
+		return append([]string{"publish", "--data", data, "--listen", harness.AnyPort, "--announce", "none", "--find", "none"}, flags...)
 	}
 	cases := []struct {
 		name string
@@ -66,18 +68,19 @@ func TestMisuse(t *testing.T) {
 		{"drain below nothing", []string{"frontend", "--pool", goodPool, "--drain-for", "-1s"}, "--drain-for"},
 		{"log level", indexer("--log-level", "loud"), "--log-level"},
 		{"gossip peer without ID", indexer("--gossip-peer", "/ip4/127.0.0.1/tcp/1"), "--gossip-peer"},
-		{"pool missing", []string{"assigner", "--listen", anyPort, "--listen-p2p", "none"}, "--pool"},
-		{"pool with a bad line", []string{"assigner", "--listen", anyPort, "--listen-p2p", "none", "--pool", badPool}, "line 2"},
+		{"pool missing", []string{"assigner", "--listen", harness.AnyPort, "--listen-p2p", "none"}, "--pool"},
+		{"pool with a bad line", []string{"assigner", "--listen", harness.AnyPort, "--listen-p2p", "none", "--pool", badPool}, "line 2"},
 		{"no replication", []string{"assigner", "--replication", "0", "--pool", badPool}, "--replication"},
 		{"resolver without port", []string{"assigner", "--resolver", "127.0.0.1", "--pool", goodPool}, "--resolver"},
 		{"assigner's admin for all", []string{"assigner", "--listen-admin", ":0", "--pool", goodPool}, "--admin-token-file"},
-		{"frontend's resolver without port", []string{"frontend", "--listen", anyPort, "--pool", namePool, "--resolver", "127.0.0.1"}, "--resolver"},
+		{"frontend's resolver without port", []string{"frontend", "--listen", harness.AnyPort, "--pool", namePool,
+			"--resolver", "127.0.0.1"}, "--resolver"},
 		{"gossip forwarded without gossip", []string{"assigner", "--listen-p2p", "none", "--pool", goodPool, "--forward-gossip"}, "--forward-gossip"},
 		{"forwarded to no URL", []string{"assigner", "--listen-p2p", "none", "--pool", goodPool, "--forward-announce", "ftp://x"}, "--forward-announce"},
 		{"stands by for no URL", []string{"assigner", "--listen-p2p", "none", "--pool", goodPool, "--standby-for", "ftp://x"}, "--standby-for"},
 		{"negative poll", []string{"assigner", "--poll-interval", "-1s", "--pool", badPool}, "--poll-interval"},
-		{"frontend of nobody", []string{"frontend", "--listen", anyPort}, "--pool"},
-		{"frontend with a bad pool", []string{"frontend", "--listen", anyPort, "--pool", badPool}, "--pool"},
+		{"frontend of nobody", []string{"frontend", "--listen", harness.AnyPort}, "--pool"},
+		{"frontend with a bad pool", []string{"frontend", "--listen", harness.AnyPort, "--pool", badPool}, "--pool"},
 		{"dev without indexers", []string{"dev", "--data", data, "--indexers", "0"}, "--indexers"},
 		{"dev exits for no demo", []string{"dev", "--data", data, "--exit"}, "--demo"},
 		{"codec", publish("--codec", "dag-pb"), "--codec"},
@@ -94,10 +97,10 @@ func TestMisuse(t *testing.T) {
 	}
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
-			r := command(t, tc.args...)
-			if r.code != 2 || r.stdout != "" || !strings.Contains(r.stderr, tc.says) {
+			r := harness.Command(t, tc.args...)
+			if r.Code != 2 || r.Stdout != "" || !strings.Contains(r.Stderr, tc.says) {
 				t.Errorf("signpost %s: status %d, stdout %q, stderr %q; want status 2, nothing, and a text with %q",
-					strings.Join(tc.args, " "), r.code, r.stdout, r.stderr, tc.says)
+					strings.Join(tc.args, " "), r.Code, r.Stdout, r.Stderr, tc.says)
 			}
 		})
 	}
@@ -107,13 +110,13 @@ func TestMisuse(t *testing.T) {
 // assigner that has it.
 func TestAdminRequiresToken(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	token := filepath.Join(dir, "token")
 	const secret = "0123456789abcdef0123456789abcdef"
 	if err := os.WriteFile(token, []byte(secret+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--admin-token-file", token)
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only", "--admin-token-file", token)
 	for header, want := range map[string]int{"": 401, "Bearer wrong-wrong-wrong-wrong": 401, "Bearer " + secret: 200} {
 		req, err := http.NewRequest(http.MethodGet, ix.Admin+"/status", nil)
 		if err != nil {
@@ -122,11 +125,11 @@ func TestAdminRequiresToken(t *testing.T) {
 		if header != "" {
 			req.Header.Set("Authorization", header)
 		}
-		if a, err := do(req); err != nil || a.status != want {
-			t.Errorf("status with %q: %d, %v; want %d", header, a.status, err, want)
+		if a, err := harness.Do(req); err != nil || a.Status != want {
+			t.Errorf("status with %q: %d, %v; want %d", header, a.Status, err, want)
 		}
 	}
-	file := writePool(t, dir, ix)
+	file := harness.WritePool(t, dir, ix)
 	line, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -135,19 +138,19 @@ func TestAdminRequiresToken(t *testing.T) {
 	if err := os.WriteFile(file, line, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p := &pool{dir: dir, file: file, indexers: []*indexer{ix}}
-	p.startAssigner(t, anyPort)
-	c := newChain(t, "publisher")
-	c.add("context", multihashes("context", 5))
-	c.announce(p.announce)
-	untilDone(t, ix.Ingest, c)
+	p := &harness.Pool{Dir: dir, File: file, Indexers: []*harness.Indexer{ix}}
+	p.StartAssigner(t, harness.AnyPort)
+	c := harness.NewChain(t, "publisher")
+	c.Add("context", harness.Multihashes("context", 5))
+	c.Announce(p.Announce)
+	harness.UntilDone(t, ix.Ingest, c)
 }
 
 // TestAdminRefusesOtherSites checks that the unauthenticated admin listener on loopback rejects requests that a malicious web
 // page makes a browser send.
 func TestAdminRefusesOtherSites(t *testing.T) {
 	t.Parallel()
-	ix := startIndexer(t, workDir(t), "indexer")
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer")
 	for _, tc := range []struct{ host, origin string }{
 		{"evil.example", ""}, {"evil.example:3002", ""}, {"", "https://evil.example"}, {"", "http://127.0.0.1:8080"},
 	} {
@@ -161,11 +164,11 @@ func TestAdminRefusesOtherSites(t *testing.T) {
 		if tc.origin != "" {
 			req.Header.Set("Origin", tc.origin)
 		}
-		if a, err := do(req); err != nil || a.status != http.StatusForbidden {
-			t.Errorf("freeze by host %q, origin %q: %d, %v; want 403", tc.host, tc.origin, a.status, err)
+		if a, err := harness.Do(req); err != nil || a.Status != http.StatusForbidden {
+			t.Errorf("freeze by host %q, origin %q: %d, %v; want 403", tc.host, tc.origin, a.Status, err)
 		}
 	}
-	if st, err := ix.api().Status(t.Context()); err != nil || st.Frozen {
+	if st, err := ix.API().Status(t.Context()); err != nil || st.Frozen {
 		t.Errorf("status: %+v, %v; want not frozen", st, err)
 	}
 }

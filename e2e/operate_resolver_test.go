@@ -9,12 +9,13 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // serveLoopbackName starts a DNS server that resolves one name to 127.0.0.1, and returns its address.
 func serveLoopbackName(t *testing.T, name string) string {
 	t.Helper()
-	conn, err := net.ListenPacket("udp", anyPort)
+	conn, err := net.ListenPacket("udp", harness.AnyPort)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,16 +60,17 @@ func serveLoopbackName(t *testing.T, name string) string {
 func TestResolverFlagSelectsTheDNSServer(t *testing.T) {
 	t.Parallel()
 	const name = "indexers.test"
-	dir, resolver := workDir(t), serveLoopbackName(t, name)
-	ix := startIndexer(t, dir, "indexer", "--assigned-only")
-	port := func(base string) string { return (&url.URL{Host: hostport(base)}).Port() }
+	dir, resolver := harness.WorkDir(t), serveLoopbackName(t, name)
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only")
+	port := func(base string) string { return (&url.URL{Host: harness.HostPort(base)}).Port() }
 	line := fmt.Sprintf("dns=%s find-port=%s ingest-port=%s admin-port=%s", name, port(ix.Find), port(ix.Ingest), port(ix.Admin))
-	p := &pool{dir: dir, indexers: []*indexer{ix}, file: writePoolLines(t, dir, line)}
-	p.startAssigner(t, anyPort, "--resolver", resolver)
-	p.frontend = spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--resolver", resolver).ready().HTTP
-	eventually(t, "the indexer is in the pool", func() error { return p.stateIs(ix, assigner.StateActive) })
-	b := newLedger(t, "behind a name")
-	b.publish(8)
-	b.announce(p.announce)
-	p.mustEnd(t, b)
+	p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{ix}, File: harness.WritePoolLines(t, dir, line)}
+	p.StartAssigner(t, harness.AnyPort, "--resolver", resolver)
+	p.Frontend = harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", p.File,
+		"--resolver", resolver).AwaitReady().HTTP
+	harness.Eventually(t, "the indexer is in the pool", func() error { return stateIs(p, ix, assigner.StateActive) })
+	b := harness.NewLedger(t, "behind a name")
+	b.Publish(8)
+	b.Announce(p.Announce)
+	p.MustEnd(t, b)
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // stages lists, for each daemon, the metrics that must be positive after content has been announced and found.
@@ -28,25 +30,26 @@ var stages = map[string][]string{
 // TestAnnounceStagesAreCounted checks that a metric records each stage from the receipt of an announce to the lookup.
 func TestAnnounceStagesAreCounted(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	secret := filepath.Join(dir, "secret")
-	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--index-secret", secret)
-	p := &pool{dir: dir, file: writePool(t, dir, ix)}
-	p.startAssigner(t, anyPort, "--listen-metrics", anyPort)
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--index-secret", secret, "--listen-metrics", anyPort).ready()
-	daemons := map[string]string{"assigner": p.assigner.ready().Metrics, "indexer": ix.Admin, "frontend": fe.Metrics}
-	eventually(t, "the frontend follows the indexer", func() error {
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only", "--index-secret", secret)
+	p := &harness.Pool{Dir: dir, File: harness.WritePool(t, dir, ix)}
+	p.StartAssigner(t, harness.AnyPort, "--listen-metrics", harness.AnyPort)
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", p.File, "--index-secret", secret,
+		"--listen-metrics", harness.AnyPort).AwaitReady()
+	daemons := map[string]string{"assigner": p.Assigner.AwaitReady().Metrics, "indexer": ix.Admin, "frontend": fe.Metrics}
+	harness.Eventually(t, "the frontend follows the indexer", func() error {
 		return counted(scrape(t, daemons), "frontend", "signpost_filter_backends")
 	})
-	c := newChain(t, "is counted")
-	mhs := multihashes("is counted", 10)
-	c.add("all", mhs)
-	c.announce(p.announce)
-	untilIndexed(t, ix.Ingest, c.head)
-	make(index).with(newHolding(c.id, []byte("all"), bitswap), mhs).mustFind(t, fe.HTTP, "in the end")
+	c := harness.NewChain(t, "is counted")
+	mhs := harness.Multihashes("is counted", 10)
+	c.Add("all", mhs)
+	c.Announce(p.Announce)
+	harness.UntilIndexed(t, ix.Ingest, c.Head)
+	make(harness.Index).With(harness.NewHolding(c.ID, []byte("all"), harness.Bitswap), mhs).MustFind(t, fe.HTTP, "in the end")
 	for daemon, metrics := range stages {
 		for _, m := range metrics {
-			eventually(t, m+" counts", func() error { return counted(scrape(t, daemons), daemon, m) })
+			harness.Eventually(t, m+" counts", func() error { return counted(scrape(t, daemons), daemon, m) })
 		}
 	}
 }

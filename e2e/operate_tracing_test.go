@@ -12,6 +12,8 @@ import (
 
 	collector "go.opentelemetry.io/proto/otlp/collector/trace/v1"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // received is a trace span that the test's receiver has collected.
@@ -95,32 +97,33 @@ func (r *receiver) chainOf(path ...received) (trace string, err error) {
 // produce a single trace that contains both the sync and the application of its ad.
 func TestTracingCoversLookupAndSync(t *testing.T) {
 	t.Parallel()
-	dir, to := workDir(t), startReceiver(t)
+	dir, to := harness.WorkDir(t), startReceiver(t)
 	secret := filepath.Join(dir, "secret")
-	ix := startIndexer(t, dir, "indexer", "--index-secret", secret, "--trace-endpoint", to.URL)
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--index-secret", secret, "--trace-endpoint", to.URL)
-	base := fe.ready().HTTP
-	c := newChain(t, "is traced")
-	mhs := multihashes("is traced", 10)
-	c.add("all", mhs)
-	c.announce(ix.Ingest)
-	untilIndexed(t, ix.Ingest, c.head)
+	ix := harness.StartIndexer(t, dir, "indexer", "--index-secret", secret, "--trace-endpoint", to.URL)
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", harness.WritePool(t, dir, ix),
+		"--index-secret", secret, "--trace-endpoint", to.URL)
+	base := fe.AwaitReady().HTTP
+	c := harness.NewChain(t, "is traced")
+	mhs := harness.Multihashes("is traced", 10)
+	c.Add("all", mhs)
+	c.Announce(ix.Ingest)
+	harness.UntilIndexed(t, ix.Ingest, c.Head)
 
 	const theirs = "0af7651916cd43dd8448eb211c80319c"
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/cid/"+raw(mhs[0]).String(), nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, base+"/cid/"+harness.Raw(mhs[0]).String(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	req.Header.Set("traceparent", "00-"+theirs+"-b7ad6b7169203331-01")
-	if a, err := do(req); err != nil || a.status != http.StatusOK {
-		t.Fatalf("lookup: %d, %v", a.status, err)
+	if a, err := harness.Do(req); err != nil || a.Status != http.StatusOK {
+		t.Fatalf("lookup: %d, %v", a.Status, err)
 	}
 	var lookup, sync string
-	eventually(t, "a lookup from the frontend to the indexer", func() (err error) {
+	harness.Eventually(t, "a lookup from the frontend to the indexer", func() (err error) {
 		lookup, err = to.chainOf(received{service: "signpost frontend"}, received{service: "signpost frontend"}, received{service: "signpost indexer"})
 		return err
 	})
-	eventually(t, "a sync and its ad", func() (err error) {
+	harness.Eventually(t, "a sync and its ad", func() (err error) {
 		sync, err = to.chainOf(received{service: "signpost indexer", name: "sync"}, received{service: "signpost indexer", name: "apply ad"})
 		return err
 	})
@@ -129,8 +132,8 @@ func TestTracingCoversLookupAndSync(t *testing.T) {
 	}
 	// Buffered spans are exported on shutdown.
 	before := len(to.all())
-	_ = mustGet(t, base+"/cid/"+raw(mhs[1]).String(), "")
-	fe.stop()
+	_ = harness.MustGet(t, base+"/cid/"+harness.Raw(mhs[1]).String(), "")
+	fe.Stop()
 	if len(to.all()) == before {
 		t.Error("the spans of the last lookup are lost")
 	}

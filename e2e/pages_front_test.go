@@ -20,6 +20,8 @@ import (
 	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // Selectors for elements of the front page.
@@ -41,7 +43,7 @@ const (
 
 // longAddrs includes addresses that do not fit on one line of a phone.
 var longAddrs = []string{
-	providerAddr,
+	harness.ProviderAddr,
 	"/dns4/a-provider-with-quite-a-long-name.storage.region-1.example.com/tcp/443/tls/sni/a-provider-with-quite-a-long-name.storage.region-1.example.com/http",
 	"/ip6/2001:db8:85a3:1234:5678:8a2e:370:7334/udp/4001/quic-v1/webtransport/certhash/uEiAkH5a4DPGKUuOBjYw0CgwjvcJCJMD2K_1aluKR_tpevQ/certhash/uEiAfbgiymPP2_nX7Dgir8B4QkksjHp2lVuJZz0F79Be9JA",
 }
@@ -49,7 +51,7 @@ var longAddrs = []string{
 // pageStory is the fixture for tests of the front page: a pool with content, and a browser.
 type pageStory struct {
 	front       string // the URL of the frontend
-	spare       *indexer
+	spare       *harness.Indexer
 	down        bool    // set once the spare indexer has been killed
 	held, other cid.Cid // held is indexed; other has no provider
 	popular     cid.Cid // a CID that has twelve providers
@@ -61,24 +63,25 @@ type pageStory struct {
 // startPageStory starts two indexers behind a frontend. One provider's content is on both indexers, and another's is on only one.
 func startPageStory(t *testing.T) *pageStory {
 	t.Helper()
-	dir := workDir(t)
-	a, b := startIndexer(t, dir, "a"), startIndexer(t, dir, "b")
-	mhs := multihashes("front page", 3)
-	s := &pageStory{spare: b, held: raw(mhs[0]), other: raw(multihashes("nobody's", 1)[0]), artefacts: artefacts(t)}
-	plain, long := newChain(t, "plain provider"), newChain(t, "provider with long addresses")
-	plain.add("context", mhs)
-	ad := long.ad("context", long.entries(mhs, 10)[0])
-	ad.Addresses, ad.Metadata = longAddrs, bitswapGateway
-	long.push(ad)
-	for _, ix := range []*indexer{a, b} {
-		plain.announce(ix.Ingest)
-		untilIndexed(t, ix.Ingest, plain.head)
+	dir := harness.WorkDir(t)
+	a, b := harness.StartIndexer(t, dir, "a"), harness.StartIndexer(t, dir, "b")
+	mhs := harness.Multihashes("front page", 3)
+	s := &pageStory{spare: b, held: harness.Raw(mhs[0]), other: harness.Raw(harness.Multihashes("nobody's", 1)[0]), artefacts: artefacts(t)}
+	plain, long := harness.NewChain(t, "plain provider"), harness.NewChain(t, "provider with long addresses")
+	plain.Add("context", mhs)
+	ad := long.Ad("context", long.Entries(mhs, 10)[0])
+	ad.Addresses, ad.Metadata = longAddrs, harness.BitswapGateway
+	long.Push(ad)
+	for _, ix := range []*harness.Indexer{a, b} {
+		plain.Announce(ix.Ingest)
+		harness.UntilIndexed(t, ix.Ingest, plain.Head)
 	}
-	long.announce(a.Ingest)
-	untilIndexed(t, a.Ingest, long.head)
-	s.providers = []string{plain.id.String(), long.id.String()}
+	long.Announce(a.Ingest)
+	harness.UntilIndexed(t, a.Ingest, long.Head)
+	s.providers = []string{plain.ID.String(), long.ID.String()}
 	s.startTwelve(t, a)
-	s.front = spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, a, b), "--allow-private").ready().HTTP
+	s.front = harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", harness.WritePool(t, dir, a, b),
+		"--allow-private").AwaitReady().HTTP
 	finds(t, s.front, s.held)
 	finds(t, s.front, s.popular)
 	s.browser = startBrowser(t, dir)
@@ -195,7 +198,7 @@ func (s *pageStory) provider(t *testing.T) {
 		t.Errorf("status %d", resp.Status)
 	}
 	sees(tb, `(?s)Indexed.*Clients find all of its content.*From announce to indexed\s+[0-9.]+ m?s`)
-	sees(tb, regexp.QuoteMeta(providerAddr))
+	sees(tb, regexp.QuoteMeta(harness.ProviderAddr))
 	checkPage(tb, 1280)
 	checkKeyboard(tb)
 	tb.screenshot(s.artefacts, "provider-desk")
@@ -218,7 +221,7 @@ func copies(tb *tab) {
 		chromedp.Click(chromedp.CSS("tbody tr:nth-of-type(1) button.copy")),
 		chromedp.Evaluate[chromedp.Void](`void Object.defineProperty(navigator, "clipboard", {value: undefined})`),
 		chromedp.Click(chromedp.CSS("tbody tr:nth-of-type(2) button.copy")))
-	eventually(tb.t, "both buttons have copied", func() error {
+	harness.Eventually(tb.t, "both buttons have copied", func() error {
 		if n := read(tb, "the buttons", chromedp.Evaluate[int](`document.copied ?? 0`)); n != 2 {
 			return fmt.Errorf("%d have", n)
 		}
@@ -282,13 +285,13 @@ func refusing(t *testing.T) string {
 
 // startTwelve makes twelve providers advertise the same block to an indexer. Nine of them offer HTTP, and seven of those serve the
 // block. Five offer Bitswap, and one of those has the block. All of their addresses are local ports that the test controls.
-func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
+func (s *pageStory) startTwelve(t *testing.T, ix *harness.Indexer) {
 	block := []byte("everybody has this")
 	mh, err := multihash.Sum(block, multihash.SHA2_256, -1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.popular = raw(mh)
+	s.popular = harness.Raw(mh)
 	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/ipfs/"+s.popular.String() {
 			http.NotFound(w, r)
@@ -299,30 +302,32 @@ func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 	t.Cleanup(gateway.Close)
 	empty := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(empty.Close)
-	has, lacks, refuses := addrOf(t, gateway.URL).String(), addrOf(t, empty.URL).String(), addrOf(t, "http://"+refusing(t)).String()
+	has, lacks, refuses := harness.AddrOf(t, gateway.URL).String(), harness.AddrOf(t, empty.URL).String(), harness.AddrOf(t,
+		"http://"+refusing(t)).String()
 	stream := strings.TrimSuffix(refuses, "/http")
-	httpOnly, graphsync := bitswapGateway[2:], []byte{0x90, 0x12, 0xa0}
+	httpOnly, graphsync := harness.BitswapGateway[2:], []byte{0x90, 0x12, 0xa0}
 	for n, offer := range []struct {
 		metadata []byte
 		addrs    []string
 	}{
 		{httpOnly, []string{has}}, {httpOnly, []string{has}}, {httpOnly, []string{has}}, {httpOnly, []string{has, refuses, lacks}}, {httpOnly, []string{lacks}}, {httpOnly, []string{refuses}},
-		{bitswapGateway, []string{has, s.swapper(t, "popular 7")}}, {bitswapGateway, []string{has, stream}}, {bitswapGateway, []string{has, stream + "/ws"}},
-		{bitswap, []string{stream}}, {bitswap, []string{stream, stream + "/ws"}}, {graphsync, []string{stream}},
+		{harness.BitswapGateway, []string{has, s.swapper(t, "popular 7")}}, {harness.BitswapGateway,
+			[]string{has, stream}}, {harness.BitswapGateway, []string{has, stream + "/ws"}},
+		{harness.Bitswap, []string{stream}}, {harness.Bitswap, []string{stream, stream + "/ws"}}, {graphsync, []string{stream}},
 	} {
-		c := newChain(t, fmt.Sprintf("popular %d", n+1))
-		ad := c.ad("context", c.entries([]multihash.Multihash{mh}, 10)[0])
+		c := harness.NewChain(t, fmt.Sprintf("popular %d", n+1))
+		ad := c.Ad("context", c.Entries([]multihash.Multihash{mh}, 10)[0])
 		ad.Addresses, ad.Metadata = offer.addrs, offer.metadata
-		c.push(ad)
-		c.announce(ix.Ingest)
-		untilIndexed(t, ix.Ingest, c.head)
+		c.Push(ad)
+		c.Announce(ix.Ingest)
+		harness.UntilIndexed(t, ix.Ingest, c.Head)
 	}
 }
 
 // swapper starts a provider's libp2p host that claims to have every block over Bitswap, and returns its address.
 func (s *pageStory) swapper(t *testing.T, name string) string {
 	const protocol = "/ipfs/bitswap/1.2.0"
-	h, err := libp2p.New(libp2p.Identity(keyOf(t, name)), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableMetrics())
+	h, err := libp2p.New(libp2p.Identity(harness.KeyOf(t, name)), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableMetrics())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -354,7 +359,7 @@ func (s *pageStory) twelve(t *testing.T) {
 	sees(tb, `(?s)12 providers: 9 by HTTP, 5 by Bitswap, 1 by Graphsync.*Download block`)
 	everyLook(tb, s.artefacts, "twelve", checkPage)
 	tb.do("check all", chromedp.Click(chromedp.CSS("#checks button")))
-	eventually(t, "all are checked", func() error {
+	harness.Eventually(t, "all are checked", func() error {
 		text := read(tb, "text", chromedp.Text(pageBody))
 		if strings.Contains(text, "11 of 11 checked: 7 have it now") {
 			return nil
@@ -379,21 +384,21 @@ func (s *pageStory) twelve(t *testing.T) {
 // indexerHangs suspends an indexer. A provider's page must still load with the available information, and must say that it is waiting
 // for an indexer.
 func (s *pageStory) indexerHangs(t *testing.T) {
-	s.spare.hang()
-	defer s.spare.signal(syscall.SIGCONT)
-	first, err := get(s.front+"/provider/"+s.providers[0], "text/html")
+	s.spare.Hang()
+	defer s.spare.Signal(syscall.SIGCONT)
+	first, err := harness.Get(s.front+"/provider/"+s.providers[0], "text/html")
 	if err != nil {
 		t.Fatal(err)
 	}
 	waits := "Waiting for an indexer"
-	if !strings.Contains(string(first.body), waits) || !strings.Contains(string(first.body), "Last advertisement") {
-		t.Errorf("no %q, or nothing of what is known, in %s", waits, first.body)
+	if !strings.Contains(string(first.Body), waits) || !strings.Contains(string(first.Body), "Last advertisement") {
+		t.Errorf("no %q, or nothing of what is known, in %s", waits, first.Body)
 	}
 	tb := s.browser.open(t)
 	tb.load("open the provider", chromedp.Navigate(s.front+"/provider/"+s.providers[0]))
 	tb.screenshot(s.artefacts, "hung-provider")
-	eventually(t, "the page completes itself", func() error {
-		ctx, cancel := context.WithTimeout(tb.ctx, patience)
+	harness.Eventually(t, "the page completes itself", func() error {
+		ctx, cancel := context.WithTimeout(tb.ctx, harness.Patience)
 		defer cancel()
 		text, err := chromedp.Run(ctx, chromedp.Text(pageBody)) // fails while the browser is reloading the page
 		if err == nil && !strings.Contains(text, "may know more did not respond.") {
@@ -406,7 +411,7 @@ func (s *pageStory) indexerHangs(t *testing.T) {
 }
 
 func (s *pageStory) indexerDown(t *testing.T) {
-	s.spare.kill()
+	s.spare.Kill()
 	s.down = true
 	tb := s.browser.open(t)
 	tb.do("be a phone", chromedp.EmulateViewport(phoneWidth, phoneHeight, chromedp.EmulateMobile, chromedp.EmulatePortrait))
@@ -460,7 +465,7 @@ func (s *pageStory) search(tb *tab, query string, status int64) {
 // The page then tells the user to try again, so searchBy retries.
 func (s *pageStory) searchBy(tb *tab, by manner, query string, status int64) {
 	tb.t.Helper()
-	eventually(tb.t, "an answer to "+query, func() error {
+	harness.Eventually(tb.t, "an answer to "+query, func() error {
 		typing, sending := by(query)
 		tb.do("type "+query, typing)
 		resp := tb.load("search for "+query, sending)
@@ -498,7 +503,7 @@ func (s *pageStory) seesProviders(tb *tab) {
 func (s *pageStory) seesSize(tb *tab) {
 	tb.t.Helper()
 	size := regexp.MustCompile(`(?s)multihashes in the index\s+[0-9]+\s+providers\s+14\s+newest advertisement\s+(now|[0-9]+ (second|minute)s? ago)\s+from announce to indexed\s+[0-9.]+ m?s`)
-	eventually(tb.t, "the page tells of the pool", func() error {
+	harness.Eventually(tb.t, "the page tells of the pool", func() error {
 		text := read(tb, "text", chromedp.Text(pageBody))
 		if size.MatchString(text) {
 			return nil

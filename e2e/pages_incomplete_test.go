@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -13,11 +14,12 @@ import (
 // is up to date. If reason is empty, it waits for the opposite.
 func awaitShortfall(t *testing.T, reason string, sites ...string) {
 	t.Helper()
-	fresh := map[string]string{"/": "newest advertisement", "/?q=" + raw(multihashes("absent", 1)[0]).String(): "Is it new? Wait."}
+	fresh := map[string]string{"/": "newest advertisement",
+		"/?q=" + harness.Raw(harness.Multihashes("absent", 1)[0]).String(): "Is it new? Wait."}
 	for _, site := range sites {
 		for path, reassurance := range fresh {
-			eventually(t, fmt.Sprintf("%s%s gives the reason %q", site, path, reason), func() error {
-				_, page, _ := strings.Cut(string(mustGet(t, site+path, "text/html").body), "<main>")
+			harness.Eventually(t, fmt.Sprintf("%s%s gives the reason %q", site, path, reason), func() error {
+				_, page, _ := strings.Cut(string(harness.MustGet(t, site+path, "text/html").Body), "<main>")
 				if !strings.Contains(page, reason) || strings.Contains(page, reassurance) != (reason == "") {
 					return fmt.Errorf("got %.2000s", page)
 				}
@@ -29,14 +31,14 @@ func awaitShortfall(t *testing.T, reason string, sites ...string) {
 
 func TestPagesSayThatAFollowerIsIncomplete(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	upstream, c := startIndexer(t, dir, "upstream"), newChain(t, "followed")
-	c.add("only", multihashes("followed", 5))
+	dir := harness.WorkDir(t)
+	upstream, c := harness.StartIndexer(t, dir, "upstream"), harness.NewChain(t, "followed")
+	c.Add("only", harness.Multihashes("followed", 5))
 	// The publisher stops serving blocks when stalled is closed, and continues when resumed is.
 	stalled, resumed := make(chan struct{}), make(chan struct{})
-	handler := ipnisync.NewHandler(c.mem)
-	c.leave()
-	c.addr = c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := ipnisync.NewHandler(c.Mem)
+	c.Leave()
+	c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-stalled:
 			if strings.Contains(r.URL.Path, "/ad/ba") {
@@ -49,22 +51,23 @@ func TestPagesSayThatAFollowerIsIncomplete(t *testing.T) {
 		}
 		handler.ServeHTTP(w, r)
 	}))
-	c.announce(upstream.Ingest)
-	untilDone(t, upstream.Ingest, c)
+	c.Announce(upstream.Ingest)
+	harness.UntilDone(t, upstream.Ingest, c)
 	close(stalled)
 
 	flags := []string{"--allow-private", "--follow", upstream.Find, "--follow-interval", "1s"}
-	sites := []string{startServed(t, dir, "serve", flags...).HTTP, startIndexer(t, dir, "standalone", flags...).Find}
+	sites := []string{harness.StartServed(t, dir, "serve", flags...).HTTP, harness.StartIndexer(t, dir, "standalone", flags...).Find}
 	awaitShortfall(t, "still in its first sync", sites...)
 	close(resumed)
 	awaitShortfall(t, "", sites...)
-	upstream.kill()
+	upstream.Kill()
 	awaitShortfall(t, "cannot reach the index that it follows", sites...)
 }
 
 func TestPagesSayThatAnIndexIsFull(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	flags := []string{"--freeze-at", "0.0001"} // any disk is fuller than that
-	awaitShortfall(t, "It is full", startServed(t, dir, "serve", flags...).HTTP, startIndexer(t, dir, "standalone", flags...).Find)
+	awaitShortfall(t, "It is full", harness.StartServed(t, dir, "serve", flags...).HTTP,
+		harness.StartIndexer(t, dir, "standalone", flags...).Find)
 }

@@ -7,26 +7,29 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestHomePageListsTheIndex browses the providers of a standalone indexer, and of a pool with two replicas that follows it.
 func TestHomePageListsTheIndex(t *testing.T) {
 	t.Parallel()
 	const providers = 27 // enough to need a second page of the list
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "standalone")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "standalone")
 	for n := 1; n <= providers; n++ {
-		c := newChain(t, fmt.Sprint("listed ", n))
-		ad := c.ad("context", c.entries(multihashes(fmt.Sprint("listed ", n), 50*n), 2000)[0])
+		c := harness.NewChain(t, fmt.Sprint("listed ", n))
+		ad := c.Ad("context", c.Entries(harness.Multihashes(fmt.Sprint("listed ", n), 50*n), 2000)[0])
 		if n%2 == 1 {
-			ad.Metadata = bitswapGateway
+			ad.Metadata = harness.BitswapGateway
 		}
-		c.push(ad)
-		indexedAt(t, ix, c)
+		c.Push(ad)
+		harness.IndexedAt(t, ix, c)
 	}
 	followed := strings.Replace(ix.Find, "://", "://a-user:a-password@", 1)
-	p := startPool(t, dir, 2, "--replication", "2", "--follow", followed, "--allow-private")
-	front := spawn(t, dir, "frontend with assigner", "frontend", "--assigner", p.announce, "--listen", anyPort).ready().HTTP
+	p := harness.StartPool(t, dir, 2, "--replication", "2", "--follow", followed, "--allow-private")
+	front := harness.Spawn(t, dir, "frontend with assigner", "frontend", "--assigner", p.Announce,
+		"--listen", harness.AnyPort).AwaitReady().HTTP
 	b := startBrowser(t, dir)
 
 	for _, site := range []struct{ name, url, facts string }{
@@ -35,7 +38,7 @@ func TestHomePageListsTheIndex(t *testing.T) {
 	} {
 		want := regexp.MustCompile(`(?s)1,350\s+Bitswap, HTTP\s+(now|\d+ \w+ ago).*1,300\s+Bitswap\s.*1 to 25 of 27`)
 		tb := b.open(t)
-		within(t, 3*patience, "the home page lists all providers", func() error {
+		harness.Within(t, 3*harness.Patience, "the home page lists all providers", func() error {
 			tb.load("open the page", chromedp.Navigate(site.url))
 			if text := read(tb, "text", chromedp.Text(pageBody)); !want.MatchString(text) {
 				return fmt.Errorf("got:\n%s", text)
@@ -43,8 +46,8 @@ func TestHomePageListsTheIndex(t *testing.T) {
 			return nil
 		})
 		sees(tb, site.facts)
-		page := string(mustGet(t, site.url, "text/html").body)
-		for _, private := range []string{"a-user", "a-password", ix.Admin, p.announce, p.admin} {
+		page := string(harness.MustGet(t, site.url, "text/html").Body)
+		for _, private := range []string{"a-user", "a-password", ix.Admin, p.Announce, p.Admin} {
 			if port := private[strings.LastIndex(private, ":")+1:]; strings.Contains(page, ">"+port+"<") || strings.Contains(page, private) {
 				t.Errorf("%s: the page shows %s", site.name, private)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // Selectors for elements of the pool page.
@@ -24,8 +25,8 @@ const (
 
 // poolPageStory is the fixture for tests of the pool page: a pool with one publisher, and a browser.
 type poolPageStory struct {
-	*pool
-	owner, other *indexer
+	*harness.Pool
+	owner, other *harness.Indexer
 	publisher    string
 	token, file  string
 	browser      *browser
@@ -36,18 +37,18 @@ type poolPageStory struct {
 // a token, operators can act from the page, including by keyboard.
 func TestPoolPageInABrowser(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	s := &poolPageStory{artefacts: artefacts(t), token: "the-token-of-this-test-alone", file: filepath.Join(dir, "token")}
 	if err := os.WriteFile(s.file, []byte(s.token+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.pool = startPool(t, dir, 2, "--admin-token-file", s.file)
-	c := newChain(t, "on the pool page")
-	c.add("context", multihashes("on the pool page", 40))
-	c.announce(s.announce)
-	s.owner, s.publisher = s.holder(t, c.id), c.id.String()
-	s.other = s.indexers[1-slices.Index(s.indexers, s.owner)]
-	untilDone(t, s.owner.Ingest, c)
+	s.Pool = harness.StartPool(t, dir, 2, "--admin-token-file", s.file)
+	c := harness.NewChain(t, "on the pool page")
+	c.Add("context", harness.Multihashes("on the pool page", 40))
+	c.Announce(s.Announce)
+	s.owner, s.publisher = s.Holder(t, c.ID), c.ID.String()
+	s.other = s.Indexers[1-slices.Index(s.Indexers, s.owner)]
+	harness.UntilDone(t, s.owner.Ingest, c)
 	s.browser = startBrowser(t, dir)
 	t.Run("looks", s.looks)
 	t.Run("a freeze is told", s.freezeIsTold)
@@ -69,17 +70,17 @@ func (s *poolPageStory) visit(tb *tab, base, query string) {
 }
 
 // alias returns the name under which the public pool page shows an indexer, such as "indexer 1".
-func (s *poolPageStory) alias(ix *indexer) string {
-	return fmt.Sprint("indexer ", slices.Index(s.indexers, ix)+1)
+func (s *poolPageStory) alias(ix *harness.Indexer) string {
+	return fmt.Sprint("indexer ", slices.Index(s.Indexers, ix)+1)
 }
 
 // hidesOperations checks that the source of the public page contains neither admin addresses nor instructions for operators.
 func (s *poolPageStory) hidesOperations(tb *tab) {
 	tb.t.Helper()
-	private := regexp.MustCompile(hostport(s.owner.Admin) + "|" + hostport(s.other.Admin) + "|" + hostport(s.admin) +
+	private := regexp.MustCompile(harness.HostPort(s.owner.Admin) + "|" + harness.HostPort(s.other.Admin) + "|" + harness.HostPort(s.Admin) +
 		`|signpost (pool|store|unfreeze)|What to do|token-file`)
 	for _, query := range []string{"", "?history=" + s.other.ID, "?publisher=" + s.publisher, "?about=" + s.other.ID} {
-		page := strings.ReplaceAll(string(mustGet(tb.t, s.announce+"/"+query, "text/html").body), "<wbr>", "")
+		page := strings.ReplaceAll(string(harness.MustGet(tb.t, s.Announce+"/"+query, "text/html").Body), "<wbr>", "")
 		if at := private.FindStringIndex(page); at != nil {
 			tb.t.Errorf("the public page %q shows %s", query, page[max(at[0]-200, 0):at[1]])
 		}
@@ -90,7 +91,7 @@ func (s *poolPageStory) hidesOperations(tb *tab) {
 func tells(tb *tab, pattern string) {
 	tb.t.Helper()
 	want := regexp.MustCompile(pattern)
-	eventually(tb.t, "the page tells "+pattern, func() error {
+	harness.Eventually(tb.t, "the page tells "+pattern, func() error {
 		if text := read(tb, "text", chromedp.Text(pageBody)); !want.MatchString(text) {
 			return fmt.Errorf("it tells:\n%s", text)
 		}
@@ -102,9 +103,9 @@ func tells(tb *tab, pattern string) {
 }
 
 // state waits until the page says that an indexer is in a state.
-func (s *poolPageStory) state(tb *tab, ix *indexer, want string) {
+func (s *poolPageStory) state(tb *tab, ix *harness.Indexer, want string) {
 	tb.t.Helper()
-	eventually(tb.t, ix.name+" is shown as "+want, func() error {
+	harness.Eventually(tb.t, ix.Name+" is shown as "+want, func() error {
 		got := read(tb, "state", chromedp.Evaluate[string](fmt.Sprintf(`document.querySelector("tr[data-node='%s'] .state")?.textContent ?? "not there"`, ix.ID)))
 		if got != want {
 			return fmt.Errorf("it is shown as %q", got)
@@ -119,15 +120,15 @@ func (s *poolPageStory) state(tb *tab, ix *indexer, want string) {
 // asks runs a "signpost pool" subcommand that must succeed.
 func (s *poolPageStory) asks(t *testing.T, args ...string) {
 	t.Helper()
-	commandOK(t, append(append([]string{"pool"}, args...), "--admin", s.admin, "--admin-token-file", s.file)...)
+	harness.CommandOK(t, append(append([]string{"pool"}, args...), "--admin", s.Admin, "--admin-token-file", s.file)...)
 }
 
 // problem waits until the assigner reports an indexer in the given state. The list of problems at the top of the page must then match
 // pattern within two of the page's automatic refreshes.
-func (s *poolPageStory) problem(tb *tab, ix *indexer, state assigner.State, pattern string) {
+func (s *poolPageStory) problem(tb *tab, ix *harness.Indexer, state assigner.State, pattern string) {
 	tb.t.Helper()
-	eventually(tb.t, "the assigner knows that "+ix.name+" is "+string(state), func() error {
-		c, err := assigner.NewClient(s.announce, client, "")
+	harness.Eventually(tb.t, "the assigner knows that "+ix.Name+" is "+string(state), func() error {
+		c, err := assigner.NewClient(s.Announce, harness.Client, "")
 		if err != nil {
 			return err
 		}
@@ -153,7 +154,7 @@ func (s *poolPageStory) problem(tb *tab, ix *indexer, state assigner.State, patt
 		return n
 	}
 	before, want := refreshes(), regexp.MustCompile(pattern)
-	eventually(tb.t, "the top of the page tells "+pattern, func() error {
+	harness.Eventually(tb.t, "the top of the page tells "+pattern, func() error {
 		if text := read(tb, "problems", chromedp.Text(chromedp.CSS("#problems"))); !want.MatchString(text) {
 			return fmt.Errorf("it tells:\n%s", text)
 		}
@@ -166,7 +167,7 @@ func (s *poolPageStory) problem(tb *tab, ix *indexer, state assigner.State, patt
 
 func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.announce, "")
+	s.visit(tb, s.Announce, "")
 	s.state(tb, s.owner, "active")
 	s.state(tb, s.other, "active")
 	tells(tb, `2 indexers: 2 active\. 1 publisher: 1 indexed\.`)
@@ -182,7 +183,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	s.asks(t, "freeze", s.owner.ID, "--reason", "not for everybody")
 	s.problem(tb, s.owner, assigner.StateFrozen, `\d notes?`)
 	// The other indexer has room, so the freeze is only among the notes, which are collapsed.
-	eventually(t, "a note tells of the freeze", func() error {
+	harness.Eventually(t, "a note tells of the freeze", func() error {
 		notes := read(tb, "notes", chromedp.Evaluate[string](`document.querySelector("#problems details")?.textContent ?? ""`))
 		return containsText(notes, s.alias(s.owner)+" is frozen")
 	})
@@ -195,12 +196,12 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	}
 	s.hidesOperations(tb)
 	everyLook(tb, s.artefacts, "pool-frozen", checkPoolPage)
-	tb.stayedAt(s.announce)
+	tb.stayedAt(s.Announce)
 }
 
 func (s *poolPageStory) operatorActs(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.admin, "")
+	s.visit(tb, s.Admin, "")
 	s.state(tb, s.owner, "frozen")
 	disabled := func() int {
 		return read(tb, "buttons", chromedp.Evaluate[int](`[...document.querySelectorAll("button[data-do]")].filter(b => b.disabled).length`))
@@ -225,7 +226,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 		t.Errorf("with a wrong token %d of %d buttons are disabled", n, all)
 	}
 	tb.do("the token", chromedp.SendKeys(tokenBox, s.token), chromedp.Click(tokenButton))
-	eventually(t, "buttons can be pressed", func() error {
+	harness.Eventually(t, "buttons can be pressed", func() error {
 		if n := disabled(); n != 0 {
 			return fmt.Errorf("%d of %d are disabled", n, all)
 		}
@@ -244,7 +245,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	focused("Unfreeze")
 	const clock = chromedp.CSS("#sum time")
 	before := read(tb, "time", chromedp.Text(clock))
-	eventually(t, "the page changes", func() error {
+	harness.Eventually(t, "the page changes", func() error {
 		if read(tb, "time", chromedp.Text(clock)) == before {
 			return fmt.Errorf("it is as of %s still", before)
 		}
@@ -253,25 +254,25 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	focused("Unfreeze")
 	tb.screenshot(s.artefacts, "pool-menu")
 	tb.do("press the button", chromedp.KeyEvent("\r"), chromedp.WaitVisible(yesButton))
-	tells(tb, `Unfreeze `+hostport(s.owner.Admin)+`\? It resumes ingesting`)
+	tells(tb, `Unfreeze `+harness.HostPort(s.owner.Admin)+`\? It resumes ingesting`)
 	tb.screenshot(s.artefacts, "pool-asking")
 	tb.do("say why, and yes", chromedp.KeyEvent("there is room now"), chromedp.KeyEvent("\r"))
-	tells(tb, `indexer `+hostport(s.owner.Admin)+` is unfrozen Undo`)
+	tells(tb, `indexer `+harness.HostPort(s.owner.Admin)+` is unfrozen Undo`)
 	s.state(tb, s.owner, "active")
 	// Before a drain is confirmed, the page shows where the publishers will move.
 	tb.do("ask for a drain", chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`document.querySelector("tr[data-node='%s'] button[data-do*='/drain']").click()`, s.other.ID)), chromedp.WaitVisible(yesButton))
-	tells(tb, hostport(s.other.Admin)+` hands off its 1 publisher: 1 to `+hostport(s.owner.Admin)+` \(leaving [0-9.]+ [KMGT]iB until full\)`)
+	tells(tb, harness.HostPort(s.other.Admin)+` hands off its 1 publisher: 1 to `+harness.HostPort(s.owner.Admin)+` \(leaving [0-9.]+ [KMGT]iB until full\)`)
 	tb.screenshot(s.artefacts, "pool-drain")
 	tb.do("think better of it", chromedp.KeyEvent("\x1b"))
 	tells(tb, `(?s)Events.*there is room now`)
-	tb.stayedAt(s.admin)
+	tb.stayedAt(s.Admin)
 }
 
 // forged sends admin requests directly, without the page and without a token, and checks that they are rejected.
 func (s *poolPageStory) forged(t *testing.T) {
 	t.Helper()
 	for _, path := range []string{"freeze", "drain"} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, s.admin+"/signpost/v1/pool/"+path+"?indexer="+s.other.ID, nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPut, s.Admin+"/signpost/v1/pool/"+path+"?indexer="+s.other.ID, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -288,52 +289,52 @@ func (s *poolPageStory) forged(t *testing.T) {
 
 func (s *poolPageStory) drainHasProgress(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.announce, "")
+	s.visit(tb, s.Announce, "")
 	s.asks(t, "drain", s.other.ID)
 	s.state(tb, s.other, "draining")
 	tells(tb, `(content of [0-9]+ of [0-9]+ publishers is on other indexers|it is empty and can be removed)`)
 	s.asks(t, "undrain", s.other.ID)
 	s.state(tb, s.other, "active")
-	tb.stayedAt(s.announce)
+	tb.stayedAt(s.Announce)
 }
 
 func (s *poolPageStory) publisherIsFound(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.announce, "")
+	s.visit(tb, s.Announce, "")
 	tb.do("look a publisher up", chromedp.SendKeys(chromedp.CSS("form[role=search] input"), s.publisher[20:30]))
 	if resp := tb.load("search", chromedp.Click(chromedp.CSS("form[role=search] button"))); resp.Status != http.StatusOK {
 		t.Errorf("status %d", resp.Status)
 	}
 	sees(tb, `(?s)Publisher.*`+s.publisher+`.*owner`)
-	tb.stayedAt(s.announce)
+	tb.stayedAt(s.Announce)
 }
 
 // faultsAreTold checks that the page reports an indexer that is dead, and an indexer that rejects the assigner's token. It causes
 // these faults in s.other, which later subtests do not need.
 func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.announce, "")
-	s.other.kill()
+	s.visit(tb, s.Announce, "")
+	s.other.Kill()
 	s.problem(tb, s.other, assigner.StateDown, `(?is)`+s.alias(s.other)+` is down.*connection refused`)
 	s.hidesOperations(tb)
 	tb.screenshot(s.artefacts, "pool-down")
-	s.other.extra = append(s.other.extra, "--admin-token-file", s.file)
-	s.other.restart()
+	s.other.Extra = append(s.other.Extra, "--admin-token-file", s.file)
+	s.other.Restart()
 	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+s.alias(s.other)+` refuses the assigner.*rejects the assigner's token`)
 	s.hidesOperations(tb)
-	tb.stayedAt(s.announce)
+	tb.stayedAt(s.Announce)
 
 	tb = s.browser.open(t)
-	s.visit(tb, s.admin, "")
-	tells(tb, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*What to do.*token-file`)
+	s.visit(tb, s.Admin, "")
+	tells(tb, `(?is)`+harness.HostPort(s.other.Admin)+` refuses the assigner.*What to do.*token-file`)
 }
 
 // assignerDown kills the assigner, so it must be the last subtest. The page must keep its content, and show when the assigner last
 // responded.
 func (s *poolPageStory) assignerDown(t *testing.T) {
 	tb := s.browser.open(t)
-	s.visit(tb, s.announce, "")
-	s.assigner.kill()
+	s.visit(tb, s.Announce, "")
+	s.Assigner.Kill()
 	tells(tb, `The assigner has not responded since`)
 	sees(tb, s.alias(s.owner))
 	tb.screenshot(s.artefacts, "pool-stale")

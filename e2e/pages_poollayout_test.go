@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -25,7 +25,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	t.Helper()
 	ids := make([]peer.ID, 24)
 	for i := range ids {
-		ids[i] = newChain(t, fmt.Sprint("sample ", i)).id
+		ids[i] = harness.NewChain(t, fmt.Sprint("sample ", i)).ID
 	}
 	nodes, publishers := ids[:8], ids[8:]
 	now := time.Now()
@@ -61,7 +61,9 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	for i, trouble := range []string{
 		`fetch head of X: fetch: Get "http://203.0.113.7:3104/ipni/v1/ad/head": dial tcp 203.0.113.7:3104: connect: connection refused`, "tls: failed to verify certificate: x509: certificate signed by unknown authority", "", "", "",
 	} {
-		j := judge.Judgement{State: []judge.State{judge.Silent, judge.Failing, judge.Waiting, judge.Indexing, judge.Indexed}[i], Missing: max(0, 4-i) * 40, Cause: trouble}
+		j := judge.Judgement{
+			State: []judge.State{judge.Silent, judge.Failing, judge.Waiting, judge.Indexing, judge.Indexed}[i], Missing: max(0, 4-i) * 40, Cause: trouble,
+		}
 		p.Worst = append(p.Worst, page.Publisher{ID: publishers[i], Node: nodes[i], Owners: nodes[i].String() + " " + nodes[i+1].String(), Standing: j, LastError: trouble, Lag: j.Missing, IndexSeconds: []float64{0, 8000, 0, 12, 0.3}[i], Multihashes: 4e6 / float64(i+1)})
 	}
 	p.Standings = map[judge.State]int{judge.Silent: 1, judge.Failing: 1, judge.Waiting: 1, judge.Indexing: 1, judge.Indexed: 1200}
@@ -69,7 +71,9 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	p.Next = []page.Steps{{Kind: "handoff", Why: "load is uneven", On: nodes[6], From: nodes[0], Total: 12}, {Kind: "backfill", Why: "older ads are on too few indexers", On: nodes[1], Total: 1}}
 	p.Leaving = []page.Leaving{{Node: nodes[5], Drained: true, Since: now.Add(-time.Hour), Why: "the machine is returned", Owned: 155, OwnedTotal: 190, Held: 60, HeldTotal: 260}}
 	for i, kind := range []string{"assign", "handoff", "assign", "member", "release"} {
-		e := page.Event{Time: now.Add(-time.Duration(i) * time.Minute), Kind: kind, Indexer: nodes[i], From: nodes[2], Publisher: publishers[i], Text: "nobody has it"}
+		e := page.Event{
+			Time: now.Add(-time.Duration(i) * time.Minute), Kind: kind, Indexer: nodes[i], From: nodes[2], Publisher: publishers[i], Text: "nobody has it",
+		}
 		if kind == "member" {
 			e.Publisher, e.Text = "", "frozen: 95.1 % of the disk is in use, and the limit is 95 %"
 		}

@@ -15,29 +15,31 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
 // troubledPool is a pool of three indexers that Prometheus scrapes, and that continuously receives lookups and content. One
 // indexer has a disk quota.
 type troubledPool struct {
-	*pool
-	filling, hung *indexer
-	chains        []*chain
+	*harness.Pool
+	filling, hung *harness.Indexer
+	chains        []*harness.Chain
 	prometheus    prometheusServer
 }
 
 func startTroubledPool(t *testing.T) *troubledPool {
-	dir := workDir(t)
-	p := &troubledPool{pool: &pool{dir: dir}}
-	p.filling = startIndexer(t, dir, "filling", "--assigned-only", "--disk-quota", "32MiB", "--freeze-at", "99")
-	p.hung = startIndexer(t, dir, "hung", "--assigned-only")
-	p.indexers = []*indexer{startIndexer(t, dir, "plain", "--assigned-only"), p.filling, p.hung}
-	p.file = writePool(t, dir, p.indexers...)
-	p.startAssigner(t, freeAddr(t), "--listen-metrics", anyPort)
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce, "--listen-metrics", anyPort).ready()
-	p.frontend = fe.HTTP
-	p.prometheus = startPrometheus(t, dir, fe.Metrics, p.assigner.ready().Metrics, p.indexers[0].Admin, p.filling.Admin, p.hung.Admin)
+	dir := harness.WorkDir(t)
+	p := &troubledPool{Pool: &harness.Pool{Dir: dir}}
+	p.filling = harness.StartIndexer(t, dir, "filling", "--assigned-only", "--disk-quota", "32MiB", "--freeze-at", "99")
+	p.hung = harness.StartIndexer(t, dir, "hung", "--assigned-only")
+	p.Indexers = []*harness.Indexer{harness.StartIndexer(t, dir, "plain", "--assigned-only"), p.filling, p.hung}
+	p.File = harness.WritePool(t, dir, p.Indexers...)
+	p.StartAssigner(t, harness.FreeAddr(t), "--listen-metrics", harness.AnyPort)
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--assigner", p.Announce,
+		"--listen-metrics", harness.AnyPort).AwaitReady()
+	p.Frontend = fe.HTTP
+	p.prometheus = startPrometheus(t, dir, fe.Metrics, p.Assigner.AwaitReady().Metrics, p.Indexers[0].Admin, p.filling.Admin, p.hung.Admin)
 	return p
 }
 
@@ -45,17 +47,17 @@ func startTroubledPool(t *testing.T) *troubledPool {
 func (p *troubledPool) work(t *testing.T) {
 	var keys []string
 	for n := range 6 {
-		c := newChain(t, fmt.Sprint("questions ", n))
-		mhs := multihashes(c.id.String(), 50)
-		c.add("first", mhs)
-		ix := p.indexers[n%3]
-		commandOK(t, "pool", "assign", "--admin", p.admin, c.id.String(), ix.ID)
-		c.announce(p.announce)
-		untilDone(t, ix.Ingest, c)
-		p.chains, keys = append(p.chains, c), append(keys, raw(mhs[0]).String())
+		c := harness.NewChain(t, fmt.Sprint("questions ", n))
+		mhs := harness.Multihashes(c.ID.String(), 50)
+		c.Add("first", mhs)
+		ix := p.Indexers[n%3]
+		harness.CommandOK(t, "pool", "assign", "--admin", p.Admin, c.ID.String(), ix.ID)
+		c.Announce(p.Announce)
+		harness.UntilDone(t, ix.Ingest, c)
+		p.chains, keys = append(p.chains, c), append(keys, harness.Raw(mhs[0]).String())
 	}
 	for _, key := range keys {
-		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some lookups are expected to fail
+		repeat(t, 250*time.Millisecond, func(int) { _, _ = harness.Get(p.Frontend+"/cid/"+key, "") }) // some lookups are expected to fail
 	}
 }
 
@@ -76,18 +78,18 @@ func repeat(t *testing.T, every time.Duration, do func(n int)) {
 func (p *troubledPool) trouble(t *testing.T) {
 	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
-		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 3000))
-		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next announce compensates for a failure
+		busy.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("more ", n), 3000))
+		_ = announce.NewSender(harness.Client).Send(t.Context(), p.Announce, busy.Announced()) // the next announce compensates for a failure
 	})
-	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), "Gone Storage")
-	gone.add("second", multihashes("never fetched", 50))
-	gone.leave()
-	gone.announce(p.announce)
+	harness.CommandOK(t, "pool", "name", "--admin", p.Admin, gone.ID.String(), "Gone Storage")
+	gone.Add("second", harness.Multihashes("never fetched", 50))
+	gone.Leave()
+	gone.Announce(p.Announce)
 
-	commandOK(t, "pool", "name", "--admin", p.admin, slow.id.String(), "Example Storage")
-	handler, tick := ipnisync.NewHandler(slow.mem), time.Tick(250*time.Millisecond)
-	slow.leave()
-	slow.addr = slow.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	harness.CommandOK(t, "pool", "name", "--admin", p.Admin, slow.ID.String(), "Example Storage")
+	handler, tick := ipnisync.NewHandler(slow.Mem), time.Tick(250*time.Millisecond)
+	slow.Leave()
+	slow.Addr = slow.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
 		case <-tick:
 			handler.ServeHTTP(w, r)
@@ -95,9 +97,9 @@ func (p *troubledPool) trouble(t *testing.T) {
 		}
 	}))
 	for n := range 1000 {
-		slow.add(fmt.Sprint(n), multihashes(fmt.Sprint("backlog ", n), 1))
+		slow.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("backlog ", n), 1))
 	}
-	slow.announce(p.announce)
+	slow.Announce(p.Announce)
 }
 
 // TestScreensAnswerTheFourQuestions checks that the pool page, the terminal and the dashboard give the same answers to four
@@ -106,8 +108,8 @@ func (p *troubledPool) trouble(t *testing.T) {
 func TestScreensAnswerTheFourQuestions(t *testing.T) {
 	t.Parallel()
 	p, keep := startTroubledPool(t), artefacts(t)
-	tb := startBrowser(t, p.dir).open(t)
-	visit := func() { (&poolPageStory{}).visit(tb, p.admin, "") }
+	tb := startBrowser(t, p.Dir).open(t)
+	visit := func() { (&poolPageStory{}).visit(tb, p.Admin, "") }
 	visit()
 	tells(tb, `3 active\. 0 publishers`)
 	everyLook(tb, keep, "pool-empty", checkPoolPage)
@@ -116,11 +118,11 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 	everyLook(tb, keep, "pool-healthy", checkPoolPage)
 
 	p.trouble(t)
-	p.hung.hang()
-	hung, filling, gone := hostport(p.hung.Admin), hostport(p.filling.Admin), p.chains[0].id.String()
+	p.hung.Hang()
+	hung, filling, gone := harness.HostPort(p.hung.Admin), harness.HostPort(p.filling.Admin), p.chains[0].ID.String()
 	began := time.Now()
 	const slow = `(\d\d\d ms|[0-9.]+ s)`
-	eventually(t, "all screens answer", func() error {
+	harness.Eventually(t, "all screens answer", func() error {
 		var errs []error
 		says := func(screen, text string, patterns ...string) {
 			missing := slices.DeleteFunc(patterns, func(want string) bool { return regexp.MustCompile(want).MatchString(text) })
@@ -128,7 +130,7 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 				errs = append(errs, fmt.Errorf("%s lacks %q:\n%s", screen, missing, text))
 			}
 		}
-		told := command(t, "health", p.admin).stdout
+		told := harness.Command(t, "health", p.Admin).Stdout
 		// The verdict is the summary before the first semicolon. It counts a critical problem because lookups fail, and also a warning
 		// if the filling indexer is near its quota.
 		verdict, _, _ := strings.Cut(told, ";")
@@ -139,8 +141,8 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 			`(?s)`+hung+` is down.*pinned to it stay.*2 publishers cannot be found\.`, `Stale figures`)
 		says("signpost health", told, `^1 critical(, 1 warning)?; the pool would not survive `,
 			hung+` is down`, `backend-down`, `% of lookups fail`)
-		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
-			`slowest publisher is `+p.chains[3].id.String()+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
+		says("signpost pool list", p.Command(t, "list").Stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
+			`slowest publisher is `+p.chains[3].ID.String()+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
 		panels, err := p.prometheus.dashboard()
 		says("the dashboard", panels, `Problems \| critical \| 1\n`, `Problems \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
 			`Time until full \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Lookup latency by indexer \| `+p.hung.Find+` does not answer \| [0-9]`,
@@ -150,10 +152,10 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 	t.Logf("all screens answer after %v", time.Since(began).Round(time.Second))
 	everyLook(tb, keep, "pool-hung", checkPoolPage)
 
-	p.assigner.kill()
-	p.hung.kill()
-	p.startAssigner(t, hostport(p.announce), "--grace", "1s")
-	eventually(t, "the indexer is lost", func() error { return p.stateIs(p.hung, assigner.StateLost) })
+	p.Assigner.Kill()
+	p.hung.Kill()
+	p.StartAssigner(t, harness.HostPort(p.Announce), "--grace", "1s")
+	harness.Eventually(t, "the indexer is lost", func() error { return stateIs(p.Pool, p.hung, assigner.StateLost) })
 	visit()
 	tells(tb, hung+` is lost`)
 	everyLook(tb, keep, "pool-lost", checkPoolPage)

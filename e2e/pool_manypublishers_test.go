@@ -19,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -30,51 +31,51 @@ const handOffWithin = time.Minute
 // storing their existing content again. The test uses real processes because the duration depends on CPU time and disk syncs, which
 // take no time in package sim.
 func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
-	if !soak() {
+	if !harness.Soak() {
 		t.Skip("set SIGNPOST_SOAK=1 to run it; package sim has a smaller form")
 	}
 	t.Parallel()
 	const n = 10_000
-	dir := workDir(t)
-	p := &pool{dir: dir, indexers: []*indexer{
-		startIndexer(t, dir, "freezes", "--assigned-only"), startIndexer(t, dir, "takes-over", "--assigned-only"),
+	dir := harness.WorkDir(t)
+	p := &harness.Pool{Dir: dir, Indexers: []*harness.Indexer{
+		harness.StartIndexer(t, dir, "freezes", "--assigned-only"), harness.StartIndexer(t, dir, "takes-over", "--assigned-only"),
 	}}
-	from, to := p.indexers[0], p.indexers[1]
-	p.file = writePoolLines(t, dir, poolLine(from), poolLine(to)+" standby")
-	p.startAssigner(t, anyPort, "--journal", filepath.Join(dir, "journal"))
-	p.frontend = startFrontend(t, dir, p.file)
+	from, to := p.Indexers[0], p.Indexers[1]
+	p.File = harness.WritePoolLines(t, dir, harness.PoolLine(from), harness.PoolLine(to)+" standby")
+	p.StartAssigner(t, harness.AnyPort, "--journal", filepath.Join(dir, "journal"))
+	p.Frontend = harness.StartFrontend(t, dir, p.File)
 	crowd := newCrowd(t, n)
 	began := time.Now()
-	crowd.announce(t, p.announce)
-	from.untilHas(t, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleOwner && r.Height == 1 })
+	crowd.announce(t, p.Announce)
+	untilHas(t, from, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleOwner && r.Height == 1 })
 	t.Logf("%d publishers were assigned and indexed in %v", n, time.Since(began).Round(time.Millisecond))
 
-	commandOK(t, "freeze", "--admin", from.Admin)
+	harness.CommandOK(t, "freeze", "--admin", from.Admin)
 	began = time.Now()
-	to.untilHas(t, n, func(r admin.PublisherRole) bool {
+	untilHas(t, to, n, func(r admin.PublisherRole) bool {
 		return r.Role == admin.RoleOwner && r.Continued.String() == from.ID && r.Height == 1
 	})
-	from.untilHas(t, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder })
+	untilHas(t, from, n, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder })
 	took := time.Since(began)
 	t.Logf("%d publishers were handed off in %v", n, took.Round(time.Millisecond))
 	if took > handOffWithin {
 		t.Errorf("the handoff of %d publishers took %v, want %v at most", n, took, handOffWithin)
 	}
-	crowd.want.mustFind(t, p.frontend, "after the handoff")
-	none := make(index)
+	crowd.want.MustFind(t, p.Frontend, "after the handoff")
+	none := make(harness.Index)
 	for mh := range crowd.want {
 		none[mh] = nil
 	}
-	none.mustFind(t, to.Find, "at the new owner, which holds nothing")
+	none.MustFind(t, to.Find, "at the new owner, which holds nothing")
 }
 
 // untilHas waits until the indexer reports a role, such as owner, for exactly n publishers, and every role satisfies the predicate.
-func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bool) {
+func untilHas(t *testing.T, ix *harness.Indexer, n int, is func(admin.PublisherRole) bool) {
 	t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)
 	defer tick.Stop()
-	for deadline := time.Now().Add(5 * patience); ; <-tick.C {
-		roles, good := ix.roles(), 0
+	for deadline := time.Now().Add(5 * harness.Patience); ; <-tick.C {
+		roles, good := ix.Roles(), 0
 		for _, r := range roles {
 			if is(r) {
 				good++
@@ -84,7 +85,7 @@ func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bo
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s has %d publishers, %d as they should be; want %d", ix.name, len(roles), good, n)
+			t.Fatalf("%s has %d publishers, %d as they should be; want %d", ix.Name, len(roles), good, n)
 		}
 	}
 }
@@ -92,7 +93,7 @@ func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bo
 // crowd is a large set of publishers with one ad each, which share an HTTP server.
 type crowd struct {
 	announces []announce.Announce
-	want      index
+	want      harness.Index
 }
 
 func newCrowd(t *testing.T, n int) *crowd {
@@ -104,10 +105,10 @@ func newCrowd(t *testing.T, n int) *crowd {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &crowd{want: make(index)}
+	c := &crowd{want: make(harness.Index)}
 	for i := range n {
 		prefix := fmt.Sprintf("/p%d", i)
-		mhs := multihashes(prefix, 1)
+		mhs := harness.Multihashes(prefix, 1)
 		mem, head := oneAd(t, "one of many "+prefix, mhs)
 		mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(mem)))
 		addr, err := ipnisync.FromURL(base.JoinPath(prefix))
@@ -115,7 +116,7 @@ func newCrowd(t *testing.T, n int) *crowd {
 			t.Fatal(err)
 		}
 		c.announces = append(c.announces, announce.Announce{Head: head, Publisher: peer.AddrInfo{ID: mem.ID(), Addrs: []multiaddr.Multiaddr{addr}}})
-		c.want.with(newHolding(mem.ID(), []byte("only"), bitswap), mhs)
+		c.want.With(harness.NewHolding(mem.ID(), []byte("only"), harness.Bitswap), mhs)
 	}
 	return c
 }
@@ -123,15 +124,15 @@ func newCrowd(t *testing.T, n int) *crowd {
 // oneAd returns a chain with a single ad, and its head.
 func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnisync.Memory, cid.Cid) {
 	t.Helper()
-	key := keyOf(t, name[strings.LastIndex(name, " ")+1:])
+	key := harness.KeyOf(t, name[strings.LastIndex(name, " ")+1:])
 	mem := ipnisync.NewMemory(key, announce.DefaultTopic)
 	chunk, err := (&schema.EntryChunk{Entries: mhs}).Encode(schema.DagJSON)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ad := schema.Advertisement{
-		Provider: mem.ID().String(), Addresses: []string{providerAddr},
-		Entries: mem.Put(chunk, schema.DagJSON), ContextID: []byte("only"), Metadata: bitswap,
+		Provider: mem.ID().String(), Addresses: []string{harness.ProviderAddr},
+		Entries: mem.Put(chunk, schema.DagJSON), ContextID: []byte("only"), Metadata: harness.Bitswap,
 	}
 	err = ad.Sign(key)
 	block, eerr := ad.Encode(schema.DagJSON)
@@ -147,9 +148,9 @@ func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnisync.Memo
 
 func (c *crowd) announce(t *testing.T, url string) {
 	t.Helper()
-	sender := announce.NewSender(client)
+	sender := announce.NewSender(harness.Client)
 	g := new(errgroup.Group)
-	g.SetLimit(workers)
+	g.SetLimit(harness.Workers)
 	for _, a := range c.announces {
 		g.Go(func() error { return sender.Send(t.Context(), url, a) })
 	}

@@ -7,37 +7,40 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // startRestarted starts a pool with two indexers and two replicas, an assigner, and four frontends. Two frontends have the index
 // secret, with which they keep fingerprints of the indexers' multihashes, one in memory and one on disk. The other two frontends do
 // not have the secret.
-func startRestarted(t *testing.T) (p *pool, frontends []string) {
+func startRestarted(t *testing.T) (p *harness.Pool, frontends []string) {
 	t.Helper()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	secret := []string{"--index-secret", filepath.Join(dir, "index-secret")}
-	p = &pool{dir: dir}
+	p = &harness.Pool{Dir: dir}
 	for n := range 2 {
-		p.indexers = append(p.indexers, startIndexer(t, dir, fmt.Sprint("indexer-", n+1), append(secret, "--assigned-only")...))
+		p.Indexers = append(p.Indexers, harness.StartIndexer(t, dir, fmt.Sprint("indexer-", n+1), append(secret, "--assigned-only")...))
 	}
-	p.file = writePool(t, dir, p.indexers...)
-	p.startAssigner(t, freeAddr(t), "--replication", "2")
+	p.File = harness.WritePool(t, dir, p.Indexers...)
+	p.StartAssigner(t, harness.FreeAddr(t), "--replication", "2")
 	for name, flags := range map[string][]string{
-		"asks-all": {"--assigner", p.announce}, "pool-file": {"--pool", p.file}, "keys": append(secret, "--assigner", p.announce),
-		"keys-on-disk": append(secret, "--assigner", p.announce, "--filter-dir", filepath.Join(dir, "keys")),
+		"asks-all": {"--assigner", p.Announce}, "pool-file": {"--pool", p.File}, "keys": append(secret, "--assigner", p.Announce),
+		"keys-on-disk": append(secret, "--assigner", p.Announce, "--filter-dir", filepath.Join(dir, "keys")),
 	} {
-		frontends = append(frontends, spawn(t, dir, name, append([]string{"frontend", "--listen", anyPort, "--drain-for", "0s"}, flags...)...).ready().HTTP)
+		frontends = append(frontends, harness.Spawn(t, dir, name,
+			append([]string{"frontend", "--listen", harness.AnyPort, "--drain-for", "0s"}, flags...)...).AwaitReady().HTTP)
 	}
-	var ledgers []*ledger
+	var ledgers []*harness.Ledger
 	for n := range 4 {
-		b := newLedger(t, fmt.Sprint("of a restart ", n))
+		b := harness.NewLedger(t, fmt.Sprint("of a restart ", n))
 		for range 3 {
-			b.publish(8)
+			b.Publish(8)
 		}
-		b.announce(p.announce)
+		b.Announce(p.Announce)
 		ledgers = append(ledgers, b)
 	}
-	p.twoCopies(t, ledgers)
+	p.TwoCopies(t, ledgers)
 	return p, frontends
 }
 
@@ -45,7 +48,9 @@ func startRestarted(t *testing.T) (p *pool, frontends []string) {
 func settled(t *testing.T, frontends []string) {
 	t.Helper()
 	for _, base := range frontends {
-		eventually(t, "an answer of all", func() error { return miss(base, multihashes("nobody has it", 1)[0], http.StatusNotFound, "") })
+		harness.Eventually(t, "an answer of all", func() error {
+			return harness.Miss(base, harness.Multihashes("nobody has it", 1)[0], http.StatusNotFound, "")
+		})
 	}
 }
 
@@ -55,23 +60,23 @@ func TestGracefulShutdownIsBounded(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	p, frontends := startRestarted(t)
 	settled(t, frontends)
-	first, second := p.indexers[0], p.indexers[1]
-	p.assigner.kill()
+	first, second := p.Indexers[0], p.Indexers[1]
+	p.Assigner.Kill()
 	began := time.Now()
-	first.stop()
+	first.Stop()
 	if took := time.Since(began); took > 9*time.Second {
 		t.Errorf("without an assigner it has left after %v", took)
 	}
 	settled(t, frontends)
-	first.launch()
-	first.signal(syscall.SIGTERM) // the signal arrives while the indexer is still starting
-	<-first.daemon.Exited()
-	first.restart()
+	first.Launch()
+	first.Signal(syscall.SIGTERM) // the signal arrives while the indexer is still starting
+	<-first.Daemon.Exited()
+	first.Restart()
 	settled(t, frontends)
-	second.signal(syscall.SIGTERM)
+	second.Signal(syscall.SIGTERM)
 	untilShuttingDown(t, second.Find)
 	began = time.Now()
-	second.stop()
+	second.Stop()
 	if took := time.Since(began); took > 3*time.Second {
 		t.Errorf("after a second signal it has left after %v", took)
 	}

@@ -17,15 +17,17 @@ import (
 	"time"
 
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestRepublishedPinsStayFindable adds and drops pins while clients look up their neighbors at every machine of a pool. One run
 // of the publisher is killed before the pool has fetched its change.
 func TestRepublishedPinsStayFindable(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	machines := startServePool(t, dir, "--cache-for", "0")
-	base, listen := machines[0].HTTP, freeAddr(t)
+	dir := harness.WorkDir(t)
+	machines := harness.StartServePool(t, dir, "--cache-for", "0")
+	base, listen := machines[0].HTTP, harness.FreeAddr(t)
 
 	// The pool fetches through a slow link, so that lookups would notice a removal that overtakes its replacement.
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: listen})
@@ -41,12 +43,12 @@ func TestRepublishedPinsStayFindable(t *testing.T) {
 	}))
 	defer link.Close()
 
-	args := publishArgs(filepath.Join(dir, "publisher"), listen, base, base,
+	args := harness.PublishArgs(filepath.Join(dir, "publisher"), listen, base, base,
 		"--publisher-addr", link.URL, "--provider-addr", "/ip4/127.0.0.1/tcp/4001")
 	withList := func(list []multihash.Multihash, flags ...string) []string {
 		var text strings.Builder
 		for _, mh := range list {
-			fmt.Fprintln(&text, raw(mh), "recursive")
+			fmt.Fprintln(&text, harness.Raw(mh), "recursive")
 		}
 		file := filepath.Join(dir, "pins.txt")
 		if err := os.WriteFile(file, []byte(text.String()), 0o600); err != nil {
@@ -56,17 +58,17 @@ func TestRepublishedPinsStayFindable(t *testing.T) {
 	}
 	check := func(mh multihash.Multihash, want bool) error {
 		for _, m := range machines {
-			if found, err := findJSON(m.HTTP, raw(mh)); err != nil || (len(found) > 0) != want {
-				return fmt.Errorf("%s at %s: got %d records and error %v, want found = %t", raw(mh), m.name, len(found), err, want)
+			if found, err := harness.FindJSON(m.HTTP, harness.Raw(mh)); err != nil || (len(found) > 0) != want {
+				return fmt.Errorf("%s at %s: got %d records and error %v, want found = %t", harness.Raw(mh), m.Name, len(found), err, want)
 			}
 		}
 		return nil
 	}
 
-	pins := multihashes("pins", 200)
-	commandOK(t, withList(pins[:199], "--wait")...)
+	pins := harness.Multihashes("pins", 200)
+	harness.CommandOK(t, withList(pins[:199], "--wait")...)
 	for _, mh := range []multihash.Multihash{pins[2], pins[198]} {
-		eventually(t, "the first list is found", func() error { return check(mh, true) })
+		harness.Eventually(t, "the first list is found", func() error { return check(mh, true) })
 	}
 	ctx, stopLookups := context.WithCancel(t.Context())
 	var lookups sync.WaitGroup
@@ -83,21 +85,21 @@ func TestRepublishedPinsStayFindable(t *testing.T) {
 		})
 	}
 
-	commandOK(t, withList(pins, "--wait")...)
-	eventually(t, "the added pin is found", func() error { return check(pins[199], true) })
-	commandOK(t, withList(pins[1:], "--wait")...)
-	eventually(t, "the dropped pin is withdrawn", func() error { return check(pins[0], false) })
+	harness.CommandOK(t, withList(pins, "--wait")...)
+	harness.Eventually(t, "the added pin is found", func() error { return check(pins[199], true) })
+	harness.CommandOK(t, withList(pins[1:], "--wait")...)
+	harness.Eventually(t, "the dropped pin is withdrawn", func() error { return check(pins[0], false) })
 
 	disconnected.Store(true)
-	killed := spawn(t, dir, "killed", withList(pins[2:], "--wait")...)
-	killed.event("added")
-	killed.kill()
+	killed := harness.Spawn(t, dir, "killed", withList(pins[2:], "--wait")...)
+	killed.Event("added")
+	killed.Kill()
 	disconnected.Store(false)
-	spawn(t, dir, "restarted", args...).event("withdrawn")
-	eventually(t, "the restarted publisher completes the change", func() error { return check(pins[1], false) })
+	harness.Spawn(t, dir, "restarted", args...).Event("withdrawn")
+	harness.Eventually(t, "the restarted publisher completes the change", func() error { return check(pins[1], false) })
 
 	stopLookups()
 	lookups.Wait()
-	commandOK(t, withList(nil, "--allow-empty", "--wait")...)
-	eventually(t, "the empty list withdraws the rest", func() error { return check(pins[198], false) })
+	harness.CommandOK(t, withList(nil, "--allow-empty", "--wait")...)
+	harness.Eventually(t, "the empty list withdraws the rest", func() error { return check(pins[198], false) })
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestPublishProviderWeek simulates a provider's routine: daily changes from cron while the publisher is running, a restart, a
@@ -12,18 +14,18 @@ import (
 // to fetch exactly the current content.
 func TestPublishProviderWeek(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
 	data, photos := filepath.Join(dir, "data"), filepath.Join(dir, "photos")
 	if err := os.MkdirAll(photos, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	at := freeAddr(t)
-	var running *process
+	at := harness.FreeAddr(t)
+	var running *harness.Process
 	serve := func() {
 		t.Helper()
-		running = spawn(t, dir, "publisher", publishArgs(data, at, ix.Ingest, ix.Find)...)
-		running.event("waiting")
+		running = harness.Spawn(t, dir, "publisher", harness.PublishArgs(data, at, ix.Ingest, ix.Find)...)
+		running.Event("waiting")
 	}
 	roots := make(map[string]string) // maps each version of the folder's content to its root CID
 	root := regexp.MustCompile(`root (baf\w+)`)
@@ -32,10 +34,10 @@ func TestPublishProviderWeek(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(photos, "today"), []byte(content), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		r := commandOK(t, "publish", photos, "--data", data, "--wait", "--wait-limit", "1m")
-		m := root.FindStringSubmatch(r.stderr)
+		r := harness.CommandOK(t, "publish", photos, "--data", data, "--wait", "--wait-limit", "1m")
+		m := root.FindStringSubmatch(r.Stderr)
 		if m == nil {
-			t.Fatalf("no root in %s", r.stderr)
+			t.Fatalf("no root in %s", r.Stderr)
 		}
 		roots[content] = m[1]
 	}
@@ -43,9 +45,9 @@ func TestPublishProviderWeek(t *testing.T) {
 	only := func(day, content string) {
 		t.Helper()
 		for other, cid := range roots {
-			r := command(t, "find", cid, "--find", ix.Find, "--fetch")
-			if found := r.code == 0; found != (other == content) {
-				t.Errorf("%s: %q is fetched: %v\n%s", day, other, found, r.stderr)
+			r := harness.Command(t, "find", cid, "--find", ix.Find, "--fetch")
+			if found := r.Code == 0; found != (other == content) {
+				t.Errorf("%s: %q is fetched: %v\n%s", day, other, found, r.Stderr)
 			}
 		}
 	}
@@ -65,36 +67,36 @@ func TestPublishProviderWeek(t *testing.T) {
 	cron("monday")
 	cron("tuesday")
 	only("tuesday", "tuesday")
-	running.stop()
+	running.Stop()
 	serve()
 	only("after a restart", "tuesday")
 
 	backup := filepath.Join(dir, "backup")
-	running.stop()
+	running.Stop()
 	copyTo(data, backup)
 	serve()
 	cron("wednesday")
-	running.stop()
+	running.Stop()
 	copyTo(backup, data)
-	at = freeAddr(t) // the address change causes a new advertisement
+	at = harness.FreeAddr(t) // the address change causes a new advertisement
 	serve()
-	if len(running.events("behind")) == 0 {
+	if len(running.Events("behind")) == 0 {
 		t.Error("nobody says that the pool is ahead of the restored backup")
 	}
 	cron("thursday")
 	delete(roots, "wednesday") // the restored backup has no record of this content
 	only("after a restored backup", "thursday")
 
-	running.stop()
+	running.Stop()
 	copyTo(data, backup)
-	data, at = backup, freeAddr(t) // simulate a move to another machine
+	data, at = backup, harness.FreeAddr(t) // simulate a move to another machine
 	serve()
 	only("on another machine", "thursday")
 
-	commandOK(t, "publish", "--remove", photos, "--data", data, "--wait", "--wait-limit", "1m")
+	harness.CommandOK(t, "publish", "--remove", photos, "--data", data, "--wait", "--wait-limit", "1m")
 	only("withdrawn", "")
 
-	running.stop()
+	running.Stop()
 	key, err := os.ReadFile(filepath.Join(data, "identity.key"))
 	if err != nil {
 		t.Fatal(err)

@@ -8,15 +8,17 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
-// placements maps each publisher to the concatenated names of its indexers.
-func (p *pool) placements(t testing.TB) map[peer.ID]string {
+// placementsOf maps each publisher to the concatenated names of its indexers.
+func placementsOf(t testing.TB, p *harness.Pool) map[peer.ID]string {
 	t.Helper()
 	out := make(map[peer.ID]string)
-	for _, ix := range p.indexers {
-		for id := range ix.assigned() {
-			out[id] += ix.name
+	for _, ix := range p.Indexers {
+		for id := range ix.Assigned() {
+			out[id] += ix.Name
 		}
 	}
 	return out
@@ -26,18 +28,18 @@ func (p *pool) placements(t testing.TB) map[peer.ID]string {
 // same chain without a redundant ad.
 func TestPublishRestartContinuesChain(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
-	data, listen := filepath.Join(dir, "publisher"), freeAddr(t)
-	ends := []func(*process){(*process).stop, (*process).kill, (*process).stop, (*process).stop}
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer")
+	data, listen := filepath.Join(dir, "publisher"), harness.FreeAddr(t)
+	ends := []func(*harness.Process){(*harness.Process).Stop, (*harness.Process).Kill, (*harness.Process).Stop, (*harness.Process).Stop}
 	paths := []string{writeTree(t, dir, 0), writeTree(t, dir, 1), writeTree(t, dir, 2), writeTree(t, dir, 2)}
 	var id string
 	var ads []cid.Cid
 	var all []map[string]any
 	for n, end := range ends {
-		pub := spawn(t, dir, fmt.Sprintf("publish-%d", n), publishArgs(data, listen, ix.Ingest, ix.Find, paths[n])...)
-		head := parseCID(t, pub.event("indexed")["head"])
-		added, serving := pub.event("added"), pub.event("serving")
+		pub := harness.Spawn(t, dir, fmt.Sprintf("publish-%d", n), harness.PublishArgs(data, listen, ix.Ingest, ix.Find, paths[n])...)
+		head := parseCID(t, pub.Event("indexed")["head"])
+		added, serving := pub.Event("added"), pub.Event("serving")
 		if n == 0 {
 			id = serving["id"].(string)
 		} else if serving["id"] != id {
@@ -49,11 +51,11 @@ func TestPublishRestartContinuesChain(t *testing.T) {
 			}
 		} else {
 			ads = append(ads, head)
-			info := peer.AddrInfo{Addrs: []multiaddr.Multiaddr{addrOf(t, "http://"+listen)}}
+			info := peer.AddrInfo{Addrs: []multiaddr.Multiaddr{harness.AddrOf(t, "http://"+listen)}}
 			if err := info.ID.UnmarshalText([]byte(id)); err != nil {
 				t.Fatal(err)
 			}
-			if prev := fetchAd(t, info, head).PreviousID; n == 0 && prev.Defined() || n > 0 && prev != ads[n-1] {
+			if prev := harness.FetchAd(t, info, head).PreviousID; n == 0 && prev.Defined() || n > 0 && prev != ads[n-1] {
 				t.Errorf("run %d: head %s follows %s, want %v", n, head, prev, ads[:n])
 			}
 		}

@@ -13,49 +13,39 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/ipfs/go-cid"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const recoveryPage = "../doc/manual/recovery.md"
 
-// loseEntries publishes an advertisement whose entries the publisher does not have.
-func (c *chain) loseEntries() {
-	c.push(c.ad("lost entries", cid.NewCidV1(cid.DagJSON, multihashes("lost entries", 1)[0])))
-}
-
-// loseAd publishes an advertisement that the publisher does not have, which leaves a gap in the chain.
-func (c *chain) loseAd() {
-	c.head = cid.NewCidV1(cid.DagJSON, multihashes("lost ad of "+c.id.String(), 1)[0])
-}
-
 // checkMiss returns an error unless a lookup of content that was never published has the given status.
-func (s *served) checkMiss(status int) error {
-	a, err := get(s.HTTP+"/multihash/"+multihashes("absent", 1)[0].B58String(), asJSON)
-	if err == nil && a.status != status {
-		err = fmt.Errorf("a miss at %s has status %d, want %d: %s", s.name, a.status, status, a.body)
+func checkMiss(s *harness.Served, status int) error {
+	a, err := harness.Get(s.HTTP+"/multihash/"+harness.Multihashes("absent", 1)[0].B58String(), harness.AsJSON)
+	if err == nil && a.Status != status {
+		err = fmt.Errorf("a miss at %s has status %d, want %d: %s", s.Name, a.Status, status, a.Body)
 	}
 	return err
 }
 
 // awaitCatchUp waits until a restored indexer no longer waits for publishers. Misses must be inconclusive throughout, and afterwards.
-func (s *served) awaitCatchUp(t *testing.T) {
+func awaitCatchUp(t *testing.T, s *harness.Served) {
 	t.Helper()
-	eventually(t, s.name+" has caught up", func() error {
-		ended := strings.Contains(s.log(), "recovery from a snapshot has ended")
-		if err := s.checkMiss(http.StatusServiceUnavailable); err != nil {
+	harness.Eventually(t, s.Name+" has caught up", func() error {
+		ended := strings.Contains(s.Log(), "recovery from a snapshot has ended")
+		if err := checkMiss(s, http.StatusServiceUnavailable); err != nil {
 			t.Fatal(err)
 		}
 		if !ended {
-			return errors.New(s.logTail())
+			return errors.New(s.LogTail())
 		}
 		return nil
 	})
 }
 
 // checkNoSecrets checks that a backup contains none of the given files of a member.
-func checkNoSecrets(t *testing.T, backup string, member *served, names ...string) {
+func checkNoSecrets(t *testing.T, backup string, member *harness.Served, names ...string) {
 	t.Helper()
-	secrets := filesIn(t, member.dir)
+	secrets := filesIn(t, member.Dir)
 	err := filepath.WalkDir(backup, func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
@@ -68,7 +58,7 @@ func checkNoSecrets(t *testing.T, backup string, member *served, names ...string
 		}
 		for _, name := range names {
 			if bytes.Contains(content, []byte(strings.TrimSpace(secrets[name]))) {
-				t.Errorf("%s contains the %s of %s", path, name, member.name)
+				t.Errorf("%s contains the %s of %s", path, name, member.Name)
 			}
 		}
 		return err
@@ -82,22 +72,23 @@ func checkNoSecrets(t *testing.T, backup string, member *served, names ...string
 // the third. The original pool keeps running, as it does during a practice restore.
 func TestPoolIsRestored(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	first := startServed(t, dir, "first", "--allow-private", "--replication", "1")
-	live := []*served{first, startServed(t, dir, "second", first.joinFlags()...), startServed(t, dir, "third", first.joinFlags()...)}
-	first.awaitOutput(t, "pool list", live[1].Pool, live[2].Pool, "  standby")
-	dead, lostEntries, gap := newLedger(t, "dead"), newLedger(t, "loses entries"), newLedger(t, "has a gap")
-	ledgers := []*ledger{dead, lostEntries, gap}
+	dir := harness.WorkDir(t)
+	first := harness.StartServed(t, dir, "first", "--allow-private", "--replication", "1")
+	live := []*harness.Served{first, harness.StartServed(t, dir, "second", first.JoinFlags()...),
+		harness.StartServed(t, dir, "third", first.JoinFlags()...)}
+	first.AwaitOutput(t, "pool list", live[1].Pool, live[2].Pool, "  standby")
+	dead, lostEntries, gap := harness.NewLedger(t, "dead"), harness.NewLedger(t, "loses entries"), harness.NewLedger(t, "has a gap")
+	ledgers := []*harness.Ledger{dead, lostEntries, gap}
 	for n, b := range ledgers {
-		commandOK(t, "pool", "assign", b.id.String(), live[n%2].Pool, "--data", first.dir)
-		b.publish(5)
-		b.announce(first.HTTP)
+		harness.CommandOK(t, "pool", "assign", b.ID.String(), live[n%2].Pool, "--data", first.Dir)
+		b.Publish(5)
+		b.Announce(first.HTTP)
 	}
 	for _, b := range ledgers {
-		eventually(t, "the content is found", func() error { return b.want.check(first.HTTP) })
+		harness.Eventually(t, "the content is found", func() error { return b.Want.Check(first.HTTP) })
 	}
-	denied := newLedger(t, "denied").id.String()
-	commandOK(t, "pool", "deny", denied, "--data", first.dir)
+	denied := harness.NewLedger(t, "denied").ID.String()
+	harness.CommandOK(t, "pool", "deny", denied, "--data", first.Dir)
 
 	blocks := blocksFor(t, recoveryPage, "TestPoolIsRestored")
 	if len(blocks) != 6 {
@@ -106,46 +97,46 @@ func TestPoolIsRestored(t *testing.T) {
 	backUp, list, restore, found, join, giveUp := blocks[0], blocks[1], blocks[2], blocks[3], blocks[4], blocks[5]
 	backup := filepath.Join(dir, "backup")
 	args := func(block, data string, replacements ...string) []string {
-		replacements = append(replacements, "/var/lib/signpost", data, "/var/backups/pool", backup, "/etc/signpost", first.dir)
+		replacements = append(replacements, "/var/lib/signpost", data, "/var/backups/pool", backup, "/etc/signpost", first.Dir)
 		return strings.Fields(strings.NewReplacer(replacements...).Replace(block))[1:]
 	}
-	commandOK(t, args(backUp, live[2].dir)...)
+	harness.CommandOK(t, args(backUp, live[2].Dir)...)
 	for _, s := range live {
 		checkNoSecrets(t, backup, s, "join-token", "index-secret", "identity.key")
 	}
-	dead.leave()
-	lostEntries.loseEntries()
-	lostEntries.publish(5)
-	gap.loseAd()
-	gap.publish(5)
+	dead.Leave()
+	lostEntries.LoseEntries()
+	lostEntries.Publish(5)
+	gap.LoseAd()
+	gap.Publish(5)
 
-	listed := strings.Split(commandOK(t, args(list, "")...).stdout, "\n")
+	listed := strings.Split(harness.CommandOK(t, args(list, "")...).Stdout, "\n")
 	snapshotID := strings.Fields(listed[0])[0]
-	start := func(original *served, block string, replacements ...string) *served {
+	start := func(original *harness.Served, block string, replacements ...string) *harness.Served {
 		line := strings.Fields(listed[slices.IndexFunc(listed, func(line string) bool { return strings.Contains(line, original.ID) })])
-		s := &served{dir: original.dir + "-restored"}
-		commandOK(t, args(restore, s.dir, "FOLDER", line[len(line)-1], "SNAPSHOT", snapshotID)...)
-		flags := []string{"--listen", freeAddr(t), "--listen-pool", freeAddr(t), "--away-for", "0"}
-		s.process = spawn(t, dir, filepath.Base(s.dir), append(args(block, s.dir, replacements...), flags...)...)
-		s.readyLine = s.ready()
+		s := &harness.Served{Dir: original.Dir + "-restored"}
+		harness.CommandOK(t, args(restore, s.Dir, "FOLDER", line[len(line)-1], "SNAPSHOT", snapshotID)...)
+		flags := []string{"--listen", harness.FreeAddr(t), "--listen-pool", harness.FreeAddr(t), "--away-for", "0"}
+		s.Process = harness.Spawn(t, dir, filepath.Base(s.Dir), append(args(block, s.Dir, replacements...), flags...)...)
+		s.ReadyLine = s.AwaitReady()
 		return s
 	}
 	founder := start(live[0], found)
-	joiner := start(live[1], join, "MEMBER:3002", founder.Pool, "join-token", founder.tokenFile())
-	founder.awaitCatchUp(t)
-	joiner.awaitCatchUp(t)
+	joiner := start(live[1], join, "MEMBER:3002", founder.Pool, "join-token", founder.TokenFile())
+	awaitCatchUp(t, founder)
+	awaitCatchUp(t, joiner)
 
 	missing := strings.Replace(live[2].Pool, ":", ".not-restored.invalid:", 1)
-	joiner.awaitOutput(t, "pool list", missing)
-	commandOK(t, args(giveUp, joiner.dir, "MISSING", missing)...)
-	for _, s := range []*served{founder, joiner} {
-		eventually(t, "the pool is complete", func() error { return s.checkMiss(http.StatusNotFound) })
+	joiner.AwaitOutput(t, "pool list", missing)
+	harness.CommandOK(t, args(giveUp, joiner.Dir, "MISSING", missing)...)
+	for _, s := range []*harness.Served{founder, joiner} {
+		harness.Eventually(t, "the pool is complete", func() error { return checkMiss(s, http.StatusNotFound) })
 		for _, b := range ledgers {
-			b.want.mustFind(t, s.HTTP, "in the restored pool") // the newer content needs the restored --allow-private
+			b.Want.MustFind(t, s.HTTP, "in the restored pool") // the newer content needs the restored --allow-private
 		}
 	}
-	eventually(t, "the intents apply to the restored machines", func() error {
-		intents := filesIn(t, filepath.Join(founder.dir, "assigner"))["intents"]
+	harness.Eventually(t, "the intents apply to the restored machines", func() error {
+		intents := filesIn(t, filepath.Join(founder.Dir, "assigner"))["intents"]
 		if !strings.Contains(intents, denied) || !strings.Contains(intents, joiner.ID) || strings.Contains(intents, live[1].ID) {
 			return errors.New(intents)
 		}
@@ -153,21 +144,21 @@ func TestPoolIsRestored(t *testing.T) {
 	})
 
 	for _, s := range live {
-		if err := s.checkMiss(http.StatusNotFound); err != nil {
+		if err := checkMiss(s, http.StatusNotFound); err != nil {
 			t.Error(err)
 		}
-		if state := filesIn(t, s.dir)["members.json"] + s.log(); strings.Contains(state, founder.ID) || strings.Contains(state, "another pool") {
-			t.Errorf("the restored pool has contacted %s", s.name)
+		if state := filesIn(t, s.Dir)["members.json"] + s.Log(); strings.Contains(state, founder.ID) || strings.Contains(state, "another pool") {
+			t.Errorf("the restored pool has contacted %s", s.Name)
 		}
 	}
 
 	// A backup with a machine down saves the others, and keeps the last complete one.
-	live[2].kill()
-	r := command(t, "pool", "snapshot", backup, "--keep", "1", "--data", first.dir)
-	if r.code != 1 || !strings.Contains(r.stderr, live[2].Pool) {
-		t.Errorf("got exit code %d, want 1 and the address of the machine that is down: %s", r.code, r.stderr)
+	live[2].Kill()
+	r := harness.Command(t, "pool", "snapshot", backup, "--keep", "1", "--data", first.Dir)
+	if r.Code != 1 || !strings.Contains(r.Stderr, live[2].Pool) {
+		t.Errorf("got exit code %d, want 1 and the address of the machine that is down: %s", r.Code, r.Stderr)
 	}
-	if out := commandOK(t, args(list, "")...).stdout; strings.Count(out, "\n") != 5 {
+	if out := harness.CommandOK(t, args(list, "")...).Stdout; strings.Count(out, "\n") != 5 {
 		t.Errorf("want three old and two new snapshots, got:\n%s", out)
 	}
 }
@@ -175,30 +166,30 @@ func TestPoolIsRestored(t *testing.T) {
 // TestMachineIsRestoredIntoItsPool restores the machine of the primary assigner from a snapshot whose intents are outdated.
 func TestMachineIsRestoredIntoItsPool(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	first := startServed(t, dir, "first", "--allow-private")
-	second := startServed(t, dir, "second", first.joinFlags()...)
-	second.awaitOutput(t, "pool list", second.Pool, "  standby")
-	publisher := newLedger(t, "allowed again").id.String()
-	commandOK(t, "pool", "deny", publisher, "--data", first.dir)
+	dir := harness.WorkDir(t)
+	first := harness.StartServed(t, dir, "first", "--allow-private")
+	second := harness.StartServed(t, dir, "second", first.JoinFlags()...)
+	second.AwaitOutput(t, "pool list", second.Pool, "  standby")
+	publisher := harness.NewLedger(t, "allowed again").ID.String()
+	harness.CommandOK(t, "pool", "deny", publisher, "--data", first.Dir)
 	backup := filepath.Join(dir, "backup")
-	commandOK(t, "snapshot", backup, "--with-keys", "--data", first.dir)
+	harness.CommandOK(t, "snapshot", backup, "--with-keys", "--data", first.Dir)
 	checkNoSecrets(t, backup, first, "join-token")
-	commandOK(t, "pool", "allow", publisher, "--data", first.dir)
-	eventually(t, "the second machine has the newer intent", func() error {
-		if got, want := filesIn(t, second.dir)["poolstate.json"], filesIn(t, first.dir)["poolstate.json"]; got != want {
+	harness.CommandOK(t, "pool", "allow", publisher, "--data", first.Dir)
+	harness.Eventually(t, "the second machine has the newer intent", func() error {
+		if got, want := filesIn(t, second.Dir)["poolstate.json"], filesIn(t, first.Dir)["poolstate.json"]; got != want {
 			return fmt.Errorf("it has %s, want %s", got, want)
 		}
 		return nil
 	})
-	first.kill()
+	first.Kill()
 
-	commandOK(t, "restore", backup, "--data", filepath.Join(dir, "restored"))
+	harness.CommandOK(t, "restore", backup, "--data", filepath.Join(dir, "restored"))
 	if intents := filesIn(t, filepath.Join(dir, "restored"))["poolstate.json"]; !strings.Contains(intents, publisher) {
 		t.Errorf("the restored intents do not name the denied publisher: %s", intents)
 	}
-	restored := startServed(t, dir, "restored", append(second.joinFlags(), "--allow-private")...)
-	eventually(t, "the pool is complete", func() error { return restored.checkMiss(http.StatusNotFound) })
+	restored := harness.StartServed(t, dir, "restored", append(second.JoinFlags(), "--allow-private")...)
+	harness.Eventually(t, "the pool is complete", func() error { return checkMiss(restored, http.StatusNotFound) })
 	publishAndFind(t, restored.HTTP, "allowed again")
 }
 
@@ -206,24 +197,24 @@ func TestMachineIsRestoredIntoItsPool(t *testing.T) {
 // did not record the machines.
 func TestSingleMachineIsRestored(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	original := startServed(t, dir, "original", "--allow-private")
+	dir := harness.WorkDir(t)
+	original := harness.StartServed(t, dir, "original", "--allow-private")
 	b := publishAndFind(t, original.HTTP, "single")
 	backup := filepath.Join(dir, "backup")
-	commandOK(t, "snapshot", backup, "--with-keys", "--data", original.dir)
+	harness.CommandOK(t, "snapshot", backup, "--with-keys", "--data", original.Dir)
 	bucket := startBucket(t)
-	commandOK(t, "pool", "snapshot", bucket, "--with-keys", "--data", original.dir)
-	original.kill()
+	harness.CommandOK(t, "pool", "snapshot", bucket, "--with-keys", "--data", original.Dir)
+	original.Kill()
 
-	listed := strings.Fields(commandOK(t, "restore", bucket, "--list").stdout)
+	listed := strings.Fields(harness.CommandOK(t, "restore", bucket, "--list").Stdout)
 	folder := listed[len(listed)-1]
-	if r := command(t, "restore", bucket, "--data", filepath.Join(dir, "current")); !strings.Contains(r.stderr, original.ID) {
-		t.Errorf("restore without a folder does not name the machine's folder: %s", r.stderr)
+	if r := harness.Command(t, "restore", bucket, "--data", filepath.Join(dir, "current")); !strings.Contains(r.Stderr, original.ID) {
+		t.Errorf("restore without a folder does not name the machine's folder: %s", r.Stderr)
 	}
-	commandOK(t, "restore", folder, "--data", filepath.Join(dir, "current"))
-	current := startServed(t, dir, "current")
-	eventually(t, "the index is complete", func() error { return current.checkMiss(http.StatusNotFound) })
-	b.want.mustFind(t, current.HTTP, "after the restore")
+	harness.CommandOK(t, "restore", folder, "--data", filepath.Join(dir, "current"))
+	current := harness.StartServed(t, dir, "current")
+	harness.Eventually(t, "the index is complete", func() error { return checkMiss(current, http.StatusNotFound) })
+	b.Want.MustFind(t, current.HTTP, "after the restore")
 
 	for name, content := range filesIn(t, filepath.Join(backup, "snapshots")) {
 		if manifest, _, hasState := strings.Cut(content, `,"State":`); hasState {
@@ -232,12 +223,12 @@ func TestSingleMachineIsRestored(t *testing.T) {
 			}
 		}
 	}
-	_, remedy, ok := strings.Cut(commandOK(t, "restore", backup, "--data", filepath.Join(dir, "older")).stderr, "\n  signpost ")
+	_, remedy, ok := strings.Cut(harness.CommandOK(t, "restore", backup, "--data", filepath.Join(dir, "older")).Stderr, "\n  signpost ")
 	if !ok {
 		t.Fatal("restore has not printed the command that confirms that the pool is complete")
 	}
-	older := startServed(t, dir, "older", "--allow-private")
-	older.awaitCatchUp(t)
-	commandOK(t, strings.Fields(remedy)...)
-	eventually(t, "the index is complete", func() error { return older.checkMiss(http.StatusNotFound) })
+	older := harness.StartServed(t, dir, "older", "--allow-private")
+	awaitCatchUp(t, older)
+	harness.CommandOK(t, strings.Fields(remedy)...)
+	harness.Eventually(t, "the index is complete", func() error { return checkMiss(older, http.StatusNotFound) })
 }

@@ -9,15 +9,16 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // losePostings stops an indexer, corrupts its postings (the stored index entries) on disk, and repairs the store. Afterwards, the
 // indexer lacks some postings and reports that loss.
-func losePostings(t *testing.T, ix *indexer) {
+func losePostings(t *testing.T, ix *harness.Indexer) {
 	t.Helper()
-	commandOK(t, "store", "compact", "--admin", ix.Admin)
-	ix.stop()
-	files, err := filepath.Glob(filepath.Join(ix.dir, "store", "postings", "buckets", "*.sst"))
+	harness.CommandOK(t, "store", "compact", "--admin", ix.Admin)
+	ix.Stop()
+	files, err := filepath.Glob(filepath.Join(ix.Dir, "store", "postings", "buckets", "*.sst"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no tables: %v", err)
 	}
@@ -37,10 +38,10 @@ func losePostings(t *testing.T, ix *indexer) {
 	if err := os.WriteFile(largest, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	ix.restart()
-	commandOK(t, "store", "repair", "--admin", ix.Admin)
-	if n, err := ix.api().Node(t.Context()); err != nil || n.LostShare == 0 {
-		t.Fatalf("%s has lost %v after a repair, %v", ix.name, n.LostShare, err)
+	ix.Restart()
+	harness.CommandOK(t, "store", "repair", "--admin", ix.Admin)
+	if n, err := ix.API().Node(t.Context()); err != nil || n.LostShare == 0 {
+		t.Fatalf("%s has lost %v after a repair, %v", ix.Name, n.LostShare, err)
 	}
 }
 
@@ -48,62 +49,63 @@ func losePostings(t *testing.T, ix *indexer) {
 // a time and marked as complete, even though the assigner is killed during the first reindex. Afterwards, both must find every multihash.
 func TestReindexRestoresContentLostInRepair(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	p := startPool(t, dir, 2, "--replication", "2", "--intents", filepath.Join(dir, "intents.txt"), "--listen-admin", freeAddr(t))
-	b := newLedger(t, "of a damaged pool")
+	dir := harness.WorkDir(t)
+	p := harness.StartPool(t, dir, 2, "--replication", "2", "--intents", filepath.Join(dir, "intents.txt"),
+		"--listen-admin", harness.FreeAddr(t))
+	b := harness.NewLedger(t, "of a damaged pool")
 	for range 5 {
-		b.publish(2000)
+		b.Publish(2000)
 	}
-	b.announce(p.announce)
-	p.twoCopies(t, []*ledger{b})
-	for _, ix := range p.indexers {
+	b.Announce(p.Announce)
+	p.TwoCopies(t, []*harness.Ledger{b})
+	for _, ix := range p.Indexers {
 		losePostings(t, ix)
 	}
-	if b.want.check(p.indexers[0].Find) == nil {
+	if b.Want.Check(p.Indexers[0].Find) == nil {
 		t.Fatal("nothing is lost")
 	}
-	eventually(t, "the assigner knows that both are damaged", func() error {
-		a, err := get(p.announce+assigner.PoolPath, "")
-		if n := strings.Count(string(a.body), "LostShare"); err != nil || n != 2 {
+	harness.Eventually(t, "the assigner knows that both are damaged", func() error {
+		a, err := harness.Get(p.Announce+assigner.PoolPath, "")
+		if n := strings.Count(string(a.Body), "LostShare"); err != nil || n != 2 {
 			return fmt.Errorf("%d are, %w", n, err)
 		}
 		return nil
 	})
-	reached := b.gate.close(b.ads[0].cid.String())
-	cmd := spawn(t, dir, "reindex-1", "pool", "reindex", "--admin", p.admin, "--then-mark-whole", "--reason", "damage")
-	b.await(reached)
-	eventually(t, "the first one is at it", func() error { return p.tasksSay(t, p.indexers[0].ID+"  running") })
-	p.assigner.kill()
-	p.restartAssigner(t)
-	eventually(t, "it is known again how far it is", func() error {
-		return p.tasksSay(t, "reindex-1  running", p.indexers[0].ID+"  running", "1 publisher left to reprocess", p.indexers[1].ID+"  pending")
+	reached := b.Gate.Close(b.Ads[0].CID.String())
+	cmd := harness.Spawn(t, dir, "reindex-1", "pool", "reindex", "--admin", p.Admin, "--then-mark-whole", "--reason", "damage")
+	b.Await(reached)
+	harness.Eventually(t, "the first one is at it", func() error { return tasksSay(t, p, p.Indexers[0].ID+"  running") })
+	p.Assigner.Kill()
+	p.RestartAssigner(t)
+	harness.Eventually(t, "it is known again how far it is", func() error {
+		return tasksSay(t, p, "reindex-1  running", p.Indexers[0].ID+"  running", "1 publisher left to reprocess", p.Indexers[1].ID+"  pending")
 	})
-	if n, err := p.indexers[1].api().Node(t.Context()); err != nil || n.Reindexing == nil || *n.Reindexing != 0 {
+	if n, err := p.Indexers[1].API().Node(t.Context()); err != nil || n.Reindexing == nil || *n.Reindexing != 0 {
 		t.Errorf("the second one is at it, too: %+v, %v", n.Reindexing, err)
 	}
-	b.gate.letGo()
-	cmd.succeeds()
-	if log := cmd.log(); !strings.Contains(log, "reindex-1: 2 indexers") || !strings.Contains(log, "reindex-1 is done") {
+	b.Gate.LetGo()
+	cmd.Succeeds()
+	if log := cmd.Log(); !strings.Contains(log, "reindex-1: 2 indexers") || !strings.Contains(log, "reindex-1 is done") {
 		t.Errorf("the command says %s", log)
 	}
-	for _, ix := range p.indexers {
-		b.want.mustFind(t, ix.Find, "after the re-index")
-		if err := miss(ix.Find, multihashes("nobody has it", 1)[0], http.StatusNotFound, ""); err != nil {
+	for _, ix := range p.Indexers {
+		b.Want.MustFind(t, ix.Find, "after the re-index")
+		if err := harness.Miss(ix.Find, harness.Multihashes("nobody has it", 1)[0], http.StatusNotFound, ""); err != nil {
 			t.Error(err)
 		}
-		if n, err := ix.api().Node(t.Context()); err != nil || n.LostShare != 0 {
-			t.Errorf("%s is not whole: %v, %v", ix.name, n.LostShare, err)
+		if n, err := ix.API().Node(t.Context()); err != nil || n.LostShare != 0 {
+			t.Errorf("%s is not whole: %v, %v", ix.Name, n.LostShare, err)
 		}
 	}
 }
 
 // tasksSay returns nil if the output of "signpost pool tasks" contains all words.
-func (p *pool) tasksSay(t *testing.T, words ...string) error {
+func tasksSay(t *testing.T, p *harness.Pool, words ...string) error {
 	t.Helper()
-	out := command(t, "pool", "tasks", "--admin", p.admin)
+	out := harness.Command(t, "pool", "tasks", "--admin", p.Admin)
 	for _, w := range words {
-		if !strings.Contains(out.stdout, w) {
-			return fmt.Errorf("tasks lack %q:\n%s%s", w, out.stdout, out.stderr)
+		if !strings.Contains(out.Stdout, w) {
+			return fmt.Errorf("tasks lack %q:\n%s%s", w, out.Stdout, out.Stderr)
 		}
 	}
 	return nil

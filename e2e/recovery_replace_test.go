@@ -4,12 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // damageFiles changes the start of every file of an indexer's store that matches a pattern.
-func damageFiles(t *testing.T, ix *indexer, pattern string) {
+func damageFiles(t *testing.T, ix *harness.Indexer, pattern string) {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(ix.dir, "store", pattern))
+	files, err := filepath.Glob(filepath.Join(ix.Dir, "store", pattern))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no file matches %s: %v", pattern, err)
 	}
@@ -31,43 +33,43 @@ func damageFiles(t *testing.T, ix *indexer, pattern string) {
 // must get that content back from the other replica, without help from an operator or a process supervisor.
 func TestDamagedStoreIsReplaced(t *testing.T) {
 	t.Parallel()
-	for name, damage := range map[string]func(*testing.T, *indexer){
-		"while it runs": func(t *testing.T, ix *indexer) {
+	for name, damage := range map[string]func(*testing.T, *harness.Indexer){
+		"while it runs": func(t *testing.T, ix *harness.Indexer) {
 			damageFiles(t, ix, "rows/*.sst")
 			// The exit code is ignored: the check either fails or is interrupted by the indexer's restart.
-			command(t, "store", "check", "--admin", ix.Admin)
+			harness.Command(t, "store", "check", "--admin", ix.Admin)
 		},
-		"while it is stopped": func(t *testing.T, ix *indexer) {
-			ix.stop()
+		"while it is stopped": func(t *testing.T, ix *harness.Indexer) {
+			ix.Stop()
 			damageFiles(t, ix, "rows/MANIFEST-*")
-			ix.restart()
+			ix.Restart()
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := &pool{dir: workDir(t)}
-			secret := filepath.Join(p.dir, "index-secret")
+			p := &harness.Pool{Dir: harness.WorkDir(t)}
+			secret := filepath.Join(p.Dir, "index-secret")
 			for _, name := range []string{"damaged", "sound"} {
-				p.indexers = append(p.indexers, startIndexer(t, p.dir, name, "--assigned-only", "--index-secret", secret))
+				p.Indexers = append(p.Indexers, harness.StartIndexer(t, p.Dir, name, "--assigned-only", "--index-secret", secret))
 			}
-			p.file = writePool(t, p.dir, p.indexers...)
-			p.startAssigner(t, freeAddr(t), "--replication", "2")
-			damaged := p.indexers[0]
+			p.File = harness.WritePool(t, p.Dir, p.Indexers...)
+			p.StartAssigner(t, harness.FreeAddr(t), "--replication", "2")
+			damaged := p.Indexers[0]
 
-			publisher, want := newLeaver(t, "of a replaced store"), index{}
+			publisher, want := newLeaver(t, "of a replaced store"), harness.Index{}
 			publisher.publish(want, "first")
 			publisher.publish(want, "second")
-			publisher.announce(p.announce)
-			for _, ix := range p.indexers {
-				untilDone(t, ix.Ingest, publisher.chain)
+			publisher.Announce(p.Announce)
+			for _, ix := range p.Indexers {
+				harness.UntilDone(t, ix.Ingest, publisher.Chain)
 			}
 			publisher.leave()
-			commandOK(t, "store", "compact", "--admin", damaged.Admin)
+			harness.CommandOK(t, "store", "compact", "--admin", damaged.Admin)
 
 			damage(t, damaged)
-			damaged.logs(0, "moved damaged files aside")
-			eventually(t, "the indexer has its content again", func() error { return want.check(damaged.Find) })
-			if kept, err := filepath.Glob(filepath.Join(damaged.dir, "quarantine", "*")); err != nil || len(kept) != 1 {
+			processLogs(damaged.Process, 0, "moved damaged files aside")
+			harness.Eventually(t, "the indexer has its content again", func() error { return want.Check(damaged.Find) })
+			if kept, err := filepath.Glob(filepath.Join(damaged.Dir, "quarantine", "*")); err != nil || len(kept) != 1 {
 				t.Errorf("got the quarantined stores %v, %v; want one", kept, err)
 			}
 		})

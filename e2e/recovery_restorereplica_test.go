@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -14,50 +15,50 @@ import (
 // no further action by an operator, the restored indexer must catch up from the other replica, and misses must return 404 again.
 func TestRestoreFromReplicaNeedsNoPublisher(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	secret := filepath.Join(dir, "secret")
-	c := newChain(t, "gone after a snapshot")
+	c := harness.NewChain(t, "gone after a snapshot")
 	var gone atomic.Bool
-	handler := ipnisync.NewHandler(c.mem)
-	c.addr = c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := ipnisync.NewHandler(c.Mem)
+	c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if gone.Load() {
 			panic(http.ErrAbortHandler)
 		}
 		handler.ServeHTTP(w, r)
 	}))
-	lost := startIndexer(t, dir, "lost", "--assigned-only", "--index-secret", secret)
-	other := startIndexer(t, dir, "other", "--assigned-only", "--index-secret", secret)
-	p := &pool{dir: dir, file: writePool(t, dir, lost, other)}
-	p.startAssigner(t, freeAddr(t), "--replication", "2")
-	frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
-	want := make(index).with("", multihashes("never published", 1))
+	lost := harness.StartIndexer(t, dir, "lost", "--assigned-only", "--index-secret", secret)
+	other := harness.StartIndexer(t, dir, "other", "--assigned-only", "--index-secret", secret)
+	p := &harness.Pool{Dir: dir, File: harness.WritePool(t, dir, lost, other)}
+	p.StartAssigner(t, harness.FreeAddr(t), "--replication", "2")
+	frontend := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--assigner", p.Announce).AwaitReady().HTTP
+	want := make(harness.Index).With("", harness.Multihashes("never published", 1))
 	publish := func(context string) {
-		c.add(context, multihashes(context, 5))
-		want.with(newHolding(c.id, []byte(context), bitswap), multihashes(context, 5))
+		c.Add(context, harness.Multihashes(context, 5))
+		want.With(harness.NewHolding(c.ID, []byte(context), harness.Bitswap), harness.Multihashes(context, 5))
 	}
 	indexEverywhere := func() {
-		c.announce(p.announce)
-		untilDone(t, lost.Ingest, c)
-		untilDone(t, other.Ingest, c)
+		c.Announce(p.Announce)
+		harness.UntilDone(t, lost.Ingest, c)
+		harness.UntilDone(t, other.Ingest, c)
 	}
 	publish("kept")
 	publish("withdrawn")
 	indexEverywhere()
 	backup := filepath.Join(dir, "backup")
-	commandOK(t, "snapshot", backup, "--with-keys", "--index-secret", secret, "--admin", lost.Admin)
-	c.remove("withdrawn")
-	want.with("", multihashes("withdrawn", 5))
+	harness.CommandOK(t, "snapshot", backup, "--with-keys", "--index-secret", secret, "--admin", lost.Admin)
+	c.Remove("withdrawn")
+	want.With("", harness.Multihashes("withdrawn", 5))
 	publish("new")
 	indexEverywhere()
 	gone.Store(true)
 
-	lost.kill()
-	if err := os.RemoveAll(lost.dir); err != nil {
+	lost.Kill()
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	commandOK(t, "restore", backup, "--data", lost.dir, "--index-secret", secret)
-	lost.restart()
+	harness.CommandOK(t, "restore", backup, "--data", lost.Dir, "--index-secret", secret)
+	lost.Restart()
 	for _, base := range []string{lost.Find, frontend} {
-		eventually(t, base+" is up to date", func() error { return want.check(base) })
+		harness.Eventually(t, base+" is up to date", func() error { return want.Check(base) })
 	}
 }

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http/httptest"
 	"os"
@@ -14,20 +13,21 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestDestroyedNodeIsRestored takes a snapshot during ingestion, kills the indexer and deletes its directory. The restored
 // indexer must catch up with the chain automatically, and find every multihash.
 func TestDestroyedNodeIsRestored(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	restoreStory(t, dir, filepath.Join(dir, "place"))
 }
 
 // TestDestroyedNodeIsRestoredFromABucket is like TestDestroyedNodeIsRestored, but stores the snapshots on an S3 server.
 func TestDestroyedNodeIsRestoredFromABucket(t *testing.T) {
 	t.Parallel()
-	restoreStory(t, workDir(t), startBucket(t))
+	restoreStory(t, harness.WorkDir(t), startBucket(t))
 }
 
 // startBucket starts an S3 server, and returns the URL of an empty backup location.
@@ -41,59 +41,42 @@ func startBucket(t *testing.T) string {
 	return "s3://backup/node?endpoint=" + srv.URL
 }
 
-// snapshotTaken is the output of "signpost snapshot --json".
-type snapshotTaken struct {
-	Snapshot           string
-	Files, CopiedFiles int
-	Bytes, CopiedBytes int64
-	Seconds            float64
-}
-
-func takeSnapshot(t testing.TB, ix *indexer, place string, flags ...string) (s snapshotTaken) {
-	t.Helper()
-	out := commandOK(t, append([]string{"snapshot", place, "--json", "--admin", ix.Admin}, flags...)...).stdout
-	if err := json.Unmarshal([]byte(out), &s); err != nil {
-		t.Fatalf("%s: %v", out, err)
-	}
-	return s
-}
-
 func restoreStory(t *testing.T, dir, place string) {
-	c := newChain(t, "restored")
-	want := make(index)
+	c := harness.NewChain(t, "restored")
+	want := make(harness.Index)
 	publish := func(from, to int) {
 		for n := from; n < to; n++ {
 			name := fmt.Sprint("context ", n)
-			mhs := multihashes(name, 20)
-			c.add(name, mhs)
-			want.with(newHolding(c.id, []byte(name), bitswap), mhs)
+			mhs := harness.Multihashes(name, 20)
+			c.Add(name, mhs)
+			want.With(harness.NewHolding(c.ID, []byte(name), harness.Bitswap), mhs)
 		}
 	}
-	ix := startIndexer(t, dir, "node")
+	ix := harness.StartIndexer(t, dir, "node")
 	publish(0, 20)
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	commandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the snapshot includes sstables
-	first := takeSnapshot(t, ix, place)
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
+	harness.CommandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the snapshot includes sstables
+	first := harness.TakeSnapshot(t, ix, place)
 	publish(20, 220)
-	c.announce(ix.Ingest)
-	second := takeSnapshot(t, ix, place, "--keep", "2") // while the ads are being ingested
+	c.Announce(ix.Ingest)
+	second := harness.TakeSnapshot(t, ix, place, "--keep", "2") // while the ads are being ingested
 	if second.CopiedFiles >= second.Files || second.Snapshot <= first.Snapshot {
 		t.Errorf("first %+v, second %+v: want a part of it copied", first, second)
 	}
-	untilDone(t, ix.Ingest, c)
+	harness.UntilDone(t, ix.Ingest, c)
 	publish(220, 240)
-	c.remove("context 3")
-	want.drop(newHolding(c.id, []byte("context 3"), bitswap), multihashes("context 3", 20))
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
+	c.Remove("context 3")
+	want.Drop(harness.NewHolding(c.ID, []byte("context 3"), harness.Bitswap), harness.Multihashes("context 3", 20))
+	c.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, c)
 
 	safe := filepath.Join(dir, "safe")
 	if err := os.Mkdir(safe, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, key := range []string{"identity.key", "index-secret"} {
-		b, err := os.ReadFile(filepath.Join(ix.dir, key))
+		b, err := os.ReadFile(filepath.Join(ix.Dir, key))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,36 +84,36 @@ func restoreStory(t *testing.T, dir, place string) {
 			t.Fatal(err)
 		}
 	}
-	ix.kill()
-	if err := os.RemoveAll(ix.dir); err != nil {
+	ix.Kill()
+	if err := os.RemoveAll(ix.Dir); err != nil {
 		t.Fatal(err)
 	}
-	restore := []string{"restore", place, "--data", ix.dir, "--identity", filepath.Join(safe, "identity.key"), "--index-secret"}
+	restore := []string{"restore", place, "--data", ix.Dir, "--identity", filepath.Join(safe, "identity.key"), "--index-secret"}
 	refused(t, "without the index secret", "--index-secret", restore[:len(restore)-1]...)
 	other := filepath.Join(dir, "other")
 	if err := os.WriteFile(other, make([]byte, 32), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	refused(t, "with another pool's secret", "secret", append(restore, other)...)
-	if _, err := os.Stat(ix.dir); err == nil {
+	if _, err := os.Stat(ix.Dir); err == nil {
 		t.Error("what was refused has made the directory")
 	}
 	restore = append(restore, filepath.Join(safe, "index-secret"))
-	commandOK(t, restore...)
+	harness.CommandOK(t, restore...)
 	refused(t, "over a data directory", "not empty", restore...)
-	commandOK(t, "check", ix.dir)
-	ix.restart()
-	newer := multihashes("context 239", 20)
-	eventually(t, "the restored node has caught up", func() error {
+	harness.CommandOK(t, "check", ix.Dir)
+	ix.Restart()
+	newer := harness.Multihashes("context 239", 20)
+	harness.Eventually(t, "the restored node has caught up", func() error {
 		undecidedOrFound(t, ix.Find, newer)
-		return want.check(ix.Find)
+		return want.Check(ix.Find)
 	})
-	untilDone(t, ix.Ingest, c)
-	commandOK(t, "store", "check", "--admin", ix.Admin)
-	if third := takeSnapshot(t, ix, place, "--keep", "1"); third.Snapshot <= second.Snapshot {
+	harness.UntilDone(t, ix.Ingest, c)
+	harness.CommandOK(t, "store", "check", "--admin", ix.Admin)
+	if third := harness.TakeSnapshot(t, ix, place, "--keep", "1"); third.Snapshot <= second.Snapshot {
 		t.Errorf("third %+v", third)
 	}
-	if list := commandOK(t, "restore", place, "--list", "--json").stdout; strings.Count(list, `"Snapshot"`) != 1 {
+	if list := harness.CommandOK(t, "restore", place, "--list", "--json").Stdout; strings.Count(list, `"Snapshot"`) != 1 {
 		t.Errorf("left: %s", list)
 	}
 }
@@ -138,7 +121,7 @@ func restoreStory(t *testing.T, dir, place string) {
 // undecidedOrFound looks up content that was indexed, and checks that each multihash is either found or reported as inconclusive.
 func undecidedOrFound(t testing.TB, base string, mhs []multihash.Multihash) {
 	t.Helper()
-	c, err := find.NewClient(base, client)
+	c, err := find.NewClient(base, harness.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +133,7 @@ func undecidedOrFound(t testing.TB, base string, mhs []multihash.Multihash) {
 
 func refused(t testing.TB, when, why string, args ...string) {
 	t.Helper()
-	if r := command(t, args...); r.code == 0 || !strings.Contains(r.stderr, why) {
-		t.Errorf("%s: status %d, %s, want a refusal that names %q", when, r.code, r.stderr, why)
+	if r := harness.Command(t, args...); r.Code == 0 || !strings.Contains(r.Stderr, why) {
+		t.Errorf("%s: status %d, %s, want a refusal that names %q", when, r.Code, r.Stderr, why)
 	}
 }

@@ -13,47 +13,34 @@ import (
 	"testing"
 	"time"
 
-	"github.com/johannesboyne/gofakes3"
-	"github.com/johannesboyne/gofakes3/backend/s3mem"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// siteLatency is the round-trip time between two sites.
-const siteLatency = 50 * time.Millisecond
-
-// newSitesBucket returns an S3 server with an empty bucket named sites.
-func newSitesBucket(t *testing.T) http.Handler {
-	t.Helper()
-	backend := s3mem.New()
-	if err := backend.CreateBucket("sites"); err != nil {
-		t.Fatal(err)
-	}
-	return gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server()
-}
-
-// distant delays each request by siteLatency. Unlike addLongLink, it does not model the effect on TCP throughput.
+// distant delays each request by SiteLatency. Unlike AddLongLink, it does not model the effect on TCP throughput.
 func distant(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		time.Sleep(siteLatency)
+		time.Sleep(harness.SiteLatency)
 		h.ServeHTTP(w, r)
 	})
 }
 
 // netSite is a pool of one indexer.
-type netSite struct{ indexer, assigner, frontend *netDaemon }
+type netSite struct{ indexer, assigner, frontend *harness.NetDaemon }
 
 // startSite starts a pool. The indexer's data directory is named after the site.
-func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
-	p.t.Helper()
-	s := netSite{indexer: p.startIndexer(name, "--assigned-only")}
-	file := writePoolLines(p.t, p.t.TempDir(), "find="+s.indexer.url(netFindPort)+" ingest="+s.indexer.url(netIngestPort)+
-		" admin="+s.indexer.url(netAdminPort)+" token-file="+p.token)
-	s.assigner = p.startAssigner(name+"-assigner", file, assignerFlags...)
-	s.frontend = p.startFrontend(name+"-frontend", "--assigner", s.assigner.url(netIngestPort))
+func startSite(p *harness.NetPool, name string, assignerFlags ...string) netSite {
+	p.T.Helper()
+	s := netSite{indexer: p.StartIndexer(name, "--assigned-only")}
+	file := harness.WritePoolLines(p.T, p.T.TempDir(),
+		"find="+s.indexer.URL(harness.NetFindPort)+" ingest="+s.indexer.URL(harness.NetIngestPort)+
+			" admin="+s.indexer.URL(harness.NetAdminPort)+" token-file="+p.Token)
+	s.assigner = p.StartAssigner(name+"-assigner", file, assignerFlags...)
+	s.frontend = p.StartFrontend(name+"-frontend", "--assigner", s.assigner.URL(harness.NetIngestPort))
 	return s
 }
 
@@ -61,14 +48,14 @@ func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
 // after a network partition, and keep working after the first is lost. With SIGNPOST_SOAK=1, the partition lasts ten minutes.
 func TestSecondSite(t *testing.T) {
 	t.Parallel()
-	needNamespaces(t)
-	p := newNetPool(t)
-	first := p.startSite("first")
-	newPublisher := func(name string) (*chain, *atomic.Bool) {
-		c := newChain(t, name)
+	harness.NeedNamespaces(t)
+	p := harness.NewNetPool(t)
+	first := startSite(p, "first")
+	newPublisher := func(name string) (*harness.Chain, *atomic.Bool) {
+		c := harness.NewChain(t, name)
 		gone := new(atomic.Bool)
-		serve := ipnisync.NewHandler(c.mem)
-		c.addr = addrOf(t, p.outside.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		serve := ipnisync.NewHandler(c.Mem)
+		c.Addr = harness.AddrOf(t, p.Outside.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if gone.Load() {
 				panic(http.ErrAbortHandler)
 			}
@@ -78,18 +65,20 @@ func TestSecondSite(t *testing.T) {
 	}
 	await := func(s netSite, key multihash.Multihash, status int) {
 		t.Helper()
-		within(t, 3*patience, "the lookup at "+s.frontend.name, func() error { return p.lookUp(s.frontend, key, status) })
-	}
-	announceTo := func(s netSite, c *chain) {
-		t.Helper()
-		eventually(t, "the announce is accepted", func() error {
-			return announce.NewSender(p.outside.client).Send(t.Context(), s.assigner.url(netIngestPort), c.announced())
+		harness.Within(t, 3*harness.Patience, "the lookup at "+s.frontend.Name, func() error {
+			return lookUpOnNetwork(p, s.frontend, key, status)
 		})
 	}
-	publish := func(s netSite, c *chain, name string) multihash.Multihash {
+	announceTo := func(s netSite, c *harness.Chain) {
 		t.Helper()
-		mhs := multihashes(name, 1000)
-		c.add(name, mhs)
+		harness.Eventually(t, "the announce is accepted", func() error {
+			return announce.NewSender(p.Outside.Client).Send(t.Context(), s.assigner.URL(harness.NetIngestPort), c.Announced())
+		})
+	}
+	publish := func(s netSite, c *harness.Chain, name string) multihash.Multihash {
+		t.Helper()
+		mhs := harness.Multihashes(name, 1000)
+		c.Add(name, mhs)
 		announceTo(s, c)
 		await(s, mhs[0], http.StatusOK)
 		return mhs[0]
@@ -101,32 +90,33 @@ func TestSecondSite(t *testing.T) {
 	gone.Store(true)
 
 	// All traffic between the sites passes through the machine named "link".
-	link := p.addMachine("link")
-	bucket := "s3://sites/first?endpoint=" + link.serve(distant(newSitesBucket(t)))
-	target, err := url.Parse(first.frontend.url(netFindPort))
+	link := p.AddMachine("link")
+	bucket := "s3://sites/first?endpoint=" + link.Serve(distant(harness.NewSitesBucket(t)))
+	target, err := url.Parse(first.frontend.URL(harness.NetFindPort))
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.Transport = link.client.Transport
+	proxy.Transport = link.Client.Transport
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
-	followed := link.serve(distant(proxy))
-	operate := func(d *netDaemon, args ...string) string {
+	followed := link.Serve(distant(proxy))
+	operate := func(d *harness.NetDaemon, args ...string) string {
 		t.Helper()
-		return d.run(append(append([]string{signpost}, args...), "--admin", d.url(netAdminPort), "--admin-token-file", p.token)...)
+		return d.Run(append(append([]string{harness.Binary}, args...), "--admin", d.URL(harness.NetAdminPort),
+			"--admin-token-file", p.Token)...)
 	}
 
 	operate(first.indexer, "snapshot", bucket)
 	newcomer, _ := newPublisher("newcomer")
 	afterSnapshot := publish(first, newcomer, "after the snapshot")
-	p.outside.run(signpost, "restore", bucket, "--data", filepath.Join(p.dir, "second"), "--index-secret", p.secret)
-	second := p.startSite("second", "--follow", followed, "--allow-private")
+	p.Outside.Run(harness.Binary, "restore", bucket, "--data", filepath.Join(p.Dir, "second"), "--index-secret", p.Secret)
+	second := startSite(p, "second", "--follow", followed, "--allow-private")
 	await(second, orphaned, http.StatusOK)
 	await(second, afterSnapshot, http.StatusOK)
-	await(second, multihashes("never published", 1)[0], http.StatusServiceUnavailable)
-	for _, d := range []*netDaemon{second.indexer, second.assigner} {
-		eventually(t, d.name+" reports the restore as a warning", func() error {
-			r, err := health.Ask(t.Context(), d.client, d.url(netAdminPort), netToken)
+	await(second, harness.Multihashes("never published", 1)[0], http.StatusServiceUnavailable)
+	for _, d := range []*harness.NetDaemon{second.indexer, second.assigner} {
+		harness.Eventually(t, d.Name+" reports the restore as a warning", func() error {
+			r, err := health.Ask(t.Context(), d.Client, d.URL(harness.NetAdminPort), harness.NetToken)
 			restored := slices.ContainsFunc(r.Conditions, func(c health.Condition) bool { return c.Code == health.StoreRestored })
 			if err == nil && (!restored || r.Severity != health.Warning) {
 				err = fmt.Errorf("got the conditions %v", r.Conditions)
@@ -135,8 +125,8 @@ func TestSecondSite(t *testing.T) {
 		})
 	}
 	operate(second.indexer, "store", "mark-whole")
-	await(second, multihashes("never published", 1)[0], http.StatusNotFound)
-	if list := operate(second.assigner, "pool", "list"); first.indexer.namedIn(list) {
+	await(second, harness.Multihashes("never published", 1)[0], http.StatusNotFound)
+	if list := operate(second.assigner, "pool", "list"); first.indexer.NamedIn(list) {
 		t.Errorf("the second pool knows the first one's indexer:\n%s", list)
 	}
 
@@ -147,32 +137,32 @@ func TestSecondSite(t *testing.T) {
 		t.Logf("the second site found new content %v after the first", time.Since(found).Round(time.Millisecond))
 	}
 
-	second.assigner.partition(link)
+	second.assigner.Partition(link)
 	cut := time.Now()
 	unseen, _ := newPublisher("unseen")
 	duringPartition := publish(first, unseen, "during the partition")
-	live.remove("withdrawn")
+	live.Remove("withdrawn")
 	announceTo(first, live)
 	await(first, withdrawn, http.StatusNotFound)
 	local, _ := newPublisher("local")
 	publish(second, local, "only at the second site")
 	length := 3 * time.Second
-	if soak() {
+	if harness.Soak() {
 		length = 10 * time.Minute
 	}
 	time.Sleep(time.Until(cut.Add(length)))
 	await(second, duringPartition, http.StatusNotFound)
-	second.assigner.heal()
-	link.heal()
+	second.assigner.Heal()
+	link.Heal()
 	healed := time.Now()
 	await(second, duringPartition, http.StatusOK)
 	await(second, withdrawn, http.StatusNotFound)
 	t.Logf("the second site caught up %v after the partition ended", time.Since(healed).Round(time.Millisecond))
 
-	for _, d := range []*netDaemon{first.frontend, first.assigner, first.indexer} {
-		d.proc.kill()
+	for _, d := range []*harness.NetDaemon{first.frontend, first.assigner, first.indexer} {
+		d.Proc.Kill()
 	}
-	within(t, 3*patience, "the loss of the first site is reported", func() error {
+	harness.Within(t, 3*harness.Patience, "the loss of the first site is reported", func() error {
 		if list := operate(second.assigner, "pool", "list"); !strings.Contains(list, "failing: ") {
 			return errors.New(list)
 		}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
@@ -34,7 +35,7 @@ const (
 // all other unknown publishers, including the hostile ones.
 func TestHostilePublishersDoNotSlowHonestOnes(t *testing.T) {
 	s := &hostileStory{t: t, seconds: hostileSeconds}
-	if soak() {
+	if harness.Soak() {
 		s.seconds = hostileLong
 	}
 	for n := range hostileHonest {
@@ -43,7 +44,7 @@ func TestHostilePublishersDoNotSlowHonestOnes(t *testing.T) {
 	crowd := startHostiles(t, hostileHonest, s.seconds)
 	beside := s.run("beside hostile ones", crowd.attack)
 	crowd.stop()
-	if !soak() {
+	if !harness.Soak() {
 		return
 	}
 	alone := s.run("alone", func(string) {})
@@ -62,7 +63,7 @@ type hostileStory struct {
 // publisher's first.
 func (s *hostileStory) run(name string, attack func(ingest string)) []time.Duration {
 	s.t.Helper()
-	ix := startIndexer(s.t, workDir(s.t), "indexer", "--freeze-at", "-1")
+	ix := harness.StartIndexer(s.t, harness.WorkDir(s.t), "indexer", "--freeze-at", "-1")
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
 	var publishers sync.WaitGroup
@@ -71,10 +72,10 @@ func (s *hostileStory) run(name string, attack func(ingest string)) []time.Durat
 	for _, p := range s.honest {
 		book.first[p.ads[0]] = true
 	}
-	cpu, start := cpuTime(s.t, ix.process), time.Now()
+	cpu, start := harness.CPUTime(s.t, ix.Process), time.Now()
 	for n, p := range s.honest {
 		// Add jitter to the start times. Lags are measured by polling, so without jitter they would all have the same rounding error.
-		first := start.Add(time.Duration(n)*time.Second/hostileHonest + rand.N(pollEvery))
+		first := start.Add(time.Duration(n)*time.Second/hostileHonest + rand.N(harness.PollEvery))
 		publishers.Go(func() {
 			if err := p.run(ctx, ix.Ingest, first, book); err != nil {
 				s.t.Errorf("honest publisher %d: %v", n, err)
@@ -83,8 +84,8 @@ func (s *hostileStory) run(name string, attack func(ingest string)) []time.Durat
 	}
 	book.follow(s.t, ix.Ingest, start.Add(time.Duration(s.seconds)*time.Second))
 	publishers.Wait()
-	cpu = cpuTime(s.t, ix.process) - cpu
-	peak, given := peakMemory(s.t, ix.process), int64(2*hostileStores+memoryProcess)
+	cpu = harness.CPUTime(s.t, ix.Process) - cpu
+	peak, given := harness.PeakMemory(s.t, ix.Process), int64(2*hostileStores+memoryProcess)
 	s.t.Logf("%s: %d ads, lag p50 %v, p99 %v, most %v, of first ads %v; %v of CPU in %v; peak %d MiB, given %d MiB", name, len(book.lags),
 		percentile(book.lags, 50), percentile(book.lags, 99), slices.Max(book.lags), slices.Max(book.firsts), cpu, time.Since(start), peak>>20, given>>20)
 	if peak > given {
@@ -93,7 +94,7 @@ func (s *hostileStory) run(name string, attack func(ingest string)) []time.Durat
 	if got, want := len(book.firsts)+len(book.lags), s.seconds*hostileHonest; got != want {
 		s.t.Errorf("%s: %d ads of honest publishers are indexed, want %d", name, got, want)
 	}
-	ix.stop()
+	ix.Stop()
 	return book.lags
 }
 
@@ -104,32 +105,32 @@ func percentile(lags []time.Duration, p int) time.Duration {
 
 // steady is an honest publisher whose ads are created before the measurement starts.
 type steady struct {
-	c     *chain
-	w     *wire
+	c     *harness.Chain
+	w     *harness.Wire
 	ads   []cid.Cid
-	heads []*rendered
+	heads []*harness.Rendered
 }
 
 func newSteady(t *testing.T, n, ads int) *steady {
-	p := &steady{c: newChain(t, fmt.Sprintf("steady %d", n))}
+	p := &steady{c: harness.NewChain(t, fmt.Sprintf("steady %d", n))}
 	for k := range ads {
-		ad := p.c.add(fmt.Sprintf("ad %d", k), multihashes(fmt.Sprintf("steady %d %d", n, k), hostileAdMhs))
-		p.ads, p.heads = append(p.ads, ad), append(p.heads, renderHead(t, p.c, ad))
+		ad := p.c.Add(fmt.Sprintf("ad %d", k), harness.Multihashes(fmt.Sprintf("steady %d %d", n, k), hostileAdMhs))
+		p.ads, p.heads = append(p.ads, ad), append(p.heads, harness.RenderHead(t, p.c, ad))
 	}
-	p.w = newWire(p.c, 0).start()
+	p.w = harness.NewWire(p.c, 0).Start()
 	return p
 }
 
 // run publishes and announces one ad per second. The parameter first is the time of the first announce.
 func (p *steady) run(ctx context.Context, ingest string, first time.Time, book *lagBook) error {
-	sender := announce.NewSender(client)
+	sender := announce.NewSender(harness.Client)
 	for k, ad := range p.ads {
 		if !pause(ctx, time.Until(first.Add(time.Duration(k)*time.Second))) {
 			return ctx.Err()
 		}
-		a := p.c.announced()
+		a := p.c.Announced()
 		a.Head = ad
-		p.w.setHead(p.heads[k])
+		p.w.SetHead(p.heads[k])
 		book.announced(ad)
 		if err := sender.Send(ctx, ingest, a); err != nil {
 			return err
@@ -189,7 +190,7 @@ func (b *lagBook) waiting() (ads []cid.Cid) {
 // follow polls the status of the pending ads. It returns once the given end time has passed and all ads are indexed.
 func (b *lagBook) follow(t *testing.T, ingest string, end time.Time) {
 	t.Helper()
-	tick := time.NewTicker(pollEvery)
+	tick := time.NewTicker(harness.PollEvery)
 	defer tick.Stop()
 	for {
 		ads := b.waiting()
@@ -197,14 +198,14 @@ func (b *lagBook) follow(t *testing.T, ingest string, end time.Time) {
 		if now.After(end) && len(ads) == 0 {
 			return
 		}
-		if now.After(end.Add(patience)) {
-			t.Fatalf("%d ads of honest publishers are not indexed after %v", len(ads), patience)
+		if now.After(end.Add(harness.Patience)) {
+			t.Fatalf("%d ads of honest publishers are not indexed after %v", len(ads), harness.Patience)
 		}
 		g := new(errgroup.Group)
 		g.SetLimit(hostileAskers)
 		for _, ad := range ads {
 			g.Go(func() error {
-				st, err := getAdStatus(ingest, ad)
+				st, err := harness.GetAdStatus(ingest, ad)
 				if err == nil && st.Indexed {
 					b.indexed(ad)
 				}

@@ -17,6 +17,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -30,9 +31,9 @@ const (
 
 // hostile is a malicious publisher.
 type hostile struct {
-	c     *chain
-	heads []*rendered // if not empty, served in rotation, one per second
-	w     *wire
+	c     *harness.Chain
+	heads []*harness.Rendered // if not empty, served in rotation, one per second
+	w     *harness.Wire
 }
 
 // hostileKinds lists the kinds of attack. Each function sets up a publisher for one kind.
@@ -45,7 +46,7 @@ var hostileKinds = []func(t testing.TB, h *hostile, seconds int){
 func newHostiles(t testing.TB, n, seconds int) []*hostile {
 	var out []*hostile
 	for k := range n {
-		h := &hostile{c: newChain(t, fmt.Sprintf("hostile %d", k))}
+		h := &hostile{c: harness.NewChain(t, fmt.Sprintf("hostile %d", k))}
 		hostileKinds[k%len(hostileKinds)](t, h, seconds)
 		out = append(out, h)
 	}
@@ -54,30 +55,30 @@ func newHostiles(t testing.TB, n, seconds int) []*hostile {
 
 // run announces repeatedly until ctx ends, and ignores rejections.
 func (h *hostile) run(ctx context.Context, ingest string, first time.Duration) {
-	sender := announce.NewSender(client)
+	sender := announce.NewSender(harness.Client)
 	start := time.Now()
 	for ok := pause(ctx, first); ok; ok = pause(ctx, hostilePause) {
 		if len(h.heads) > 0 {
-			h.w.setHead(h.heads[int(time.Since(start)/time.Second)%len(h.heads)])
+			h.w.SetHead(h.heads[int(time.Since(start)/time.Second)%len(h.heads)])
 		}
-		_ = sender.Send(ctx, ingest, h.c.announced())
+		_ = sender.Send(ctx, ingest, h.c.Announced())
 	}
 }
 
 // one publishes a single ad of one chunk.
-func (h *hostile) one() { h.c.add("one", multihashes(h.c.id.String(), 10)) }
+func (h *hostile) one() { h.c.Add("one", harness.Multihashes(h.c.ID.String(), 10)) }
 
 // serve handles the publisher's HTTP requests with f. The quit channel that f receives is closed when the test ends.
 func (h *hostile) serve(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	quit := make(chan struct{})
-	h.c.addr = h.c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, quit) }))
-	h.c.t.Cleanup(func() { close(quit) })
+	h.c.Addr = h.c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, quit) }))
+	h.c.T.Cleanup(func() { close(quit) })
 }
 
 // blocks serves a valid head, and passes requests for blocks to f.
 func (h *hostile) blocks(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	h.one()
-	good := ipnisync.NewHandler(h.c.mem)
+	good := ipnisync.NewHandler(h.c.Mem)
 	h.serve(func(w http.ResponseWriter, r *http.Request, quit <-chan struct{}) {
 		if path.Base(r.URL.Path) == "head" {
 			good.ServeHTTP(w, r)
@@ -89,11 +90,11 @@ func (h *hostile) blocks(f func(w http.ResponseWriter, r *http.Request, quit <-c
 
 func hangsAfterAccept(t testing.TB, h *hostile, _ int) {
 	h.one()
-	ln, err := net.Listen("tcp", serveAt)
+	ln, err := net.Listen("tcp", harness.ServeAt)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.c.addr = addrOf(t, "http://"+ln.Addr().String())
+	h.c.Addr = harness.AddrOf(t, "http://"+ln.Addr().String())
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		var conns []net.Conn
@@ -171,8 +172,8 @@ func answers500(_ testing.TB, h *hostile, _ int) {
 // entriesMissing publishes a hundred ads whose entries do not exist.
 func entriesMissing(_ testing.TB, h *hostile, _ int) {
 	for n := range 100 {
-		missing := schema.LinkOf(schema.DagJSON, fmt.Appendf(nil, "%s %d", h.c.id, n))
-		h.c.push(h.c.ad(fmt.Sprintf("missing %d", n), missing))
+		missing := schema.LinkOf(schema.DagJSON, fmt.Appendf(nil, "%s %d", h.c.ID, n))
+		h.c.Push(h.c.Ad(fmt.Sprintf("missing %d", n), missing))
 	}
 }
 
@@ -207,60 +208,60 @@ func gzipBomb(_ testing.TB, h *hostile, _ int) {
 
 func anothersHead(t testing.TB, h *hostile, _ int) {
 	h.one()
-	other := newChain(t, h.c.id.String()+" other")
-	other.add("other", multihashes(other.id.String(), 10))
-	h.c.addr = other.addr
+	other := harness.NewChain(t, h.c.ID.String()+" other")
+	other.Add("other", harness.Multihashes(other.ID.String(), 10))
+	h.c.Addr = other.Addr
 }
 
 func undecodableAd(_ testing.TB, h *hostile, _ int) {
-	h.c.setHead(h.c.mem.Put([]byte(`{"this is":"no ad of `+h.c.id.String()+`"}`), schema.DagJSON))
+	h.c.SetHead(h.c.Mem.Put([]byte(`{"this is":"no ad of `+h.c.ID.String()+`"}`), schema.DagJSON))
 }
 
 // longChains serves a different long chain of tiny ads every second.
 func longChains(t testing.TB, h *hostile, seconds int) {
-	entries := h.c.entries(multihashes(h.c.id.String(), 1), 1)[0]
+	entries := h.c.Entries(harness.Multihashes(h.c.ID.String(), 1), 1)[0]
 	for n := range min(seconds, hostileChains) {
-		h.c.head = cid.Undef
+		h.c.Head = cid.Undef
 		for k := range hostileChainAds {
-			ad := h.c.ad(fmt.Sprintf("chain %d %d", n, k), entries)
+			ad := h.c.Ad(fmt.Sprintf("chain %d %d", n, k), entries)
 			h.link(t, &ad)
 		}
-		h.heads = append(h.heads, renderHead(t, h.c, h.c.head))
+		h.heads = append(h.heads, harness.RenderHead(t, h.c, h.c.Head))
 	}
-	h.w = newWire(h.c, 0).start()
+	h.w = harness.NewWire(h.c, 0).Start()
 }
 
 // link appends an ad to the chain without changing the head that is served.
 func (h *hostile) link(t testing.TB, ad *schema.Advertisement) {
-	ad.PreviousID = h.c.head
-	if err := ad.Sign(h.c.key); err != nil {
+	ad.PreviousID = h.c.Head
+	if err := ad.Sign(h.c.Key); err != nil {
 		t.Fatal(err)
 	}
-	h.c.head = h.c.block(ad.Encode(h.c.codec))
+	h.c.Head = h.c.Block(ad.Encode(h.c.Codec))
 }
 
 // largeNothing publishes ads whose entry chunks are empty, but padded to the maximum block size.
 func largeNothing(t testing.TB, h *hostile, seconds int) {
 	block := []byte(`{"Entries":[]}`)
 	block = append(block, bytes.Repeat([]byte(" "), schema.MaxBlockBytes-len(block))...)
-	entries := h.c.block(block, nil)
+	entries := h.c.Block(block, nil)
 	for n := range seconds {
 		for k := range hostileNothing {
-			ad := h.c.ad(fmt.Sprintf("nothing %d %d", n, k), entries)
+			ad := h.c.Ad(fmt.Sprintf("nothing %d %d", n, k), entries)
 			h.link(t, &ad)
 		}
-		h.heads = append(h.heads, renderHead(t, h.c, h.c.head))
+		h.heads = append(h.heads, harness.RenderHead(t, h.c, h.c.Head))
 	}
-	h.w = newWire(h.c, 0).start()
+	h.w = harness.NewWire(h.c, 0).Start()
 }
 
 // entriesLoop publishes a chunk that links to itself, which is only possible by serving it under a false CID.
 func entriesLoop(t testing.TB, h *hostile, _ int) {
-	loop := schema.LinkOf(schema.DagJSON, []byte(h.c.id))
-	chunk, err := (&schema.EntryChunk{Entries: multihashes(h.c.id.String(), 10), Next: loop}).Encode(schema.DagJSON)
+	loop := schema.LinkOf(schema.DagJSON, []byte(h.c.ID))
+	chunk, err := (&schema.EntryChunk{Entries: harness.Multihashes(h.c.ID.String(), 10), Next: loop}).Encode(schema.DagJSON)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.c.mem.PutCID(loop, chunk)
-	h.c.push(h.c.ad("loop", loop))
+	h.c.Mem.PutCID(loop, chunk)
+	h.c.Push(h.c.Ad("loop", loop))
 }

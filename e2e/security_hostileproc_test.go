@@ -14,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // hostileEnv is the environment variable that makes this test binary run hostile publishers. Its value is the number of publishers and
@@ -92,7 +94,7 @@ func runHostiles(spec string) int {
 	const own = "127.0.0.2:0"
 	if ln, err := net.Listen("tcp", own); err == nil {
 		_ = ln.Close()
-		serveAt = own
+		harness.ServeAt = own
 	}
 	tb := &processTB{}
 	defer tb.end()

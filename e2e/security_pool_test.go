@@ -3,14 +3,9 @@ package e2e
 import (
 	"bufio"
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"encoding/base64"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -23,93 +18,9 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
-
-// authority is a certificate authority for a test.
-type authority struct {
-	t    *testing.T
-	dir  string
-	cert *x509.Certificate
-	key  *ecdsa.PrivateKey
-	file string // the path of its certificate
-	made int64
-}
-
-func newAuthority(t *testing.T, dir, name string) *authority {
-	t.Helper()
-	a := &authority{t: t, dir: dir, file: filepath.Join(dir, name+".pem")}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour),
-		NotAfter: time.Now().AddDate(1, 0, 0), IsCA: true, KeyUsage: x509.KeyUsageCertSign, BasicConstraintsValid: true}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
-	a.key = key
-	a.write(a.file, "CERTIFICATE", der)
-	return a
-}
-
-func (a *authority) write(file, kind string, der []byte) {
-	a.t.Helper()
-	// Replace the file atomically, as a certificate renewal should.
-	if err := os.WriteFile(file+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
-		a.t.Fatal(err)
-	}
-	if err := os.Rename(file+".new", file); err != nil {
-		a.t.Fatal(err)
-	}
-}
-
-// issue issues or renews a certificate for 127.0.0.1 with the given common name, and returns the flags that refer to its files.
-func (a *authority) issue(name string) []string {
-	a.t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.made++
-	tmpl := &x509.Certificate{SerialNumber: big.NewInt(1 + a.made), Subject: pkix.Name{CommonName: name}, NotBefore: time.Now().Add(-time.Hour),
-		NotAfter: time.Now().AddDate(1, 0, 0), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}}
-	der, err := x509.CreateCertificate(rand.Reader, tmpl, a.cert, key.Public(), a.key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	cert, keyFile := filepath.Join(a.dir, name+".crt"), filepath.Join(a.dir, name+".key")
-	b, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
-	a.write(keyFile, "PRIVATE KEY", b)
-	a.write(cert, "CERTIFICATE", der)
-	return []string{"--tls-cert", cert, "--tls-key", keyFile}
-}
-
-// client returns an HTTP client that trusts the authority. If name is not empty, the client presents the certificate that was
-// issued for it.
-func (a *authority) client(name string) *http.Client {
-	a.t.Helper()
-	pool := x509.NewCertPool()
-	pool.AddCert(a.cert)
-	cfg := &tls.Config{RootCAs: pool}
-	if name != "" {
-		cert, err := tls.LoadX509KeyPair(filepath.Join(a.dir, name+".crt"), filepath.Join(a.dir, name+".key"))
-		if err != nil {
-			a.t.Fatal(err)
-		}
-		cfg.Certificates = []tls.Certificate{cert}
-	}
-	tr := &http.Transport{TLSClientConfig: cfg}
-	a.t.Cleanup(tr.CloseIdleConnections)
-	return &http.Client{Transport: tr, Timeout: patience}
-}
 
 func ask(c *http.Client, method, url, token string) (status int, body string, err error) {
 	req, err := http.NewRequest(method, url, nil)
@@ -138,38 +49,40 @@ const (
 type securePool struct {
 	t        *testing.T
 	dir      string
-	ca       *authority
+	ca       *harness.Authority
 	callers  string // the path of the file that lists callers and their permissions
-	indexers []*indexer
-	assigner readyLine
-	frontend readyLine
-	procs    []*process
+	indexers []*harness.Indexer
+	assigner harness.ReadyLine
+	frontend harness.ReadyLine
+	procs    []*harness.Process
 }
 
 func startSecurePool(t *testing.T) *securePool {
 	t.Helper()
-	p := &securePool{t: t, dir: workDir(t)}
-	p.ca = newAuthority(t, p.dir, "ca")
+	p := &securePool{t: t, dir: harness.WorkDir(t)}
+	p.ca = harness.NewAuthority(t, p.dir, "ca")
 	p.callers = filepath.Join(p.dir, "callers")
 	p.setCallers("operator assigner cert=assigner", "operator alice token="+operatorToken, "viewer grafana token="+viewerToken)
 	secret := filepath.Join(p.dir, "secret")
 	var lines []string
 	for n := range 2 {
 		name := fmt.Sprintf("indexer-%d", n+1)
-		flags := append(p.ca.issue(name), "--assigned-only", "--tls-ca", p.ca.file, "--client-ca", p.ca.file, "--admin-token-file", p.callers,
-			"--audit-log", filepath.Join(p.dir, name+".audit"), "--index-secret", secret, "--listen-metrics", anyPort)
-		ix := startIndexer(t, p.dir, name, flags...)
-		p.indexers, p.procs = append(p.indexers, ix), append(p.procs, ix.process)
-		lines = append(lines, poolLine(ix))
+		flags := append(p.ca.Issue(name), "--assigned-only", "--tls-ca", p.ca.File, "--client-ca", p.ca.File, "--admin-token-file", p.callers,
+			"--audit-log", filepath.Join(p.dir, name+".audit"), "--index-secret", secret, "--listen-metrics", harness.AnyPort)
+		ix := harness.StartIndexer(t, p.dir, name, flags...)
+		p.indexers, p.procs = append(p.indexers, ix), append(p.procs, ix.Process)
+		lines = append(lines, harness.PoolLine(ix))
 	}
-	file := writePoolLines(t, p.dir, lines...)
-	as := spawn(t, p.dir, "assigner", append([]string{"assigner", "--listen", anyPort, "--pool", file, "--poll-interval", "200ms",
-		"--listen-p2p", "none", "--listen-admin", anyPort, "--tls-ca", p.ca.file, "--client-ca", p.ca.file, "--admin-token-file", p.callers,
-		"--listen-metrics", anyPort}, p.ca.issue("assigner")...)...)
-	p.assigner = as.ready()
-	fe := spawn(t, p.dir, "frontend", append([]string{"frontend", "--listen", anyPort, "--pool", file, "--tls-ca", p.ca.file, "--index-secret", secret,
-		"--listen-metrics", anyPort}, p.ca.issue("frontend")...)...)
-	p.frontend = fe.ready()
+	file := harness.WritePoolLines(t, p.dir, lines...)
+	as := harness.Spawn(t, p.dir, "assigner", append([]string{"assigner", "--listen", harness.AnyPort, "--pool", file,
+		"--poll-interval", "200ms",
+		"--listen-p2p", "none", "--listen-admin", harness.AnyPort, "--tls-ca", p.ca.File, "--client-ca", p.ca.File, "--admin-token-file", p.callers,
+		"--listen-metrics", harness.AnyPort}, p.ca.Issue("assigner")...)...)
+	p.assigner = as.AwaitReady()
+	fe := harness.Spawn(t, p.dir, "frontend", append([]string{"frontend", "--listen", harness.AnyPort, "--pool", file,
+		"--tls-ca", p.ca.File, "--index-secret", secret,
+		"--listen-metrics", harness.AnyPort}, p.ca.Issue("frontend")...)...)
+	p.frontend = fe.AwaitReady()
 	p.procs = append(p.procs, as, fe)
 	return p
 }
@@ -188,7 +101,7 @@ func (p *securePool) listeners() map[string]string {
 		"frontend": p.frontend.HTTP, "frontend metrics": p.frontend.Metrics,
 	}
 	for _, ix := range p.indexers {
-		all[ix.name+" find"], all[ix.name+" ingest"], all[ix.name+" admin"], all[ix.name+" metrics"] = ix.Find, ix.Ingest, ix.Admin, ix.Metrics
+		all[ix.Name+" find"], all[ix.Name+" ingest"], all[ix.Name+" admin"], all[ix.Name+" metrics"] = ix.Find, ix.Ingest, ix.Admin, ix.Metrics
 	}
 	return all
 }
@@ -214,8 +127,8 @@ func TestSecurePool(t *testing.T) {
 // publisher has already exited, so the content must come from the drained indexer.
 func (p *securePool) moves(root string) {
 	p.t.Helper()
-	c, from, to := p.ca.client(""), p.indexers[0], p.indexers[1]
-	has := func(ix *indexer) error {
+	c, from, to := p.ca.Client(""), p.indexers[0], p.indexers[1]
+	has := func(ix *harness.Indexer) error {
 		status, body, err := ask(c, http.MethodGet, ix.Find+"/cid/"+root, "")
 		if err == nil && status != http.StatusOK {
 			err = fmt.Errorf("%d %s", status, body)
@@ -229,9 +142,9 @@ func (p *securePool) moves(root string) {
 	if err := os.WriteFile(token, []byte(operatorToken), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
-	commandOK(p.t, "pool", "drain", from.ID, "--admin", p.assigner.Admin, "--tls-ca", p.ca.file, "--admin-token-file", token)
-	eventually(p.t, "the other indexer has it", func() error { return has(to) })
-	commandOK(p.t, "pool", "undrain", from.ID, "--admin", p.assigner.Admin, "--tls-ca", p.ca.file, "--admin-token-file", token)
+	harness.CommandOK(p.t, "pool", "drain", from.ID, "--admin", p.assigner.Admin, "--tls-ca", p.ca.File, "--admin-token-file", token)
+	harness.Eventually(p.t, "the other indexer has it", func() error { return has(to) })
+	harness.CommandOK(p.t, "pool", "undrain", from.ID, "--admin", p.assigner.Admin, "--tls-ca", p.ca.File, "--admin-token-file", token)
 }
 
 // works publishes content and looks it up, all over TLS. It returns the root CID of the content.
@@ -241,33 +154,34 @@ func (p *securePool) works() (root string) {
 	if err := os.WriteFile(file, []byte("over TLS"), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
-	r := commandOK(p.t, "publish", "--data", filepath.Join(p.dir, "publisher"), "--listen", anyPort, "--announce", p.assigner.HTTP,
-		"--find", p.frontend.HTTP, "--wait", "--json", "--tls-ca", p.ca.file, file)
-	_, root, ok := strings.Cut(r.stdout, `"roots":["`)
+	r := harness.CommandOK(p.t, "publish", "--data", filepath.Join(p.dir, "publisher"), "--listen", harness.AnyPort,
+		"--announce", p.assigner.HTTP,
+		"--find", p.frontend.HTTP, "--wait", "--json", "--tls-ca", p.ca.File, file)
+	_, root, ok := strings.Cut(r.Stdout, `"roots":["`)
 	root, _, _ = strings.Cut(root, `"`)
 	if !ok {
-		p.t.Fatalf("no root in %s", r.stdout)
+		p.t.Fatalf("no root in %s", r.Stdout)
 	}
-	if r := commandOK(p.t, "find", root, "--find", p.frontend.HTTP, "--tls-ca", p.ca.file); !strings.Contains(r.stdout, "/tcp/") {
-		p.t.Errorf("found %s", r.stdout)
+	if r := harness.CommandOK(p.t, "find", root, "--find", p.frontend.HTTP, "--tls-ca", p.ca.File); !strings.Contains(r.Stdout, "/tcp/") {
+		p.t.Errorf("found %s", r.Stdout)
 	}
-	eventually(p.t, "the frontend follows the keys of all indexers", func() error {
-		_, body, err := ask(p.ca.client(""), http.MethodGet, p.frontend.Metrics+"/metrics", "")
-		if n := metric(p.t, []byte(body), "signpost_filter_backends"); err == nil && n != float64(len(p.indexers)) {
+	harness.Eventually(p.t, "the frontend follows the keys of all indexers", func() error {
+		_, body, err := ask(p.ca.Client(""), http.MethodGet, p.frontend.Metrics+"/metrics", "")
+		if n := harness.Metric(p.t, []byte(body), "signpost_filter_backends"); err == nil && n != float64(len(p.indexers)) {
 			err = fmt.Errorf("it follows %v", n)
 		}
 		return err
 	})
-	eventually(p.t, "the frontend asks on a line", func() error {
-		if _, _, err := ask(p.ca.client(""), http.MethodGet, p.frontend.HTTP+"/cid/"+root, ""); err != nil {
+	harness.Eventually(p.t, "the frontend asks on a line", func() error {
+		if _, _, err := ask(p.ca.Client(""), http.MethodGet, p.frontend.HTTP+"/cid/"+root, ""); err != nil {
 			return err
 		}
 		for _, ix := range p.indexers {
-			_, body, err := ask(p.ca.client(""), http.MethodGet, ix.Metrics+"/metrics", "")
+			_, body, err := ask(p.ca.Client(""), http.MethodGet, ix.Metrics+"/metrics", "")
 			if err != nil {
 				return err
 			}
-			if n := metric(p.t, []byte(body), `signpost_find_request_seconds_count{endpoint="line"}`); n > 0 {
+			if n := harness.Metric(p.t, []byte(body), `signpost_find_request_seconds_count{endpoint="line"}`); n > 0 {
 				return nil
 			}
 		}
@@ -277,7 +191,7 @@ func (p *securePool) works() (root string) {
 }
 
 func (p *securePool) testRights(t *testing.T) {
-	c := p.ca.client("")
+	c := p.ca.Client("")
 	for _, base := range []string{p.indexers[0].Admin, p.assigner.Admin} {
 		look, act := "/status", "/freeze"
 		if base == p.assigner.Admin {
@@ -307,7 +221,7 @@ func (p *securePool) testRights(t *testing.T) {
 	// Added callers are accepted and removed callers are rejected, without a restart.
 	p.setCallers("operator assigner cert=assigner", "operator bob token="+lateToken, "viewer grafana token="+viewerToken)
 	for token, want := range map[string]int{lateToken: 200, operatorToken: 401} {
-		eventually(t, "the file of callers is read again", func() error {
+		harness.Eventually(t, "the file of callers is read again", func() error {
 			if status, _, err := ask(c, http.MethodGet, p.indexers[0].Admin+"/status", token); err != nil || status != want {
 				return fmt.Errorf("%d, %v; want %d", status, err, want)
 			}
@@ -317,18 +231,18 @@ func (p *securePool) testRights(t *testing.T) {
 }
 
 func (p *securePool) testCertificates(t *testing.T) {
-	p.ca.issue("stranger")
-	other := newAuthority(t, t.TempDir(), "other")
-	other.issue("assigner") // the right name from the wrong certificate authority
+	p.ca.Issue("stranger")
+	other := harness.NewAuthority(t, t.TempDir(), "other")
+	other.Issue("assigner") // the right name from the wrong certificate authority
 	admin := p.indexers[0].Admin
-	if status, _, err := ask(p.ca.client("assigner"), http.MethodGet, admin+"/status", ""); err != nil || status != 200 {
+	if status, _, err := ask(p.ca.Client("assigner"), http.MethodGet, admin+"/status", ""); err != nil || status != 200 {
 		t.Errorf("a certificate that is known: %d, %v", status, err)
 	}
-	if status, _, err := ask(p.ca.client("stranger"), http.MethodGet, admin+"/status", ""); err != nil || status != 401 {
+	if status, _, err := ask(p.ca.Client("stranger"), http.MethodGet, admin+"/status", ""); err != nil || status != 401 {
 		t.Errorf("a certificate nobody named: %d, %v", status, err)
 	}
-	forged := p.ca.client("")
-	cert, err := tls.LoadX509KeyPair(filepath.Join(other.dir, "assigner.crt"), filepath.Join(other.dir, "assigner.key"))
+	forged := p.ca.Client("")
+	cert, err := tls.LoadX509KeyPair(filepath.Join(other.Dir, "assigner.crt"), filepath.Join(other.Dir, "assigner.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +250,7 @@ func (p *securePool) testCertificates(t *testing.T) {
 	if status, _, err := ask(forged, http.MethodGet, admin+"/status", ""); err == nil && status != 401 {
 		t.Errorf("a certificate of another authority: %d", status)
 	}
-	if _, _, err := ask(other.client(""), http.MethodGet, p.frontend.HTTP+"/health", ""); err == nil {
+	if _, _, err := ask(other.Client(""), http.MethodGet, p.frontend.HTTP+"/health", ""); err == nil {
 		t.Error("a client that trusts another authority is served")
 	}
 	if status, _, err := ask(&http.Client{}, http.MethodGet, strings.Replace(p.frontend.HTTP, "https", "http", 1)+"/health", ""); err == nil && status == 200 {
@@ -345,8 +259,8 @@ func (p *securePool) testCertificates(t *testing.T) {
 	// A new certificate is served without a restart.
 	serial := func() (*big.Int, error) {
 		pool := x509.NewCertPool()
-		pool.AddCert(p.ca.cert)
-		conn, err := tls.Dial("tcp", hostport(p.frontend.HTTP), &tls.Config{RootCAs: pool})
+		pool.AddCert(p.ca.Cert)
+		conn, err := tls.Dial("tcp", harness.HostPort(p.frontend.HTTP), &tls.Config{RootCAs: pool})
 		if err != nil {
 			return nil, err
 		}
@@ -357,8 +271,8 @@ func (p *securePool) testCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.ca.issue("frontend")
-	eventually(t, "the new certificate is served", func() error {
+	p.ca.Issue("frontend")
+	harness.Eventually(t, "the new certificate is served", func() error {
 		if now, err := serial(); err != nil || now.Cmp(before) == 0 {
 			return fmt.Errorf("serial number %v, %v", now, err)
 		}
@@ -368,8 +282,8 @@ func (p *securePool) testCertificates(t *testing.T) {
 
 func (p *securePool) testAudit(t *testing.T) {
 	admin := p.indexers[1].Admin
-	eventually(t, "this indexer has read the late token too", func() error {
-		status, body, err := ask(p.ca.client(""), http.MethodPut, admin+"/freeze", lateToken)
+	harness.Eventually(t, "this indexer has read the late token too", func() error {
+		status, body, err := ask(p.ca.Client(""), http.MethodPut, admin+"/freeze", lateToken)
 		if err == nil && status != 200 {
 			err = fmt.Errorf("freeze: %d %s", status, body)
 		}
@@ -421,7 +335,7 @@ func (p *securePool) testSecrets(t *testing.T) {
 	}
 	texts := map[string][]byte{}
 	for _, proc := range p.procs {
-		texts["log of "+proc.name] = []byte(proc.log())
+		texts["log of "+proc.Name] = []byte(proc.Log())
 	}
 	for _, name := range []string{"indexer-1.audit", "indexer-2.audit"} {
 		b, err := os.ReadFile(filepath.Join(p.dir, name))
@@ -430,9 +344,9 @@ func (p *securePool) testSecrets(t *testing.T) {
 		}
 		texts[name] = b
 	}
-	texts["config show"] = []byte(commandOK(t, "config", "show", "indexer", "--data", p.dir, "--admin-token-file", p.callers,
+	texts["config show"] = []byte(harness.CommandOK(t, "config", "show", "indexer", "--data", p.dir, "--admin-token-file", p.callers,
 		"--index-secret", secretFile,
-		"--tls-cert", filepath.Join(p.dir, "frontend.crt"), "--tls-key", filepath.Join(p.dir, "frontend.key")).stdout)
+		"--tls-cert", filepath.Join(p.dir, "frontend.crt"), "--tls-key", filepath.Join(p.dir, "frontend.key")).Stdout)
 	for where, text := range texts {
 		for what, secret := range secrets {
 			if bytes.Contains(text, secret) {
@@ -446,13 +360,15 @@ func (p *securePool) testSecrets(t *testing.T) {
 // a slow header, and read only a limited amount of an endless body, regardless of the route.
 func TestListenersAreBounded(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--listen-metrics", anyPort)
-	file := writePool(t, dir, ix)
-	as := spawn(t, dir, "assigner", "assigner", "--listen", anyPort, "--pool", file, "--listen-p2p", "none", "--listen-admin", anyPort, "--listen-metrics", anyPort).ready()
-	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", file, "--listen-metrics", anyPort).ready()
-	pub := freeAddr(t)
-	spawn(t, dir, "publish", publishArgs(filepath.Join(dir, "pub"), pub, "none", "none")...).event("serving")
+	dir := harness.WorkDir(t)
+	ix := harness.StartIndexer(t, dir, "indexer", "--assigned-only", "--listen-metrics", harness.AnyPort)
+	file := harness.WritePool(t, dir, ix)
+	as := harness.Spawn(t, dir, "assigner", "assigner", "--listen", harness.AnyPort, "--pool", file, "--listen-p2p", "none",
+		"--listen-admin", harness.AnyPort, "--listen-metrics", harness.AnyPort).AwaitReady()
+	fe := harness.Spawn(t, dir, "frontend", "frontend", "--listen", harness.AnyPort, "--pool", file,
+		"--listen-metrics", harness.AnyPort).AwaitReady()
+	pub := harness.FreeAddr(t)
+	harness.Spawn(t, dir, "publish", harness.PublishArgs(filepath.Join(dir, "pub"), pub, "none", "none")...).Event("serving")
 	all := map[string]string{
 		"find": ix.Find, "ingest": ix.Ingest, "admin": ix.Admin, "metrics": ix.Metrics, "assigner": as.HTTP, "assigner admin": as.Admin,
 		"assigner metrics": as.Metrics, "frontend": fe.HTTP, "frontend metrics": fe.Metrics, "publisher": "http://" + pub,
@@ -464,19 +380,19 @@ func TestListenersAreBounded(t *testing.T) {
 			continue
 		}
 		wg.Go(func() {
-			if err := refusesEndlessHeader(hostport(url)); err != nil {
+			if err := refusesEndlessHeader(harness.HostPort(url)); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		})
 		wg.Go(func() {
-			if err := letsSlowOnesGo(hostport(url)); err != nil {
+			if err := letsSlowOnesGo(harness.HostPort(url)); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		})
 		for _, request := range []string{"PUT /announce", "PUT /register", "POST /multihash", "POST /cid", "PUT /freeze", "PUT /signpost/v1/policy",
 			"POST /signpost/v1/roles/open", "POST /signpost/v1/snapshot", "PUT /signpost/v1/pool/pin", "GET /metrics", "GET /"} {
 			wg.Go(func() {
-				if err := refusesEndlessBody(hostport(url), request); err != nil {
+				if err := refusesEndlessBody(harness.HostPort(url), request); err != nil {
 					t.Errorf("%s, %s: %v", name, request, err)
 				}
 			})
@@ -492,7 +408,7 @@ func refusesEndlessHeader(addr string) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(harness.Patience)); err != nil {
 		return err
 	}
 	go func() {
@@ -508,7 +424,7 @@ func refusesEndlessHeader(addr string) error {
 	}()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return fmt.Errorf("a header of 200 KB: no response, and the connection is still open after %s", patience)
+		return fmt.Errorf("a header of 200 KB: no response, and the connection is still open after %s", harness.Patience)
 	}
 	if err != nil {
 		return nil // the server closed the connection
@@ -531,7 +447,7 @@ func refusesEndlessBody(addr, request string) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(harness.Patience)); err != nil {
 		return err
 	}
 	read := make(chan struct{})
@@ -550,7 +466,7 @@ func refusesEndlessBody(addr, request string) error {
 		}
 		_, err := conn.Write(chunk)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return fmt.Errorf("the connection is still open after %s and %d bytes of a body", patience, sent)
+			return fmt.Errorf("the connection is still open after %s and %d bytes of a body", harness.Patience, sent)
 		}
 		if err != nil {
 			return nil // the server closed the connection
@@ -584,10 +500,10 @@ func letsSlowOnesGo(addr string) error {
 // TestPublishWithCertificateAnnouncesHTTPS checks that a publisher with a certificate derives an HTTPS address from --listen.
 func TestPublishWithCertificateAnnouncesHTTPS(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	args := append([]string{"publish", "--data", filepath.Join(dir, "pub"), "--listen", anyPort, "--announce", "none", "--json"},
-		newAuthority(t, dir, "ca").issue("publisher")...)
-	told := spawn(t, dir, "publish", args...).event("serving")
+	dir := harness.WorkDir(t)
+	args := append([]string{"publish", "--data", filepath.Join(dir, "pub"), "--listen", harness.AnyPort, "--announce", "none", "--json"},
+		harness.NewAuthority(t, dir, "ca").Issue("publisher")...)
+	told := harness.Spawn(t, dir, "publish", args...).Event("serving")
 	if addrs := fmt.Sprint(told["addrs"]); !strings.Contains(addrs, "/https") && !strings.Contains(addrs, "/tls/http") {
 		t.Errorf("it announces %s", addrs)
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -21,19 +22,19 @@ import (
 // threatPool is a pool of three machines. The last one runs no assigner, so it forwards announces and commands.
 type threatPool struct {
 	dir                       string
-	primary, standby, forward *served
-	content                   *ledger
+	primary, standby, forward *harness.Served
+	content                   *harness.Ledger
 }
 
 func TestServePool(t *testing.T) {
 	t.Parallel()
-	p := &threatPool{dir: workDir(t)}
+	p := &threatPool{dir: harness.WorkDir(t)}
 	p.primary = p.start(t, "primary", "--allow-private")
-	p.standby = p.start(t, "standby", p.primary.joinFlags()...)
-	p.primary.awaitOutput(t, "pool list", p.standby.Pool, "  standby")
-	p.forward = p.start(t, "forward", p.primary.joinFlags()...)
+	p.standby = p.start(t, "standby", p.primary.JoinFlags()...)
+	p.primary.AwaitOutput(t, "pool list", p.standby.Pool, "  standby")
+	p.forward = p.start(t, "forward", p.primary.JoinFlags()...)
 	p.content = publishAndFind(t, p.forward.HTTP, "content")
-	p.primary.awaitOutput(t, "health", "the pool would survive")
+	p.primary.AwaitOutput(t, "health", "the pool would survive")
 
 	t.Run("private-routes", p.testPrivateRoutes)
 	t.Run("certificates", p.testCertificates)
@@ -55,22 +56,22 @@ func TestServePool(t *testing.T) {
 // threatMachine is an index on one machine, which each subtest starts with its own flags.
 type threatMachine struct {
 	dir      string
-	content  *ledger
+	content  *harness.Ledger
 	provider *countingServer // the address of the content's provider
 }
 
 func TestServeAlone(t *testing.T) {
 	t.Parallel()
-	m := &threatMachine{dir: workDir(t), content: newLedger(t, "content"), provider: newCountingServer(t)}
-	b, mhs := m.content, multihashes("content", 100)
-	ad := b.ad("content", b.entries(mhs, len(mhs))[0])
-	ad.Addresses, ad.Metadata = []string{addrOf(t, m.provider.URL).String()}, bitswapGateway
-	b.ads = append(b.ads, ledgerAd{cid: b.push(ad), name: "content", mhs: mhs})
-	b.want.with(newHolding(b.id, ad.ContextID, ad.Metadata), mhs)
+	m := &threatMachine{dir: harness.WorkDir(t), content: harness.NewLedger(t, "content"), provider: newCountingServer(t)}
+	b, mhs := m.content, harness.Multihashes("content", 100)
+	ad := b.Ad("content", b.Entries(mhs, len(mhs))[0])
+	ad.Addresses, ad.Metadata = []string{harness.AddrOf(t, m.provider.URL).String()}, harness.BitswapGateway
+	b.Ads = append(b.Ads, harness.LedgerAd{CID: b.Push(ad), Name: "content", Multihashes: mhs})
+	b.Want.With(harness.NewHolding(b.ID, ad.ContextID, ad.Metadata), mhs)
 	s := m.start(t)
-	b.announce(s.HTTP)
-	untilIndexed(t, s.HTTP, b.head)
-	s.stop()
+	b.Announce(s.HTTP)
+	harness.UntilIndexed(t, s.HTTP, b.Head)
+	s.Stop()
 
 	t.Run("client-rate", m.testClientRate)
 	t.Run("provider-checks", m.testProviderChecks)
@@ -86,25 +87,25 @@ func TestServeAlone(t *testing.T) {
 // TestServeRevokesALeakedKey follows the procedure in doc/manual/security.md.
 func TestServeRevokesALeakedKey(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	leaked := startServed(t, dir, "leaked", "--allow-private")
-	other := startServed(t, dir, "other", leaked.joinFlags()...)
+	dir := harness.WorkDir(t)
+	leaked := harness.StartServed(t, dir, "leaked", "--allow-private")
+	other := harness.StartServed(t, dir, "other", leaked.JoinFlags()...)
 	b := publishAndFind(t, other.HTTP, "content")
 	copied := t.TempDir()
-	run(t, "cp", filepath.Join(leaked.dir, "identity.key"), filepath.Join(leaked.dir, "members.json"), copied)
+	run(t, "cp", filepath.Join(leaked.Dir, "identity.key"), filepath.Join(leaked.Dir, "members.json"), copied)
 	withCopy, node := memberHTTP(t, copied), "https://"+other.Pool+"/signpost/v1/node"
 
-	if out := commandOK(t, "pool", "rotate-token", "--data", other.dir).stdout; !strings.Contains(out, "identity.key still works") {
+	if out := harness.CommandOK(t, "pool", "rotate-token", "--data", other.Dir).Stdout; !strings.Contains(out, "identity.key still works") {
 		t.Errorf("rotate-token prints %q, want a warning about copies of keys", out)
 	}
 	wantStatus(t, withCopy, http.MethodGet, node, http.StatusOK)
-	run(t, "cp", other.tokenFile(), copied) // the key is enough to get it
+	run(t, "cp", other.TokenFile(), copied) // the key is enough to get it
 
-	replacement := startServed(t, dir, "replacement", other.joinFlags()...)
-	replacer := strings.NewReplacer("signpost pool", signpost+" pool", "/var/lib/signpost", other.dir, "LEAKED:3002", leaked.Pool,
+	replacement := harness.StartServed(t, dir, "replacement", other.JoinFlags()...)
+	replacer := strings.NewReplacer("signpost pool", harness.Binary+" pool", "/var/lib/signpost", other.Dir, "LEAKED:3002", leaked.Pool,
 		"sleep 10", "sleep 1")
 	script := replacer.Replace(blocksFor(t, "../doc/manual/security.md", t.Name())[0])
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*harness.Patience)
 	defer cancel()
 	if out, err := exec.CommandContext(ctx, "sh", "-euc", script).CombinedOutput(); err != nil {
 		t.Fatalf("the procedure: %v\n%s", err, out)
@@ -113,47 +114,49 @@ func TestServeRevokesALeakedKey(t *testing.T) {
 	wantStatus(t, withCopy, http.MethodGet, node, http.StatusGone) // on the open connection
 	wantStatus(t, withCopy, http.MethodGet, node, http.StatusGone) // on a new one
 	wantFailure(t, "newer join token",
-		serveArgs(t, filepath.Join(dir, "new"), "--join", other.Pool, "--token-file", filepath.Join(copied, "join-token"))...)
-	eventually(t, "the removed machine exits", func() error {
-		if leaked.running() {
+		harness.ServeArgs(t, filepath.Join(dir, "new"), "--join", other.Pool, "--token-file", filepath.Join(copied, "join-token"))...)
+	harness.Eventually(t, "the removed machine exits", func() error {
+		if leaked.Running() {
 			return errors.New("it is running")
 		}
 		return nil
 	})
-	wantFailure(t, "was removed from the pool", leaked.args...)
-	eventually(t, "the content is still found", func() error { return b.want.check(replacement.HTTP) })
+	wantFailure(t, "was removed from the pool", leaked.Args...)
+	harness.Eventually(t, "the content is still found", func() error { return b.Want.Check(replacement.HTTP) })
 }
 
 func TestServeLocksOutAReplacedMachine(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	first := startServed(t, dir, "first")
+	dir := harness.WorkDir(t)
+	first := harness.StartServed(t, dir, "first")
 	token := filepath.Join(dir, "token")
-	run(t, "cp", first.tokenFile(), token)
+	run(t, "cp", first.TokenFile(), token)
 	flags := []string{"--join", first.Pool, "--token-file", token}
-	replaced := startServed(t, dir, "replaced", flags...)
-	replaced.kill()
-	replacement := startServed(t, dir, "replacement", append(flags, "--listen-pool", replaced.Pool)...)
-	first.awaitOutput(t, "pool list --json", replacement.ID)
-	commandOK(t, "pool", "rotate-token", "--data", first.dir)
+	replaced := harness.StartServed(t, dir, "replaced", flags...)
+	replaced.Kill()
+	replacement := harness.StartServed(t, dir, "replacement", append(flags, "--listen-pool", replaced.Pool)...)
+	first.AwaitOutput(t, "pool list --json", replacement.ID)
+	harness.CommandOK(t, "pool", "rotate-token", "--data", first.Dir)
 
-	wantFailure(t, "join with the current token", serveArgs(t, replaced.dir, flags...)...)
-	if fileText(t, replaced.tokenFile()) == fileText(t, first.tokenFile()) {
+	wantFailure(t, "join with the current token", harness.ServeArgs(t, replaced.Dir, flags...)...)
+	if fileText(t, replaced.TokenFile()) == fileText(t, first.TokenFile()) {
 		t.Error("the replaced machine has received the new token")
 	}
 }
 
-func (p *threatPool) start(t *testing.T, name string, flags ...string) *served {
+func (p *threatPool) start(t *testing.T, name string, flags ...string) *harness.Served {
 	t.Helper()
-	return startServed(t, p.dir, name,
-		append(flags, "--listen-metrics", anyPort, "--log-level", "debug", "--audit-log", filepath.Join(p.dir, name+".audit"))...)
+	return harness.StartServed(t, p.dir, name,
+		append(flags, "--listen-metrics", harness.AnyPort, "--log-level", "debug", "--audit-log", filepath.Join(p.dir, name+".audit"))...)
 }
 
-func (p *threatPool) machines() []*served { return []*served{p.primary, p.standby, p.forward} }
+func (p *threatPool) machines() []*harness.Served {
+	return []*harness.Served{p.primary, p.standby, p.forward}
+}
 
-func (m *threatMachine) start(t *testing.T, flags ...string) *served {
+func (m *threatMachine) start(t *testing.T, flags ...string) *harness.Served {
 	t.Helper()
-	return startServed(t, m.dir, "data", append([]string{"--allow-private"}, flags...)...)
+	return harness.StartServed(t, m.dir, "data", append([]string{"--allow-private"}, flags...)...)
 }
 
 // memberHTTP returns a client with the credentials in a data directory.
@@ -177,11 +180,11 @@ func wantStatus(t *testing.T, c *http.Client, method, url string, want int) {
 // wantFailure runs signpost, which must fail with the given text. It returns the output.
 func wantFailure(t *testing.T, text string, args ...string) string {
 	t.Helper()
-	r := command(t, args...)
-	if r.code == 0 || !strings.Contains(r.stderr, text) {
-		t.Errorf("%q: got exit code %d and %q, want a failure with %q", args, r.code, r.stderr, text)
+	r := harness.Command(t, args...)
+	if r.Code == 0 || !strings.Contains(r.Stderr, text) {
+		t.Errorf("%q: got exit code %d and %q, want a failure with %q", args, r.Code, r.Stderr, text)
 	}
-	return r.stdout + r.stderr
+	return r.Stdout + r.Stderr
 }
 
 func fileText(t *testing.T, path ...string) string {

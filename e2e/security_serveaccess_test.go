@@ -16,13 +16,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // This file has the subtests of TestServePool and TestServeAlone about authentication, auditing and secrets.
 
 // testPrivateRoutes checks that the routes for members are not served on the ports that need no authentication.
 func (p *threatPool) testPrivateRoutes(t *testing.T) {
-	member := memberHTTP(t, p.primary.dir)
+	member := memberHTTP(t, p.primary.Dir)
 	for _, route := range []struct{ method, service, path string }{
 		{"GET", "", "/signpost/v1/roles"},
 		{"GET", "", "/debug/pprof/"},
@@ -38,7 +40,7 @@ func (p *threatPool) testPrivateRoutes(t *testing.T) {
 		}
 		for _, base := range []string{p.primary.HTTP, p.forward.HTTP, p.primary.Metrics, p.primary.Metrics + "/assigner"} {
 			for _, path := range []string{route.path, full, "/announce/.." + route.path, "/announce/%2e%2e/%2e%2e/%2e%2e" + full} {
-				status, body, err := ask(client, route.method, base+path, "")
+				status, body, err := ask(harness.Client, route.method, base+path, "")
 				isMetrics := strings.HasPrefix(body, "# HELP")
 				if err != nil || status != http.StatusNotFound && status != http.StatusMethodNotAllowed && !isMetrics {
 					t.Errorf("%s %s%s: got status %d, %.100q and error %v, want no such route", route.method, base, path, status, body, err)
@@ -47,7 +49,7 @@ func (p *threatPool) testPrivateRoutes(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"/signpost/v1/line", "/signpost/v1/own/signpost/v1/line"} {
-		status, _, err := ask(client, http.MethodGet, p.forward.HTTP+path, "")
+		status, _, err := ask(harness.Client, http.MethodGet, p.forward.HTTP+path, "")
 		if err != nil || status != http.StatusUnauthorized && status != http.StatusNotFound {
 			t.Errorf("%s: got status %d and error %v, want no multiplexed connection", path, status, err)
 		}
@@ -56,17 +58,17 @@ func (p *threatPool) testPrivateRoutes(t *testing.T) {
 
 // strangerHTTP returns a client that trusts any server. If name is not empty, it has a certificate from its own certificate authority.
 func strangerHTTP(t *testing.T, name string) *http.Client {
-	authority := newAuthority(t, t.TempDir(), "stranger")
+	authority := harness.NewAuthority(t, t.TempDir(), "stranger")
 	if name != "" {
-		authority.issue(name)
+		authority.Issue(name)
 	}
-	c := authority.client(name)
+	c := authority.Client(name)
 	c.Transport.(*http.Transport).TLSClientConfig.InsecureSkipVerify = true
 	return c
 }
 
 func (p *threatPool) testCertificates(t *testing.T) {
-	anonymous, untrusted, member := strangerHTTP(t, ""), strangerHTTP(t, "signpost member"), memberHTTP(t, p.forward.dir)
+	anonymous, untrusted, member := strangerHTTP(t, ""), strangerHTTP(t, "signpost member"), memberHTTP(t, p.forward.Dir)
 	for _, path := range []string{
 		"/signpost/v1/node", "/signpost/find/providers", "/signpost/ingest/health", "/signpost/assigner/health",
 		"/signpost/operator/health", "/signpost/pool/health",
@@ -77,17 +79,17 @@ func (p *threatPool) testCertificates(t *testing.T) {
 		if status, _, err := ask(anonymous, http.MethodGet, url, ""); err == nil {
 			t.Errorf("%s without a certificate: got status %d, want a failed handshake", path, status)
 		}
-		if a, err := get("http://"+p.primary.Pool+path, ""); err == nil && a.status != http.StatusBadRequest {
-			t.Errorf("%s without TLS: got status %d, want a refusal", path, a.status)
+		if a, err := harness.Get("http://"+p.primary.Pool+path, ""); err == nil && a.Status != http.StatusBadRequest {
+			t.Errorf("%s without TLS: got status %d, want a refusal", path, a.Status)
 		}
 	}
 	wantStatus(t, untrusted, http.MethodPost, "https://"+p.primary.Pool+"/signpost/members", http.StatusForbidden)
 }
 
 func (p *threatPool) testOtherPages(t *testing.T) {
-	page := spawn(t, p.dir, "page", "pool", "page", "--data", p.forward.dir, "--listen", anyPort, "--json")
+	page := harness.Spawn(t, p.dir, "page", "pool", "page", "--data", p.forward.Dir, "--listen", harness.AnyPort, "--json")
 	var printed struct{ Page string }
-	page.await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
+	page.Await(0, "the URL of the page", func(line []byte) bool { return json.Unmarshal(line, &printed) == nil })
 	own := strings.TrimSuffix(printed.Page, "/")
 	for _, tc := range []struct {
 		name, host string
@@ -105,8 +107,8 @@ func (p *threatPool) testOtherPages(t *testing.T) {
 			t.Fatal(err)
 		}
 		req.Host, req.Header = tc.host, tc.header
-		if a, err := do(req); err != nil || a.status != tc.want {
-			t.Errorf("%s: got status %d, %q and error %v, want status %d", tc.name, a.status, a.body, err, tc.want)
+		if a, err := harness.Do(req); err != nil || a.Status != tc.want {
+			t.Errorf("%s: got status %d, %q and error %v, want status %d", tc.name, a.Status, a.Body, err, tc.want)
 		}
 	}
 }
@@ -116,25 +118,25 @@ func (p *threatPool) testRefusedFeatures(t *testing.T) {
 	data, config := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "config.yaml")
 	for name, value := range map[string]string{
 		"admin-token-file": "callers", "client-ca": "ca.pem", "second-approval": "true", "insecure-admin": "true",
-		"listen-admin": anyPort, "listen-relay": anyPort,
+		"listen-admin": harness.AnyPort, "listen-relay": harness.AnyPort,
 	} {
-		wantFailure(t, "unknown flag --"+name, serveArgs(t, data, "--"+name+"="+value)...)
+		wantFailure(t, "unknown flag --"+name, harness.ServeArgs(t, data, "--"+name+"="+value)...)
 		if err := os.WriteFile(config, fmt.Appendf(nil, "serve:\n  %s: %s\n", name, value), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		wantFailure(t, name, serveArgs(t, data, "--config", config)...)
+		wantFailure(t, name, harness.ServeArgs(t, data, "--config", config)...)
 	}
 	added := newCountingServer(t)
-	wantFailure(t, "join with a token", "pool", "add", "--data", p.forward.dir, "find="+added.URL, "ingest="+added.URL, "admin="+added.URL)
+	wantFailure(t, "join with a token", "pool", "add", "--data", p.forward.Dir, "find="+added.URL, "ingest="+added.URL, "admin="+added.URL)
 	if n := added.requests.Load(); n > 0 {
 		t.Errorf("the address given to pool add has received %d requests, want none", n)
 	}
 }
 
 func (p *threatPool) testAudit(t *testing.T) {
-	replication := []string{"pool", "replication", p.content.id.String(), "2"}
+	replication := []string{"pool", "replication", p.content.ID.String(), "2"}
 	for _, tc := range []struct {
-		from         *served
+		from         *harness.Served
 		args         []string
 		caller, path string
 	}{
@@ -143,10 +145,10 @@ func (p *threatPool) testAudit(t *testing.T) {
 		{p.standby, append(replication, "--admin", p.forward.Pool), p.standby.ID + " via " + p.forward.ID, "replication"},
 		{p.standby, []string{"pool", "rotate-token"}, p.standby.ID, "rotate"},
 	} {
-		commandOK(t, append(tc.args, "--data", tc.from.dir)...)
-		eventually(t, "the audit log names the caller", func() error {
+		harness.CommandOK(t, append(tc.args, "--data", tc.from.Dir)...)
+		harness.Eventually(t, "the audit log names the caller", func() error {
 			for _, s := range p.machines() {
-				for line := range strings.Lines(fileText(t, s.dir+".audit")) {
+				for line := range strings.Lines(fileText(t, s.Dir+".audit")) {
 					var entry struct{ Caller, Path string }
 					if json.Unmarshal([]byte(line), &entry) == nil && entry.Caller == tc.caller && strings.Contains(entry.Path, tc.path) {
 						return nil
@@ -160,13 +162,13 @@ func (p *threatPool) testAudit(t *testing.T) {
 
 func (p *threatPool) testLogLimit(t *testing.T) {
 	count := func() int {
-		text := fileText(t, p.standby.stderr) // it includes the audit log
+		text := fileText(t, p.standby.Stderr) // it includes the audit log
 		return strings.Count(text, "TLS handshake error") + strings.Count(text, "/refused")
 	}
 	untrusted := strangerHTTP(t, "client")
 	began, before := time.Now(), count()
 	for range 200 {
-		_, _ = get("http://"+p.standby.Pool, "") // testCertificates checks the response
+		_, _ = harness.Get("http://"+p.standby.Pool, "") // testCertificates checks the response
 		wantStatus(t, untrusted, http.MethodPut, "https://"+p.standby.Pool+"/refused", http.StatusForbidden)
 	}
 	if got, limit := count()-before, 51+int(5*time.Since(began).Seconds()); got == 0 || got > limit {
@@ -183,28 +185,29 @@ func (p *threatPool) testFalseMember(t *testing.T) {
 	}}
 	server.StartTLS()
 	defer server.Close()
-	wantFailure(t, "not the pool port", serveArgs(t, t.TempDir(), "--join", hostport(server.URL), "--token-file", p.primary.tokenFile())...)
+	wantFailure(t, "not the pool port", harness.ServeArgs(t, t.TempDir(), "--join", harness.HostPort(server.URL),
+		"--token-file", p.primary.TokenFile())...)
 }
 
 func (p *threatPool) testSecrets(t *testing.T) {
-	token := strings.TrimSpace(fileText(t, p.primary.tokenFile()))
-	indexSecret := hex.EncodeToString([]byte(fileText(t, p.primary.dir, "index-secret")))
-	tlsKey := fileText(t, newAuthority(t, t.TempDir(), "authority").issue("server")[3])
+	token := strings.TrimSpace(fileText(t, p.primary.TokenFile()))
+	indexSecret := hex.EncodeToString([]byte(fileText(t, p.primary.Dir, "index-secret")))
+	tlsKey := fileText(t, harness.NewAuthority(t, t.TempDir(), "authority").Issue("server")[3])
 	secrets := []string{"signpost-join-", strings.Split(tlsKey, "\n")[1]} // the prefix also matches earlier tokens
 	outputs := make(map[string]string)
 	for flag, value := range map[string]string{"--token-file": token, "--index-secret": indexSecret, "--tls-key": tlsKey} {
-		args := serveArgs(t, t.TempDir(), flag, value)
+		args := harness.ServeArgs(t, t.TempDir(), flag, value)
 		outputs["the error about "+flag] = wantFailure(t, flag, args...) + wantFailure(t, flag, append([]string{"config", "show"}, args...)...)
 	}
 	for _, s := range p.machines() {
 		for _, name := range []string{"index-secret", "identity.key"} {
-			secret := []byte(fileText(t, s.dir, name))
+			secret := []byte(fileText(t, s.Dir, name))
 			secrets = append(secrets, string(secret), fmt.Sprint(secret), hex.EncodeToString(secret), base64.RawStdEncoding.EncodeToString(secret))
 		}
-		outputs["the arguments and logs of "+s.name] = fileText(t, s.stderr) + fileText(t, s.dir+".audit")
-		outputs["the settings of "+s.name] = commandOK(t, append([]string{"config", "show"}, s.args...)...).stdout
-		outputs["pool list at "+s.name] = commandOK(t, "pool", "list", "--json", "--data", s.dir).stdout
-		outputs["the metrics of "+s.name] = string(mustGet(t, s.Metrics+"/metrics", "").body)
+		outputs["the arguments and logs of "+s.Name] = fileText(t, s.Stderr) + fileText(t, s.Dir+".audit")
+		outputs["the settings of "+s.Name] = harness.CommandOK(t, append([]string{"config", "show"}, s.Args...)...).Stdout
+		outputs["pool list at "+s.Name] = harness.CommandOK(t, "pool", "list", "--json", "--data", s.Dir).Stdout
+		outputs["the metrics of "+s.Name] = string(harness.MustGet(t, s.Metrics+"/metrics", "").Body)
 	}
 	for where, output := range outputs {
 		for _, secret := range secrets {
@@ -221,9 +224,9 @@ func (m *threatMachine) testIndexSecret(t *testing.T) {
 	if err := os.WriteFile(other, make([]byte, 32), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	commandOK(t, "check", data)
+	harness.CommandOK(t, "check", data)
 	wantFailure(t, "another secret", "check", data, "--index-secret", other) // it also tries without a secret
-	wantFailure(t, "secret", serveArgs(t, data, "--index-secret", other)...)
+	wantFailure(t, "secret", harness.ServeArgs(t, data, "--index-secret", other)...)
 }
 
 // testFalseExpectation claims that another pool expects a member at the address of an established index.
@@ -234,13 +237,13 @@ func (m *threatMachine) testFalseExpectation(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	eventually(t, "the machine logs the claim", func() error {
-		if !strings.Contains(s.log(), "expects a member at this address") {
-			return errors.New(s.logTail())
+	harness.Eventually(t, "the machine logs the claim", func() error {
+		if !strings.Contains(s.Log(), "expects a member at this address") {
+			return errors.New(s.LogTail())
 		}
 		return nil
 	})
-	m.content.want.mustFind(t, s.HTTP, "after the claim")
-	s.stop()
-	m.content.want.mustFind(t, m.start(t).HTTP, "after a restart")
+	m.content.Want.MustFind(t, s.HTTP, "after the claim")
+	s.Stop()
+	m.content.Want.MustFind(t, m.start(t).HTTP, "after a restart")
 }

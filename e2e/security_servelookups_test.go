@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
@@ -32,10 +33,10 @@ func (p *threatPool) testRequestLimits(t *testing.T) {
 		})
 	}
 	for _, url := range []string{p.primary.HTTP, p.forward.HTTP, p.forward.Metrics} {
-		check(url, func() error { return refusesEndlessHeader(hostport(url)) })
-		check(url, func() error { return letsSlowOnesGo(hostport(url)) })
+		check(url, func() error { return refusesEndlessHeader(harness.HostPort(url)) })
+		check(url, func() error { return letsSlowOnesGo(harness.HostPort(url)) })
 		for _, request := range []string{"PUT /announce", "PUT /ingest/announce", "POST /cid", "POST /sync/status/ad"} {
-			check(url+", "+request, func() error { return refusesEndlessBody(hostport(url), request) })
+			check(url+", "+request, func() error { return refusesEndlessBody(harness.HostPort(url), request) })
 		}
 	}
 	check("a TLS handshake that never starts", func() error {
@@ -66,7 +67,7 @@ func (p *threatPool) testLongPolls(t *testing.T) {
 	statuses := make(chan int, held+1)
 	for n := range held + 1 {
 		var ads []string
-		for _, mh := range multihashes(fmt.Sprint("awaited ", n), batch) {
+		for _, mh := range harness.Multihashes(fmt.Sprint("awaited ", n), batch) {
 			ads = append(ads, schema.LinkOf(schema.DagJSON, mh).String())
 		}
 		body := strings.NewReader(`{"Ads":["` + strings.Join(ads, `","`) + `"]}`)
@@ -75,25 +76,25 @@ func (p *threatPool) testLongPolls(t *testing.T) {
 			t.Fatal(err)
 		}
 		polls.Go(func() {
-			a, _ := do(req) // the status is zero after an error
-			statuses <- a.status
+			a, _ := harness.Do(req) // the status is zero after an error
+			statuses <- a.Status
 		})
 	}
 	if status := <-statuses; status != http.StatusTooManyRequests {
 		t.Errorf("the first long poll has ended with status %d, want 429", status)
 	}
-	wantStatus(t, client, http.MethodGet, p.forward.HTTP+"/sync/status/ad/"+p.content.head.String(), http.StatusOK)
+	wantStatus(t, harness.Client, http.MethodGet, p.forward.HTTP+"/sync/status/ad/"+p.content.Head.String(), http.StatusOK)
 }
 
 func (p *threatPool) testHungMember(t *testing.T) {
 	func() {
-		p.forward.signal(syscall.SIGSTOP)
-		defer p.forward.signal(syscall.SIGCONT)
-		for _, s := range []*served{p.primary, p.standby} {
-			wantStatus(t, client, http.MethodGet, s.HTTP+"/multihash/"+p.content.ads[0].mhs[0].B58String(), http.StatusOK)
+		p.forward.Signal(syscall.SIGSTOP)
+		defer p.forward.Signal(syscall.SIGCONT)
+		for _, s := range []*harness.Served{p.primary, p.standby} {
+			wantStatus(t, harness.Client, http.MethodGet, s.HTTP+"/multihash/"+p.content.Ads[0].Multihashes[0].B58String(), http.StatusOK)
 		}
 	}()
-	p.primary.awaitOutput(t, "health", "the pool would survive")
+	p.primary.AwaitOutput(t, "health", "the pool would survive")
 }
 
 func (m *threatMachine) testClientRate(t *testing.T) {
@@ -102,23 +103,23 @@ func (m *threatMachine) testClientRate(t *testing.T) {
 }
 
 func (m *threatMachine) testProviderChecks(t *testing.T) {
-	path := "/check/" + raw(m.content.ads[0].mhs[0]).String() + "/"
+	path := "/check/" + harness.Raw(m.content.Ads[0].Multihashes[0]).String() + "/"
 	s := m.start(t)
-	eventually(t, "the content is found", func() error { return m.content.want.check(s.HTTP) })
-	wantStatus(t, client, http.MethodPost, s.HTTP+path+m.content.id.String(), http.StatusOK)
+	harness.Eventually(t, "the content is found", func() error { return m.content.Want.Check(s.HTTP) })
+	wantStatus(t, harness.Client, http.MethodPost, s.HTTP+path+m.content.ID.String(), http.StatusOK)
 	if m.provider.requests.Swap(0) == 0 {
 		t.Error("with --allow-private, the check has not contacted the provider")
 	}
-	s.stop()
+	s.Stop()
 
 	s = m.start(t, "--allow-private=false")
-	wantStatus(t, client, http.MethodPost, s.HTTP+path+m.content.id.String(), http.StatusOK)
-	wantStatus(t, client, http.MethodPost, s.HTTP+path+s.ID, http.StatusNotFound)
+	wantStatus(t, harness.Client, http.MethodPost, s.HTTP+path+m.content.ID.String(), http.StatusOK)
+	wantStatus(t, harness.Client, http.MethodPost, s.HTTP+path+s.ID, http.StatusNotFound)
 	if n := m.provider.requests.Load(); n > 0 {
 		t.Errorf("checks have sent %d requests to a private address, want none", n)
 	}
 	for range 200 {
-		if status, _, _ := ask(client, http.MethodPost, s.HTTP+path+s.ID, ""); status == http.StatusTooManyRequests {
+		if status, _, _ := ask(harness.Client, http.MethodPost, s.HTTP+path+s.ID, ""); status == http.StatusTooManyRequests {
 			return
 		}
 	}
@@ -126,15 +127,15 @@ func (m *threatMachine) testProviderChecks(t *testing.T) {
 }
 
 func (m *threatMachine) testDisconnects(t *testing.T) {
-	s := m.start(t, "--listen-metrics", anyPort)
+	s := m.start(t, "--listen-metrics", harness.AnyPort)
 	c, mh := popular(t, 300, popularPadding)
-	c.announce(s.HTTP)
-	untilIndexed(t, s.HTTP, c.head)
+	c.Announce(s.HTTP)
+	harness.UntilIndexed(t, s.HTTP, c.Head)
 	l := leaving{
-		addr: hostport(s.HTTP), popular: mh, few: m.content.ads[0].mhs, often: 4, refused: new(atomic.Bool), begun: new(atomic.Int64),
-		whole: func() error { return m.content.want.check(s.HTTP) },
+		addr: harness.HostPort(s.HTTP), popular: mh, few: m.content.Ads[0].Multihashes, often: 4, refused: new(atomic.Bool), begun: new(atomic.Int64),
+		whole: func() error { return m.content.Want.Check(s.HTTP) },
 	}
-	f := &footprint{name: "serve", p: s.process, metrics: s.Metrics}
+	f := &footprint{name: "serve", p: s.Process, metrics: s.Metrics}
 	before := f.settled(t, nil)
 	l.waves(t, seedtest.Seed(t), 500, false)
 	f.settled(t, &before)
@@ -143,10 +144,10 @@ func (m *threatMachine) testDisconnects(t *testing.T) {
 // testCorruption checks that a machine without replicas refuses a corrupt index, instead of answering from it.
 func (m *threatMachine) testCorruption(t *testing.T) {
 	s := m.start(t)
-	commandOK(t, "store", "compact", "--data", s.dir)
-	s.stop()
+	harness.CommandOK(t, "store", "compact", "--data", s.Dir)
+	s.Stop()
 	data := filepath.Join(t.TempDir(), "data")
-	run(t, "cp", "-R", s.dir, data)
+	run(t, "cp", "-R", s.Dir, data)
 	files, err := filepath.Glob(filepath.Join(data, "store/postings/buckets/*.sst"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no files with postings: %v", err)
@@ -158,5 +159,5 @@ func (m *threatMachine) testCorruption(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wantFailure(t, "checksum mismatch", serveArgs(t, data)...)
+	wantFailure(t, "checksum mismatch", harness.ServeArgs(t, data)...)
 }

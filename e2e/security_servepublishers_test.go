@@ -19,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -27,7 +28,7 @@ import (
 
 // forgedAnnounce returns an announce of a publisher that does not exist.
 func forgedAnnounce(t *testing.T, n int, addrs ...multiaddr.Multiaddr) announce.Announce {
-	id, err := peer.IDFromPrivateKey(keyOf(t, fmt.Sprint("forged ", n)))
+	id, err := peer.IDFromPrivateKey(harness.KeyOf(t, fmt.Sprint("forged ", n)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,45 +36,45 @@ func forgedAnnounce(t *testing.T, n int, addrs ...multiaddr.Multiaddr) announce.
 }
 
 // publishMore checks that the pool still ingests a publisher's new content.
-func (p *threatPool) publishMore(t *testing.T, b *ledger) {
+func (p *threatPool) publishMore(t *testing.T, b *harness.Ledger) {
 	t.Helper()
-	b.publish(5)
-	send(t, p.forward.HTTP, b.announced())
-	eventually(t, "the new content is found", func() error { return b.want.check(p.forward.HTTP) })
+	b.Publish(5)
+	harness.Send(t, p.forward.HTTP, b.Announced())
+	harness.Eventually(t, "the new content is found", func() error { return b.Want.Check(p.forward.HTTP) })
 }
 
 func (p *threatPool) testThirdParty(t *testing.T) {
-	other, mhs := newChain(t, "third party"), multihashes("forged", 5)
-	ad := other.ad("forged", other.entries(mhs, len(mhs))[0])
-	ad.Provider = p.content.id.String()
-	forged := other.push(ad)
-	other.announce(p.forward.HTTP)
-	eventually(t, "the ad is rejected", func() error {
-		status, err := getAdStatus(p.forward.HTTP, forged)
+	other, mhs := harness.NewChain(t, "third party"), harness.Multihashes("forged", 5)
+	ad := other.Ad("forged", other.Entries(mhs, len(mhs))[0])
+	ad.Provider = p.content.ID.String()
+	forged := other.Push(ad)
+	other.Announce(p.forward.HTTP)
+	harness.Eventually(t, "the ad is rejected", func() error {
+		status, err := harness.GetAdStatus(p.forward.HTTP, forged)
 		if err == nil && status.Verdict != "rejected" {
 			err = fmt.Errorf("its status is %+v", status)
 		}
 		return err
 	})
-	p.content.want.with("", mhs)
+	p.content.Want.With("", mhs)
 	p.publishMore(t, p.content)
 }
 
 func (p *threatPool) testForgedAddresses(t *testing.T) {
 	b := publishAndFind(t, p.forward.HTTP, "impersonated")
-	old := ipnisync.NewMemory(b.key, announce.DefaultTopic)
-	if err := old.SetHead(b.head); err != nil {
+	old := ipnisync.NewMemory(b.Key, announce.DefaultTopic)
+	if err := old.SetHead(b.Head); err != nil {
 		t.Fatal(err)
 	}
-	replaying, hanging := newChain(t, "replaying"), newChain(t, "hanging")
-	hanging.gate.close("head")
-	for _, addr := range []multiaddr.Multiaddr{replaying.serve(ipnisync.NewHandler(old)), hanging.addr} {
+	replaying, hanging := harness.NewChain(t, "replaying"), harness.NewChain(t, "hanging")
+	hanging.Gate.Close("head")
+	for _, addr := range []multiaddr.Multiaddr{replaying.Serve(ipnisync.NewHandler(old)), hanging.Addr} {
 		// The publisher itself does not announce this ad, so the pool finds it only if it has kept the working address.
-		b.publish(5)
-		forged := b.announced()
+		b.Publish(5)
+		forged := b.Announced()
 		forged.Publisher.Addrs = []multiaddr.Multiaddr{addr}
-		send(t, p.forward.HTTP, forged)
-		eventually(t, "the new content is found", func() error { return b.want.check(p.forward.HTTP) })
+		harness.Send(t, p.forward.HTTP, forged)
+		harness.Eventually(t, "the new content is found", func() error { return b.Want.Check(p.forward.HTTP) })
 	}
 }
 
@@ -81,7 +82,7 @@ func (p *threatPool) testHostilePublishers(t *testing.T) {
 	startHostiles(t, len(hostileKinds), 1).attack(p.forward.HTTP)
 	for began := time.Now(); time.Since(began) < hostileSeconds*time.Second; {
 		p.publishMore(t, p.content)
-		untilIndexed(t, p.forward.HTTP, p.content.head)
+		harness.UntilIndexed(t, p.forward.HTTP, p.content.Head)
 	}
 }
 
@@ -98,9 +99,9 @@ func (p *threatPool) testVictim(t *testing.T) {
 	defer victim.Close()
 	began := time.Now()
 	for n := range 100 {
-		send(t, p.forward.HTTP, forgedAnnounce(t, n, addrOf(t, fmt.Sprint(victim.URL, "/publisher", n))))
+		harness.Send(t, p.forward.HTTP, forgedAnnounce(t, n, harness.AddrOf(t, fmt.Sprint(victim.URL, "/publisher", n))))
 	}
-	eventually(t, "the indexers contact the address", func() error {
+	harness.Eventually(t, "the indexers contact the address", func() error {
 		if count.Load() == 0 {
 			return errors.New("it has received no request")
 		}
@@ -108,7 +109,7 @@ func (p *threatPool) testVictim(t *testing.T) {
 	})
 	for range 3 {
 		p.publishMore(t, p.content)
-		untilIndexed(t, p.forward.HTTP, p.content.head)
+		harness.UntilIndexed(t, p.forward.HTTP, p.content.Head)
 	}
 	got := count.Load()
 	if limit := int64(len(p.machines())) * (7 + int64(6*time.Since(began).Minutes())); got > limit {
@@ -134,20 +135,20 @@ func serveProviders(t *testing.T, list http.HandlerFunc) string {
 }
 
 func (m *threatMachine) testFollow(t *testing.T) {
-	honest := newLedger(t, "followed")
-	honest.publish(5)
-	forged, dead := forgedAnnounce(t, 0, honest.addr), forgedAnnounce(t, 1, addrOf(t, newCountingServer(t).URL))
+	honest := harness.NewLedger(t, "followed")
+	honest.Publish(5)
+	forged, dead := forgedAnnounce(t, 0, honest.Addr), forgedAnnounce(t, 1, harness.AddrOf(t, newCountingServer(t).URL))
 	endlessList := serveProviders(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, err := io.WriteString(w, "[")
 		for err == nil {
 			_, err = io.WriteString(w, strings.Repeat("{},", 1000))
 		}
 	})
-	s := m.start(t, "--follow", serveProviderList(t, forged, dead, honest.announced()), "--follow", endlessList)
-	s.awaitOutput(t, "pool list", "1 caught up", "2 unreachable", "more than 250000 providers")
-	eventually(t, "the honest publisher's content is found", func() error { return honest.want.check(s.HTTP) })
-	_, roles, err := ask(memberHTTP(t, s.dir), http.MethodGet, "https://"+s.Pool+"/signpost/v1/roles", "")
-	for id, want := range map[peer.ID]bool{honest.id: true, forged.Publisher.ID: false, dead.Publisher.ID: false} {
+	s := m.start(t, "--follow", serveProviderList(t, forged, dead, honest.Announced()), "--follow", endlessList)
+	s.AwaitOutput(t, "pool list", "1 caught up", "2 unreachable", "more than 250000 providers")
+	harness.Eventually(t, "the honest publisher's content is found", func() error { return honest.Want.Check(s.HTTP) })
+	_, roles, err := ask(memberHTTP(t, s.Dir), http.MethodGet, "https://"+s.Pool+"/signpost/v1/roles", "")
+	for id, want := range map[peer.ID]bool{honest.ID: true, forged.Publisher.ID: false, dead.Publisher.ID: false} {
 		if got := strings.Contains(roles, id.String()); err != nil || got != want {
 			t.Errorf("%s is assigned: got %v and error %v, want %v", id, got, err, want)
 		}
@@ -156,13 +157,13 @@ func (m *threatMachine) testFollow(t *testing.T) {
 
 func (m *threatMachine) testPrivateAddresses(t *testing.T) {
 	private := newCountingServer(t)
-	byAddress, byName := addrOf(t, private.URL), addrOf(t, strings.Replace(private.URL, "127.0.0.1", "localhost", 1))
+	byAddress, byName := harness.AddrOf(t, private.URL), harness.AddrOf(t, strings.Replace(private.URL, "127.0.0.1", "localhost", 1))
 	s := m.start(t, "--allow-private=false", "--follow", serveProviderList(t, forgedAnnounce(t, 2, byAddress)))
-	s.awaitOutput(t, "pool list", "1 unreachable")
+	s.AwaitOutput(t, "pool list", "1 unreachable")
 	for n, addr := range []multiaddr.Multiaddr{byAddress, byName} {
 		a := forgedAnnounce(t, 3+n, addr)
-		send(t, s.HTTP, a)
-		s.awaitOutput(t, "status "+a.Publisher.ID.String(), "not on the public internet")
+		harness.Send(t, s.HTTP, a)
+		s.AwaitOutput(t, "status "+a.Publisher.ID.String(), "not on the public internet")
 	}
 	if n := private.requests.Load(); n > 0 {
 		t.Errorf("the private address has received %d requests, want none", n)
@@ -171,15 +172,15 @@ func (m *threatMachine) testPrivateAddresses(t *testing.T) {
 
 func (m *threatMachine) testAnnounceQuota(t *testing.T) {
 	s := m.start(t, "--follow", "none")
-	commandOK(t, "pool", "freeze", s.Pool, "--data", s.dir) // so that new publishers stay unassigned
+	harness.CommandOK(t, "pool", "freeze", s.Pool, "--data", s.Dir) // so that new publishers stay unassigned
 	url := newCountingServer(t).URL
 	var addrs []multiaddr.Multiaddr
 	for n := range 16 {
-		addrs = append(addrs, addrOf(t, fmt.Sprintf("%s/%0200d", url, n)))
+		addrs = append(addrs, harness.AddrOf(t, fmt.Sprintf("%s/%0200d", url, n)))
 	}
 	const count = 4000 // about 14 MiB, and the quota is at most 8 MiB
 	// Other tests close the idle connections of the shared client, which can break a request whose response has no body.
-	own := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}, Timeout: patience}
+	own := &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 32}, Timeout: harness.Patience}
 	defer own.CloseIdleConnections()
 	senders, ctx := errgroup.WithContext(t.Context())
 	senders.SetLimit(32)
@@ -191,8 +192,8 @@ func (m *threatMachine) testAnnounceQuota(t *testing.T) {
 	if refusal, ok := errors.AsType[*announce.StatusError](err); !ok || refusal.Code != http.StatusServiceUnavailable {
 		t.Errorf("%d announces of unknown publishers: got error %v, want status 503", count, err)
 	}
-	m.content.withdrawOldest()
-	if err := sendOnce(t, s.HTTP, m.content.announced()); err != nil {
+	m.content.WithdrawOldest()
+	if err := harness.SendOnce(t, s.HTTP, m.content.Announced()); err != nil {
 		t.Errorf("the announce of a known publisher: %v", err)
 	}
 }

@@ -13,15 +13,16 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // victim is an honest publisher whose indexed content must not be affected by an attack.
 type victim struct {
-	*chain
-	ix      *indexer
-	want    index
+	*harness.Chain
+	ix      *harness.Indexer
+	want    harness.Index
 	addrs   []multiaddr.Multiaddr // the provider's addresses, as the indexer lists them
 	next    int                   // number of the next honest ad
 	removed *schema.Advertisement // the victim's genuine ad that removed the context "removed"
@@ -29,64 +30,64 @@ type victim struct {
 	adCID   cid.Cid               // the CID of the ad in the field content
 }
 
-func newVictim(t *testing.T, ix *indexer) *victim {
+func newVictim(t *testing.T, ix *harness.Indexer) *victim {
 	t.Helper()
-	v := &victim{chain: newChain(t, "victim"), ix: ix, want: make(index)}
+	v := &victim{Chain: harness.NewChain(t, "victim"), ix: ix, want: make(harness.Index)}
 	v.honest()
-	gone := multihashes("removed", 20)
-	v.adCID = v.add("removed", gone)
-	v.want = v.want.with("", gone)
+	gone := harness.Multihashes("removed", 20)
+	v.adCID = v.Add("removed", gone)
+	v.want = v.want.With("", gone)
 	v.content = v.adOf(v.adCID)
-	v.removed = v.adOf(v.remove("removed"))
+	v.removed = v.adOf(v.Remove("removed"))
 	v.honest()
-	v.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, v.chain)
+	v.Announce(ix.Ingest)
+	harness.UntilDone(t, ix.Ingest, v.Chain)
 	v.addrs = v.listed()
-	v.want.mustFind(t, ix.Find, "before the attack")
+	v.want.MustFind(t, ix.Find, "before the attack")
 	return v
 }
 
 // honest adds an ad to the victim's chain.
 func (v *victim) honest() cid.Cid {
-	v.t.Helper()
+	v.T.Helper()
 	name := fmt.Sprintf("honest %d", v.next)
 	v.next++
-	mhs := multihashes(name, 50)
-	v.want = v.want.with(newHolding(v.id, []byte(name), bitswap), mhs)
-	return v.add(name, mhs)
+	mhs := harness.Multihashes(name, 50)
+	v.want = v.want.With(harness.NewHolding(v.ID, []byte(name), harness.Bitswap), mhs)
+	return v.Add(name, mhs)
 }
 
 // adOf fetches an ad of the victim's chain, as any third party can.
 func (v *victim) adOf(c cid.Cid) *schema.Advertisement {
-	return fetchAd(v.t, peer.AddrInfo{ID: v.id, Addrs: []multiaddr.Multiaddr{v.addr}}, c)
+	return harness.FetchAd(v.T, peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{v.Addr}}, c)
 }
 
 // listed returns the provider's addresses as the indexer lists them.
 func (v *victim) listed() []multiaddr.Multiaddr {
-	v.t.Helper()
-	info := providerInfo(v.t, v.ix.Find, v.id)
+	v.T.Helper()
+	info := harness.ProviderInfo(v.T, v.ix.Find, v.ID)
 	if info == nil {
-		v.t.Fatal("the indexer does not list the provider")
+		v.T.Fatal("the indexer does not list the provider")
 	}
 	return info.AddrInfo.Addrs
 }
 
 // unharmed checks that the victim's indexed content, addresses and publisher are unchanged, and that the victim can still publish.
 func (v *victim) unharmed() {
-	v.t.Helper()
-	v.want.mustFind(v.t, v.ix.Find, "after the attack")
+	v.T.Helper()
+	v.want.MustFind(v.T, v.ix.Find, "after the attack")
 	if diff := cmp.Diff(texts(v.addrs), texts(v.listed())); diff != "" {
-		v.t.Errorf("provider addresses have changed:\n%s", diff)
+		v.T.Errorf("provider addresses have changed:\n%s", diff)
 	}
-	if info := providerInfo(v.t, v.ix.Find, v.id); info.Publisher == nil || info.Publisher.ID != v.id {
-		v.t.Errorf("publisher of the provider is %v, want %s", info.Publisher, v.id)
+	if info := harness.ProviderInfo(v.T, v.ix.Find, v.ID); info.Publisher == nil || info.Publisher.ID != v.ID {
+		v.T.Errorf("publisher of the provider is %v, want %s", info.Publisher, v.ID)
 	}
 	v.honest()
-	v.announce(v.ix.Ingest)
-	untilDone(v.t, v.ix.Ingest, v.chain)
-	v.want.mustFind(v.t, v.ix.Find, "after the victim's next ad")
+	v.Announce(v.ix.Ingest)
+	harness.UntilDone(v.T, v.ix.Ingest, v.Chain)
+	v.want.MustFind(v.T, v.ix.Find, "after the victim's next ad")
 	if diff := cmp.Diff(texts(v.addrs), texts(v.listed())); diff != "" {
-		v.t.Errorf("provider addresses have changed after the next ad:\n%s", diff)
+		v.T.Errorf("provider addresses have changed after the next ad:\n%s", diff)
 	}
 }
 
@@ -100,12 +101,12 @@ func texts(addrs []multiaddr.Multiaddr) []string {
 
 // untilAsked returns a function that waits until c has received the given number of additional head requests, counted from the
 // call to untilAsked.
-func untilAsked(c *chain, more int64) (wait func()) {
-	before := c.heads.Load()
+func untilAsked(c *harness.Chain, more int64) (wait func()) {
+	before := c.Heads.Load()
 	return func() {
-		c.t.Helper()
-		eventually(c.t, "the indexer looks at the head", func() error {
-			if got := c.heads.Load() - before; got < more {
+		c.T.Helper()
+		harness.Eventually(c.T, "the indexer looks at the head", func() error {
+			if got := c.Heads.Load() - before; got < more {
 				return fmt.Errorf("asked %d times, want %d", got, more)
 			}
 			return nil
@@ -119,122 +120,122 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
 		name   string
-		attack func(t *testing.T, v *victim, attacker *chain)
+		attack func(t *testing.T, v *victim, attacker *harness.Chain)
 	}{
-		{"announce of an ad that is not in the chain", func(t *testing.T, v *victim, _ *chain) {
-			wait := untilAsked(v.chain, 1)
-			a := v.announced()
+		{"announce of an ad that is not in the chain", func(t *testing.T, v *victim, _ *harness.Chain) {
+			wait := untilAsked(v.Chain, 1)
+			a := v.Announced()
 			a.Head = schema.LinkOf(schema.DagJSON, []byte("no such ad"))
-			send(t, v.ix.Ingest, a)
+			harness.Send(t, v.ix.Ingest, a)
 			wait()
 		}},
-		{"announce of an attacker's ad under the victim's name", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.pushRaw(forgedRemoval(v, attacker))
-			wait := untilAsked(v.chain, 1)
-			a := v.announced()
-			a.Head = attacker.head
-			send(t, v.ix.Ingest, a)
+		{"announce of an attacker's ad under the victim's name", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			attacker.PushRaw(forgedRemoval(v, attacker))
+			wait := untilAsked(v.Chain, 1)
+			a := v.Announced()
+			a.Head = attacker.Head
+			harness.Send(t, v.ix.Ingest, a)
 			wait()
 		}},
-		{"address that serves a head of another key", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.pushRaw(forgedRemoval(v, attacker))
+		{"address that serves a head of another key", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			attacker.PushRaw(forgedRemoval(v, attacker))
 			wait := untilAsked(attacker, 1)
-			send(t, v.ix.Ingest, announce.Announce{
-				Head: attacker.head, Publisher: peer.AddrInfo{ID: v.id, Addrs: []multiaddr.Multiaddr{attacker.addr}},
+			harness.Send(t, v.ix.Ingest, announce.Announce{
+				Head: attacker.Head, Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{attacker.Addr}},
 			})
 			wait()
 		}},
-		{"address that serves a head with the victim's key and no signature of it", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.pushRaw(forgedRemoval(v, attacker))
-			head, err := schema.SignHead(attacker.head, announce.DefaultTopic, attacker.key)
+		{"address that serves a head with the victim's key and no signature of it", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			attacker.PushRaw(forgedRemoval(v, attacker))
+			head, err := schema.SignHead(attacker.Head, announce.DefaultTopic, attacker.Key)
 			if err != nil {
 				t.Fatal(err)
 			}
-			genuine, err := v.mem.Head(t.Context())
+			genuine, err := v.Mem.Head(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			head.Pubkey = genuine.Pubkey
-			addr := attacker.serve(ipnisync.NewHandler(impostor{attacker.mem, head}))
+			addr := attacker.Serve(ipnisync.NewHandler(impostor{attacker.Mem, head}))
 			wait := untilAsked(attacker, 1)
-			send(t, v.ix.Ingest, announce.Announce{
-				Head: attacker.head, Publisher: peer.AddrInfo{ID: v.id, Addrs: []multiaddr.Multiaddr{addr}},
+			harness.Send(t, v.ix.Ingest, announce.Announce{
+				Head: attacker.Head, Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{addr}},
 			})
 			wait()
 		}},
-		{"ad that names the victim, signed by the attacker", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.rejects(v.ix, attacker.pushRaw(signed(attacker, forgedRemoval(v, attacker))))
+		{"ad that names the victim, signed by the attacker", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			chainRejects(attacker, v.ix, attacker.PushRaw(signed(attacker, forgedRemoval(v, attacker))))
 		}},
-		{"content and addresses for the victim, signed by the attacker", func(t *testing.T, v *victim, attacker *chain) {
-			ad := attacker.ad("honest 0", attacker.entries(multihashes("forged", 10), 10)[0])
-			ad.Provider, ad.Addresses = v.id.String(), []string{"/ip4/198.51.100.9/tcp/9/http"}
-			v.want = v.want.with("", multihashes("forged", 10))
-			attacker.rejects(v.ix, attacker.pushRaw(signed(attacker, ad)))
+		{"content and addresses for the victim, signed by the attacker", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			ad := attacker.Ad("honest 0", attacker.Entries(harness.Multihashes("forged", 10), 10)[0])
+			ad.Provider, ad.Addresses = v.ID.String(), []string{"/ip4/198.51.100.9/tcp/9/http"}
+			v.want = v.want.With("", harness.Multihashes("forged", 10))
+			chainRejects(attacker, v.ix, attacker.PushRaw(signed(attacker, ad)))
 		}},
-		{"unsigned removal", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.rejects(v.ix, attacker.pushRaw(forgedRemoval(v, attacker)))
+		{"unsigned removal", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			chainRejects(attacker, v.ix, attacker.PushRaw(forgedRemoval(v, attacker)))
 		}},
-		{"removal with the victim's signature of another ad", func(t *testing.T, v *victim, attacker *chain) {
+		{"removal with the victim's signature of another ad", func(t *testing.T, v *victim, attacker *harness.Chain) {
 			ad := forgedRemoval(v, attacker)
 			ad.Signature = v.content.Signature
-			attacker.rejects(v.ix, attacker.pushRaw(ad))
+			chainRejects(attacker, v.ix, attacker.PushRaw(ad))
 		}},
-		{"genuine removal with another context ID", func(t *testing.T, v *victim, attacker *chain) {
+		{"genuine removal with another context ID", func(t *testing.T, v *victim, attacker *harness.Chain) {
 			// The signature does not cover the context ID, so this ad passes verification.
 			ad := *v.removed
 			ad.ContextID = []byte("honest 0")
-			attacker.mirrors(v, ad)
+			mirrorChain(attacker, v, ad)
 		}},
-		{"genuine content with an extended provider", func(t *testing.T, v *victim, attacker *chain) {
+		{"genuine content with an extended provider", func(t *testing.T, v *victim, attacker *harness.Chain) {
 			// The signature does not cover extended providers either.
-			attacker.mirrors(v, withExtended(*v.adOf(v.head), attacker))
+			mirrorChain(attacker, v, withExtended(*v.adOf(v.Head), attacker))
 		}},
-		{"replay of content that was removed later", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.copyOf(v)
-			attacker.setHead(v.adCID)
-			attacker.deals(v.ix, v.adCID)
+		{"replay of content that was removed later", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			copyOf(attacker, v)
+			attacker.SetHead(v.adCID)
+			addDeals(attacker, v.ix, v.adCID)
 		}},
-		{"replay of an old head at another address", func(t *testing.T, v *victim, attacker *chain) {
-			old := ipnisync.NewMemory(v.key, announce.DefaultTopic)
+		{"replay of an old head at another address", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			old := ipnisync.NewMemory(v.Key, announce.DefaultTopic)
 			if err := old.SetHead(v.adCID); err != nil {
 				t.Fatal(err)
 			}
-			addr := attacker.serve(ipnisync.NewHandler(old))
+			addr := attacker.Serve(ipnisync.NewHandler(old))
 			wait := untilAsked(attacker, 1)
-			send(t, v.ix.Ingest, announce.Announce{
+			harness.Send(t, v.ix.Ingest, announce.Announce{
 				Head:      schema.LinkOf(schema.DagJSON, []byte("not yet known")),
-				Publisher: peer.AddrInfo{ID: v.id, Addrs: []multiaddr.Multiaddr{addr}},
+				Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{addr}},
 			})
 			wait()
 		}},
-		{"announce of the victim's next ad as the attacker's, who stalls", func(t *testing.T, v *victim, attacker *chain) {
-			attacker.await(announceStalled(v, attacker, attacker.id))
-			v.announce(v.ix.Ingest)
-			untilDone(t, v.ix.Ingest, v.chain)
+		{"announce of the victim's next ad as the attacker's, who stalls", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			attacker.Await(announceStalled(v, attacker, attacker.ID))
+			v.Announce(v.ix.Ingest)
+			harness.UntilDone(t, v.ix.Ingest, v.Chain)
 		}},
-		{"announce of the victim's next ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *chain) {
-			announceStalled(v, attacker, v.id) // do not wait: the indexer may never contact the attacker
-			v.announce(v.ix.Ingest)
-			untilDone(t, v.ix.Ingest, v.chain)
+		{"announce of the victim's next ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			announceStalled(v, attacker, v.ID) // do not wait: the indexer may never contact the attacker
+			v.Announce(v.ix.Ingest)
+			harness.UntilDone(t, v.ix.Ingest, v.Chain)
 		}},
-		{"announce of a newcomer's first ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *chain) {
-			n := newChain(t, "newcomer")
-			n.add("first", multihashes("first", 5))
-			reached := attacker.gate.close("head")
-			a := n.announced()
-			a.Publisher.Addrs = []multiaddr.Multiaddr{attacker.addr}
-			send(t, v.ix.Ingest, a)
-			attacker.await(reached)
-			n.announce(v.ix.Ingest)
-			untilDone(t, v.ix.Ingest, n)
+		{"announce of a newcomer's first ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *harness.Chain) {
+			n := harness.NewChain(t, "newcomer")
+			n.Add("first", harness.Multihashes("first", 5))
+			reached := attacker.Gate.Close("head")
+			a := n.Announced()
+			a.Publisher.Addrs = []multiaddr.Multiaddr{attacker.Addr}
+			harness.Send(t, v.ix.Ingest, a)
+			attacker.Await(reached)
+			n.Announce(v.ix.Ingest)
+			harness.UntilDone(t, v.ix.Ingest, n)
 		}},
 	}
-	dir := workDir(t)
+	dir := harness.WorkDir(t)
 	for n, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
-			v := newVictim(t, startIndexer(t, dir, fmt.Sprintf("indexer-%d", n)))
-			tc.attack(t, v, newChain(t, "attacker"))
+			v := newVictim(t, harness.StartIndexer(t, dir, fmt.Sprintf("indexer-%d", n)))
+			tc.attack(t, v, harness.NewChain(t, "attacker"))
 			v.unharmed()
 		})
 	}
@@ -242,46 +243,46 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 
 // announceStalled creates the victim's next ad and announces it before the victim does, with the given publisher ID and the address of
 // the attacker's chain c. Requests for c's head then stall. The returned channel is closed when the first one arrives.
-func announceStalled(v *victim, c *chain, publisher peer.ID) (reached <-chan struct{}) {
-	v.t.Helper()
+func announceStalled(v *victim, c *harness.Chain, publisher peer.ID) (reached <-chan struct{}) {
+	v.T.Helper()
 	v.honest()
-	reached = c.gate.close("head")
-	send(v.t, v.ix.Ingest, announce.Announce{
-		Head: v.head, Publisher: peer.AddrInfo{ID: publisher, Addrs: []multiaddr.Multiaddr{c.addr}},
+	reached = c.Gate.Close("head")
+	harness.Send(v.T, v.ix.Ingest, announce.Announce{
+		Head: v.Head, Publisher: peer.AddrInfo{ID: publisher, Addrs: []multiaddr.Multiaddr{c.Addr}},
 	})
 	return reached
 }
 
 // forgedRemoval returns an unsigned removal of the victim's first context.
-func forgedRemoval(v *victim, attacker *chain) schema.Advertisement {
-	ad := attacker.ad("honest 0", schema.NoEntries)
-	ad.Provider, ad.IsRm, ad.Metadata = v.id.String(), true, nil
+func forgedRemoval(v *victim, attacker *harness.Chain) schema.Advertisement {
+	ad := attacker.Ad("honest 0", schema.NoEntries)
+	ad.Provider, ad.IsRm, ad.Metadata = v.ID.String(), true, nil
 	return ad
 }
 
 // signed links the ad to c's head and signs it with c's key, regardless of the provider that it names.
-func signed(c *chain, ad schema.Advertisement) schema.Advertisement {
-	c.t.Helper()
-	ad.PreviousID = c.head
-	if err := ad.Sign(c.key); err != nil {
-		c.t.Fatal(err)
+func signed(c *harness.Chain, ad schema.Advertisement) schema.Advertisement {
+	c.T.Helper()
+	ad.PreviousID = c.Head
+	if err := ad.Sign(c.Key); err != nil {
+		c.T.Fatal(err)
 	}
 	return ad
 }
 
-// rejects checks that the indexer rejects the ad whose CID is given in bad, which must already be in c's chain. It first appends a
+// chainRejects checks that the indexer rejects the ad whose CID is given in bad, which must already be in c's chain. It first appends a
 // valid ad, announces it, and waits until that ad is indexed.
-func (c *chain) rejects(ix *indexer, bad cid.Cid) {
-	c.t.Helper()
-	good := c.add("the attacker's own", multihashes("own", 5))
-	c.announce(ix.Ingest)
-	untilIndexed(c.t, ix.Ingest, good)
-	isRejected(c.t, ix, bad)
+func chainRejects(c *harness.Chain, ix *harness.Indexer, bad cid.Cid) {
+	c.T.Helper()
+	good := c.Add("the attacker's own", harness.Multihashes("own", 5))
+	c.Announce(ix.Ingest)
+	harness.UntilIndexed(c.T, ix.Ingest, good)
+	isRejected(c.T, ix, bad)
 }
 
-func isRejected(t testing.TB, ix *indexer, bad cid.Cid) {
+func isRejected(t testing.TB, ix *harness.Indexer, bad cid.Cid) {
 	t.Helper()
-	st, err := getAdStatus(ix.Ingest, bad)
+	st, err := harness.GetAdStatus(ix.Ingest, bad)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,16 +292,16 @@ func isRejected(t testing.TB, ix *indexer, bad cid.Cid) {
 }
 
 // copyOf copies all blocks of v's chain to c, which anyone can do because they are public.
-func (c *chain) copyOf(v *victim) {
-	c.t.Helper()
-	for at := v.head; at.Defined(); {
+func copyOf(c *harness.Chain, v *victim) {
+	c.T.Helper()
+	for at := v.Head; at.Defined(); {
 		ad := v.adOf(at)
-		c.copyBlock(v, at)
+		copyBlock(c, v, at)
 		for link := ad.Entries; link.Defined() && link != schema.NoEntries; {
-			block := c.copyBlock(v, link)
+			block := copyBlock(c, v, link)
 			chunk, err := schema.DecodeEntryChunk(link, block)
 			if err != nil {
-				c.t.Fatal(err)
+				c.T.Fatal(err)
 			}
 			link = chunk.Next
 		}
@@ -308,48 +309,48 @@ func (c *chain) copyOf(v *victim) {
 	}
 }
 
-func (c *chain) copyBlock(v *victim, link cid.Cid) []byte {
-	c.t.Helper()
-	block, err := v.mem.Block(c.t.Context(), link)
+func copyBlock(c *harness.Chain, v *victim, link cid.Cid) []byte {
+	c.T.Helper()
+	block, err := v.Mem.Block(c.T.Context(), link)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.mem.PutCID(link, block)
+	c.Mem.PutCID(link, block)
 	return block
 }
 
-// mirrors makes c serve a copy of the victim's chain with ad as its head, and waits until the indexer has synced it. The ad carries
+// mirrorChain makes c serve a copy of the victim's chain with ad as its head, and waits until the indexer has synced it. The ad carries
 // the victim's signature.
-func (c *chain) mirrors(v *victim, ad schema.Advertisement) {
-	c.t.Helper()
-	c.copyOf(v)
-	c.deals(v.ix, c.pushRaw(ad))
+func mirrorChain(c *harness.Chain, v *victim, ad schema.Advertisement) {
+	c.T.Helper()
+	copyOf(c, v)
+	addDeals(c, v.ix, c.PushRaw(ad))
 }
 
-// deals announces c's head, and waits until the indexer has finished the sync. It then logs the status of ad, the CID of that head.
-func (c *chain) deals(ix *indexer, ad cid.Cid) {
-	c.t.Helper()
-	before := c.heads.Load()
-	c.announce(ix.Ingest)
-	eventually(c.t, "the attacker's chain is dealt with", func() error {
-		if c.heads.Load() == before {
+// addDeals announces c's head, and waits until the indexer has finished the sync. It then logs the status of ad, the CID of that head.
+func addDeals(c *harness.Chain, ix *harness.Indexer, ad cid.Cid) {
+	c.T.Helper()
+	before := c.Heads.Load()
+	c.Announce(ix.Ingest)
+	harness.Eventually(c.T, "the attacker's chain is dealt with", func() error {
+		if c.Heads.Load() == before {
 			return errors.New("not looked at")
 		}
-		return syncEnded(ix, c.id)
+		return harness.SyncEnded(ix, c.ID)
 	})
-	st, err := getAdStatus(ix.Ingest, ad)
+	st, err := harness.GetAdStatus(ix.Ingest, ad)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.t.Logf("the indexer about the attacker's ad: %+v", st)
+	c.T.Logf("the indexer about the attacker's ad: %+v", st)
 }
 
 // withExtended returns the ad with c added as an extended provider. The specification also requires an entry for the ad's own
 // provider, so withExtended adds one, although it cannot sign that entry validly.
-func withExtended(ad schema.Advertisement, c *chain) schema.Advertisement {
+func withExtended(ad schema.Advertisement, c *harness.Chain) schema.Advertisement {
 	ad.ExtendedProvider = &schema.ExtendedProvider{Providers: []schema.Provider{
 		{ID: ad.Provider, Addresses: ad.Addresses, Signature: ad.Signature},
-		{ID: c.id.String(), Addresses: []string{"/ip4/198.51.100.9/tcp/9/http"}, Signature: ad.Signature},
+		{ID: c.ID.String(), Addresses: []string{"/ip4/198.51.100.9/tcp/9/http"}, Signature: ad.Signature},
 	}}
 	return ad
 }
@@ -366,28 +367,28 @@ func (i impostor) Head(context.Context) (*schema.SignedHead, error) { return i.h
 // the other ads are not affected.
 func TestBadAdsAreRejectedAndChainContinues(t *testing.T) {
 	t.Parallel()
-	ix := startIndexer(t, workDir(t), "indexer")
-	c := newChain(t, "careless")
-	want, bad := make(index), make(map[string]cid.Cid)
+	ix := harness.StartIndexer(t, harness.WorkDir(t), "indexer")
+	c := harness.NewChain(t, "careless")
+	want, bad := make(harness.Index), make(map[string]cid.Cid)
 	good := func(name string) {
-		mhs := multihashes(name, 20)
-		want = want.with(newHolding(c.id, []byte(name), bitswap), mhs)
-		c.add(name, mhs)
+		mhs := harness.Multihashes(name, 20)
+		want = want.With(harness.NewHolding(c.ID, []byte(name), harness.Bitswap), mhs)
+		c.Add(name, mhs)
 	}
 	spoiled := func(name string, spoil func(ad *schema.Advertisement)) {
-		mhs := multihashes(name, 20)
-		want = want.with("", mhs)
-		ad := signed(c, c.ad(name, c.entries(mhs, 20)[0]))
+		mhs := harness.Multihashes(name, 20)
+		want = want.With("", mhs)
+		ad := signed(c, c.Ad(name, c.Entries(mhs, 20)[0]))
 		spoil(&ad)
-		bad[name] = c.pushRaw(ad)
+		bad[name] = c.PushRaw(ad)
 	}
 	good("first")
 	spoiled("unsigned", func(ad *schema.Advertisement) { ad.Signature = nil })
 	spoiled("signature cut short", func(ad *schema.Advertisement) { ad.Signature = ad.Signature[:len(ad.Signature)-1] })
 	good("second")
-	spoiled("metadata changed after signing", func(ad *schema.Advertisement) { ad.Metadata = slices.Concat(bitswap, []byte{0}) })
+	spoiled("metadata changed after signing", func(ad *schema.Advertisement) { ad.Metadata = slices.Concat(harness.Bitswap, []byte{0}) })
 	spoiled("another's signature", func(ad *schema.Advertisement) {
-		if err := ad.Sign(keyOf(t, "another")); err != nil {
+		if err := ad.Sign(harness.KeyOf(t, "another")); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -396,17 +397,17 @@ func TestBadAdsAreRejectedAndChainContinues(t *testing.T) {
 		*ad = signed(c, *ad)
 	})
 	spoiled("entries that are an ad", func(ad *schema.Advertisement) {
-		ad.Entries = c.head
+		ad.Entries = c.Head
 		*ad = signed(c, *ad)
 	})
 	good("third")
-	c.announce(ix.Ingest)
-	untilIndexed(t, ix.Ingest, c.head)
+	c.Announce(ix.Ingest)
+	harness.UntilIndexed(t, ix.Ingest, c.Head)
 	for _, ad := range bad {
-		untilJudged(t, ix.Ingest, ad)
+		harness.UntilJudged(t, ix.Ingest, ad)
 	}
 	for name, ad := range bad {
-		st, err := getAdStatus(ix.Ingest, ad)
+		st, err := harness.GetAdStatus(ix.Ingest, ad)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -418,5 +419,5 @@ func TestBadAdsAreRejectedAndChainContinues(t *testing.T) {
 			t.Errorf("%s: %+v, want it %s with a reason", name, st, verdict)
 		}
 	}
-	want.mustFind(t, ix.Find, "with bad ads in the chain")
+	want.MustFind(t, ix.Find, "with bad ads in the chain")
 }

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -37,23 +38,13 @@ func callsMember(help string) bool {
 	return slices.Contains(strings.Fields(shared), "--data") || strings.Contains(help, "data DIR of signpost serve")
 }
 
-// expect runs a command with the machine's --data, and checks its exit code and that its output contains the texts.
-func (s *served) expect(t *testing.T, line string, code int, texts ...string) {
-	t.Helper()
-	r := s.run(t, strings.Fields(line)...)
-	out := r.stdout + r.stderr
-	if r.code != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out, text) }) {
-		t.Errorf("%s on %s: got exit code %d, want %d and %q in:\n%s", line, s.name, r.code, code, texts, out)
-	}
-}
-
 // splitByOwnership waits until two of three machines have indexed a chain, and returns them and the third.
-func splitByOwnership(t *testing.T, machines []*served, c *chain) (owners []*served, other *served) {
+func splitByOwnership(t *testing.T, machines []*harness.Served, c *harness.Chain) (owners []*harness.Served, other *harness.Served) {
 	t.Helper()
-	eventually(t, "two machines have the chain", func() error {
+	harness.Eventually(t, "two machines have the chain", func() error {
 		owners = nil
 		for _, m := range machines {
-			if strings.Contains(m.run(t, "status", "--publisher", c.id.String(), "--admin", m.Pool).stdout, c.head.String()) {
+			if strings.Contains(m.Run(t, "status", "--publisher", c.ID.String(), "--admin", m.Pool).Stdout, c.Head.String()) {
 				owners = append(owners, m)
 			} else {
 				other = m
@@ -69,12 +60,12 @@ func splitByOwnership(t *testing.T, machines []*served, c *chain) (owners []*ser
 
 func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	machines := startServePool(t, dir)
+	dir := harness.WorkDir(t)
+	machines := harness.StartServePool(t, dir)
 	b := publishAndFind(t, machines[0].HTTP, "every command")
-	owners, _ := splitByOwnership(t, machines, b.chain)
+	owners, _ := splitByOwnership(t, machines, b.Chain)
 	for _, m := range machines {
-		m.awaitOutput(t, "status "+b.id.String(), b.head.String()) // a new pool confirms a head only after a delay
+		m.AwaitOutput(t, "status "+b.ID.String(), b.Head.String()) // a new pool confirms a head only after a delay
 	}
 	tests := []struct {
 		line string
@@ -144,15 +135,15 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 	}
 	// TestManualUnderServe runs these, which take long or can be run only once.
 	covered := []string{"store remove-unfollowed", "health", "pool page", "pool upgrade", "pool reindex", "store remove-provider"}
-	stranger := newChain(t, "stranger").id
+	stranger := harness.NewChain(t, "stranger").ID
 	for _, test := range tests {
 		covered = append(covered, test.line)
 		for _, m := range machines {
-			fill := strings.NewReplacer("PUB", b.id.String(), "HEAD", b.head.String(), "CID", raw(b.ads[0].mhs[0]).String(),
-				"ADDR", b.addr.String(), "OWNER", owners[0].Pool, "SELF", m.Pool, "STRANGER", stranger.String(), "DEST", m.dir+"-backup")
-			m.expect(t, fill.Replace(test.line), test.code, fill.Replace(test.want))
+			fill := strings.NewReplacer("PUB", b.ID.String(), "HEAD", b.Head.String(), "CID", harness.Raw(b.Ads[0].Multihashes[0]).String(),
+				"ADDR", b.Addr.String(), "OWNER", owners[0].Pool, "SELF", m.Pool, "STRANGER", stranger.String(), "DEST", m.Dir+"-backup")
+			m.Expect(t, fill.Replace(test.line), test.code, fill.Replace(test.want))
 			if test.line == "ad resync example" {
-				m.awaitIdle(t, b.chain)
+				m.AwaitIdle(t, b.Chain)
 			}
 		}
 	}
@@ -163,70 +154,59 @@ func TestEveryCommandWorksOnEveryMember(t *testing.T) {
 	}
 }
 
-// awaitIdle waits until no owner is syncing a chain.
-func (s *served) awaitIdle(t *testing.T, c *chain) {
-	t.Helper()
-	eventually(t, "the syncs have ended", func() error {
-		if out := s.run(t, "status", "--publisher", c.id.String()).stdout; strings.Contains(out, "working") {
-			return fmt.Errorf("got:\n%s", out)
-		}
-		return nil
-	})
-}
-
 func TestCommandsFindTheRightMember(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	machines := startServePool(t, dir)
+	dir := harness.WorkDir(t)
+	machines := harness.StartServePool(t, dir)
 	b := publishAndFind(t, machines[0].HTTP, "right member")
-	id := b.id.String()
-	owners, other := splitByOwnership(t, machines, b.chain)
+	id := b.ID.String()
+	owners, other := splitByOwnership(t, machines, b.Chain)
 
 	// The publisher does not serve the entries of its next advertisement yet.
-	mhs := multihashes("late", 3)
-	stuck := b.push(b.ad("late", newChain(t, "elsewhere").entries(mhs, 10)[0])).String()
-	b.announce(other.HTTP)
+	mhs := harness.Multihashes("late", 3)
+	stuck := b.Push(b.Ad("late", harness.NewChain(t, "elsewhere").Entries(mhs, 10)[0])).String()
+	b.Announce(other.HTTP)
 	for _, owner := range owners {
-		other.awaitOutput(t, "status --publisher "+id+" --admin "+owner.Pool, "delayed     ad "+stuck)
+		other.AwaitOutput(t, "status --publisher "+id+" --admin "+owner.Pool, "delayed     ad "+stuck)
 	}
-	other.expect(t, "status --publisher "+id, 0, owners[0].Pool, owners[1].Pool, "delayed     ad "+stuck)
-	watch := spawn(t, dir, "watch", "status", "--publisher", id, "--watch", "--json", "--data", other.dir)
-	watch.await(0, "progress of an owner", func(line []byte) bool {
+	other.Expect(t, "status --publisher "+id, 0, owners[0].Pool, owners[1].Pool, "delayed     ad "+stuck)
+	watch := harness.Spawn(t, dir, "watch", "status", "--publisher", id, "--watch", "--json", "--data", other.Dir)
+	watch.Await(0, "progress of an owner", func(line []byte) bool {
 		var p struct{ Indexer string }
 		return json.Unmarshal(line, &p) == nil && p.Indexer == owners[1].Pool
 	})
-	watch.stop()
-	other.expect(t, "ad skip --publisher "+id+" "+stuck, 0, owners[0].Pool, owners[1].Pool)
-	b.entries(mhs, 10)
-	other.expect(t, "ad requeue "+stuck, 0, "will be retried at")
-	other.awaitOutput(t, "find "+raw(mhs[0]).String(), id)
+	watch.Stop()
+	other.Expect(t, "ad skip --publisher "+id+" "+stuck, 0, owners[0].Pool, owners[1].Pool)
+	b.Entries(mhs, 10)
+	other.Expect(t, "ad requeue "+stuck, 0, "will be retried at")
+	other.AwaitOutput(t, "find "+harness.Raw(mhs[0]).String(), id)
 
 	// A command that names an indexer applies only to that one.
-	owners[0].expect(t, "ad resync "+id+" --admin "+other.Pool, 1, "never reached")
+	owners[0].Expect(t, "ad resync "+id+" --admin "+other.Pool, 1, "never reached")
 
-	other.expect(t, "freeze", 0)
-	owners[0].expect(t, "unfreeze", 1, other.Pool+" is frozen", "--admin "+other.Pool, "--data "+owners[0].dir)
-	owners[0].expect(t, "unfreeze --admin "+owners[0].Pool, 0, "was not frozen")
-	owners[0].expect(t, "unfreeze --admin "+other.Pool, 0, "ingests new content again")
+	other.Expect(t, "freeze", 0)
+	owners[0].Expect(t, "unfreeze", 1, other.Pool+" is frozen", "--admin "+other.Pool, "--data "+owners[0].Dir)
+	owners[0].Expect(t, "unfreeze --admin "+owners[0].Pool, 0, "was not frozen")
+	owners[0].Expect(t, "unfreeze --admin "+other.Pool, 0, "ingests new content again")
 
-	owners[0].kill()
-	eventually(t, "an assigner knows the owners", func() error {
-		if out := other.run(t, "status", "--publisher", id).stdout; !strings.Contains(out, "at "+owners[1].Pool+":") {
+	owners[0].Kill()
+	harness.Eventually(t, "an assigner knows the owners", func() error {
+		if out := other.Run(t, "status", "--publisher", id).Stdout; !strings.Contains(out, "at "+owners[1].Pool+":") {
 			return fmt.Errorf("got:\n%s", out)
 		}
 		return nil
 	})
-	other.expect(t, "ad resync "+id, 1, "done at "+owners[1].Pool, "failed at "+owners[0].Pool)
+	other.Expect(t, "ad resync "+id, 1, "done at "+owners[1].Pool, "failed at "+owners[0].Pool)
 }
 
 func TestCommandsOnAMemberThatIsCutOff(t *testing.T) {
 	t.Parallel()
-	machines := startServePool(t, workDir(t))
-	var primary, standby, last *served
-	eventually(t, "the machines agree on two assigners", func() error {
+	machines := harness.StartServePool(t, harness.WorkDir(t))
+	var primary, standby, last *harness.Served
+	harness.Eventually(t, "the machines agree on two assigners", func() error {
 		primary, standby, last = nil, nil, nil
 		for _, m := range machines {
-			d, err := membership.ReadDirectory(m.dir)
+			d, err := membership.ReadDirectory(m.Dir)
 			switch {
 			case err != nil:
 				return err
@@ -243,26 +223,26 @@ func TestCommandsOnAMemberThatIsCutOff(t *testing.T) {
 		}
 		return nil
 	})
-	primary.signal(syscall.SIGSTOP)
-	last.awaitOutput(t, "pool list", last.Pool)
-	standby.signal(syscall.SIGSTOP)
-	last.expect(t, "health", 3, "cut off", primary.Pool, "this machine's indexer reports")
-	last.expect(t, "pool rebalance off", 1, "cut off")
-	last.expect(t, "store status", 0, "postings")
-	last.kill()
-	last.expect(t, "health", 3, "is signpost serve running")
+	primary.Signal(syscall.SIGSTOP)
+	last.AwaitOutput(t, "pool list", last.Pool)
+	standby.Signal(syscall.SIGSTOP)
+	last.Expect(t, "health", 3, "cut off", primary.Pool, "this machine's indexer reports")
+	last.Expect(t, "pool rebalance off", 1, "cut off")
+	last.Expect(t, "store status", 0, "postings")
+	last.Kill()
+	last.Expect(t, "health", 3, "is signpost serve running")
 }
 
 func TestCommandsReachTheOwnPublicPortWithTLS(t *testing.T) {
 	t.Parallel()
-	dir := workDir(t)
-	s := startServed(t, dir, "index", append(newAuthority(t, dir, "ca").issue("index"), "--allow-private")...)
-	b := newLedger(t, "behind TLS")
-	b.publish(1)
-	id := b.id.String()
-	s.expect(t, "announce --publisher "+id+" --addr "+b.addr.String(), 0, "https://")
-	s.awaitOutput(t, "find "+raw(b.ads[0].mhs[0]).String(), id)
-	s.awaitOutput(t, "status "+id, "Clients find all")
+	dir := harness.WorkDir(t)
+	s := harness.StartServed(t, dir, "index", append(harness.NewAuthority(t, dir, "ca").Issue("index"), "--allow-private")...)
+	b := harness.NewLedger(t, "behind TLS")
+	b.Publish(1)
+	id := b.ID.String()
+	s.Expect(t, "announce --publisher "+id+" --addr "+b.Addr.String(), 0, "https://")
+	s.AwaitOutput(t, "find "+harness.Raw(b.Ads[0].Multihashes[0]).String(), id)
+	s.AwaitOutput(t, "status "+id, "Clients find all")
 }
 
 func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
@@ -270,7 +250,7 @@ func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
 	for _, cause := range []string{"deleted", "blocked", "denied provider", "denied content"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
-			dir := workDir(t)
+			dir := harness.WorkDir(t)
 			write := func(name, text string) string {
 				path := filepath.Join(dir, name)
 				if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -278,19 +258,20 @@ func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
 				}
 				return path
 			}
-			s := startServed(t, dir, "index", "--allow-private", "--denylist", write("denylist", ""))
-			publisher := []string{"publish", "--data", filepath.Join(dir, "publisher"), "--listen", freeAddr(t), "--listen-p2p", "none",
+			s := harness.StartServed(t, dir, "index", "--allow-private", "--denylist", write("denylist", ""))
+			publisher := []string{"publish", "--data", filepath.Join(dir, "publisher"), "--listen", harness.FreeAddr(t),
+				"--listen-p2p", "none",
 				"--announce", s.HTTP, "--find", s.HTTP}
 			publish := slices.Concat(publisher, []string{"--wait", write("file", cause)})
-			first := commandOK(t, publish...)
-			printed := func(pattern *regexp.Regexp) string { return pattern.FindStringSubmatch(first.stdout + first.stderr)[1] }
+			first := harness.CommandOK(t, publish...)
+			printed := func(pattern *regexp.Regexp) string { return pattern.FindStringSubmatch(first.Stdout + first.Stderr)[1] }
 			id, root := printed(serving), printed(published)
-			s.awaitOutput(t, "status --state all --json", `"Finds":"all"`)
+			s.AwaitOutput(t, "status --state all --json", `"Finds":"all"`)
 			switch cause {
 			case "deleted":
-				s.expect(t, "store remove-provider "+id, 0)
+				s.Expect(t, "store remove-provider "+id, 0)
 			case "blocked":
-				s.expect(t, "policy block "+id, 0)
+				s.Expect(t, "policy block "+id, 0)
 			case "denied provider":
 				write("denylist", "provider "+id+" a reason\n")
 			case "denied content":
@@ -298,18 +279,18 @@ func TestCommandsClaimOnlyContentThatIsFound(t *testing.T) {
 			}
 			claim := regexp.MustCompile(`Clients find (it|all)|"Finds":"all"`)
 			for _, subject := range []string{root, id, printed(announced), "--state=all"} {
-				eventually(t, "status "+subject+" makes no claim", func() error {
-					if out := s.run(t, "status", subject, "--json").stdout; out == "" || claim.MatchString(out) {
+				harness.Eventually(t, "status "+subject+" makes no claim", func() error {
+					if out := s.Run(t, "status", subject, "--json").Stdout; out == "" || claim.MatchString(out) {
 						return fmt.Errorf("got %q", out)
 					}
 					return nil
 				})
 			}
-			if r := command(t, publish...); r.code != 1 || strings.Contains(r.stdout+r.stderr, "indexed head") {
+			if r := harness.Command(t, publish...); r.Code != 1 || strings.Contains(r.Stdout+r.Stderr, "indexed head") {
 				t.Errorf("publish --wait: got %+v, want exit code 1", r)
 			}
-			if r := commandOK(t, append(publisher, "--list", "--json")...); !strings.Contains(r.stdout, `"indexed":[]`) {
-				t.Errorf("publish --list: got %s, want no index", r.stdout)
+			if r := harness.CommandOK(t, append(publisher, "--list", "--json")...); !strings.Contains(r.Stdout, `"indexed":[]`) {
+				t.Errorf("publish --list: got %s, want no index", r.Stdout)
 			}
 		})
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 func TestFollowOnlyAddedLater(t *testing.T) {
@@ -13,62 +15,62 @@ func TestFollowOnlyAddedLater(t *testing.T) {
 	for _, kind := range []string{"serve", "indexer"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			dir := workDir(t)
-			followed := startIndexer(t, dir, "followed")
-			wanted, other, direct := newChain(t, "wanted"), newChain(t, "other"), newChain(t, "direct")
+			dir := harness.WorkDir(t)
+			followed := harness.StartIndexer(t, dir, "followed")
+			wanted, other, direct := harness.NewChain(t, "wanted"), harness.NewChain(t, "other"), harness.NewChain(t, "direct")
 			flags := []string{"--allow-private", "--follow", followed.Find}
-			var daemon *process
+			var daemon *harness.Process
 			var find, ingest string
 			var access, overview []string
 			if kind == "serve" {
-				s := startServed(t, dir, kind, flags...)
-				daemon, find, ingest, access, overview = s.process, s.HTTP, s.HTTP, []string{"--data", s.dir}, []string{"pool", "list"}
+				s := harness.StartServed(t, dir, kind, flags...)
+				daemon, find, ingest, access, overview = s.Process, s.HTTP, s.HTTP, []string{"--data", s.Dir}, []string{"pool", "list"}
 			} else {
-				ix := startIndexer(t, dir, kind, flags...)
-				ix.stop()
-				ix.restart() // with fixed ports
-				daemon, find, ingest, access, overview = ix.process, ix.Find, ix.Ingest, []string{"--admin", ix.Admin}, []string{"status"}
+				ix := harness.StartIndexer(t, dir, kind, flags...)
+				ix.Stop()
+				ix.Restart() // with fixed ports
+				daemon, find, ingest, access, overview = ix.Process, ix.Find, ix.Ingest, []string{"--admin", ix.Admin}, []string{"status"}
 			}
-			args := daemon.args
+			args := daemon.Args
 			startWithOnly := func(ids string) {
-				daemon.args = slices.Concat(args, []string{"--follow-only", ids})
-				daemon.start().ready()
+				daemon.Args = slices.Concat(args, []string{"--follow-only", ids})
+				daemon.Start().AwaitReady()
 			}
 			awaitText := func(words []string, want string) {
 				t.Helper()
-				eventually(t, "the output has "+want, func() error {
-					if r := command(t, slices.Concat(words, access)...); !strings.Contains(r.stdout+r.stderr, want) {
-						return fmt.Errorf("got %q", r.stdout+r.stderr)
+				harness.Eventually(t, "the output has "+want, func() error {
+					if r := harness.Command(t, slices.Concat(words, access)...); !strings.Contains(r.Stdout+r.Stderr, want) {
+						return fmt.Errorf("got %q", r.Stdout+r.Stderr)
 					}
 					return nil
 				})
 			}
-			awaitLookup := func(c *chain, contextID string, want int) {
+			awaitLookup := func(c *harness.Chain, contextID string, want int) {
 				t.Helper()
-				eventually(t, "the lookup of "+contextID, func() error {
-					a, err := get(find+"/multihash/"+multihashes(c.id.String()+contextID, 1)[0].B58String(), "")
-					if err != nil || a.status != want {
-						return fmt.Errorf("got status %d, %v; want %d", a.status, err, want)
+				harness.Eventually(t, "the lookup of "+contextID, func() error {
+					a, err := harness.Get(find+"/multihash/"+harness.Multihashes(c.ID.String()+contextID, 1)[0].B58String(), "")
+					if err != nil || a.Status != want {
+						return fmt.Errorf("got status %d, %v; want %d", a.Status, err, want)
 					}
 					return nil
 				})
 			}
 			publish := func(contextID string) {
-				for _, c := range []*chain{wanted, other, direct} {
-					c.add(contextID, multihashes(c.id.String()+contextID, 1))
-					c.announce(followed.Ingest)
-					untilIndexed(t, followed.Ingest, c.head)
+				for _, c := range []*harness.Chain{wanted, other, direct} {
+					c.Add(contextID, harness.Multihashes(c.ID.String()+contextID, 1))
+					c.Announce(followed.Ingest)
+					harness.UntilIndexed(t, followed.Ingest, c.Head)
 				}
 			}
 			publish("old")
-			for _, c := range []*chain{wanted, other, direct} {
+			for _, c := range []*harness.Chain{wanted, other, direct} {
 				awaitLookup(c, "old", http.StatusOK)
 			}
 
-			daemon.stop()
+			daemon.Stop()
 			publish("new")
-			unlisted := newChain(t, "unlisted").id.String()
-			startWithOnly(wanted.id.String() + "," + unlisted)
+			unlisted := harness.NewChain(t, "unlisted").ID.String()
+			startWithOnly(wanted.ID.String() + "," + unlisted)
 			awaitText(overview, "has stopped 2 publishers")
 			awaitText(overview, unlisted)
 			awaitText([]string{"health"}, "follow-only")
@@ -76,26 +78,26 @@ func TestFollowOnlyAddedLater(t *testing.T) {
 			mustFail(t, slices.Concat(remove, access), unlisted)
 			awaitLookup(wanted, "new", http.StatusOK)
 			awaitLookup(direct, "new", http.StatusNotFound)
-			direct.announce(ingest)
+			direct.Announce(ingest)
 			awaitLookup(direct, "new", http.StatusOK)
 
-			daemon.stop()
-			startWithOnly(wanted.id.String())
-			awaitText(append(remove, "--dry-run"), "1 provider: "+other.id.String())
+			daemon.Stop()
+			startWithOnly(wanted.ID.String())
+			awaitText(append(remove, "--dry-run"), "1 provider: "+other.ID.String())
 			awaitLookup(other, "new", http.StatusNotFound)
 			awaitLookup(other, "old", http.StatusOK)
-			commandOK(t, slices.Concat(remove, access)...)
+			harness.CommandOK(t, slices.Concat(remove, access)...)
 			awaitLookup(other, "old", http.StatusNotFound)
 			awaitLookup(direct, "old", http.StatusOK)
 			awaitLookup(wanted, "old", http.StatusOK)
 			awaitText([]string{"store", "status", "--json"}, `"Postings":4`)
 
 			// Freeing space is no reason to hide the provider in the results of another index, but a block is.
-			daemon.stop()
+			daemon.Stop()
 			args = slices.Concat(args, []string{"--fallback", followed.Find})
-			startWithOnly(wanted.id.String())
+			startWithOnly(wanted.ID.String())
 			awaitLookup(other, "old", http.StatusOK)
-			commandOK(t, slices.Concat([]string{"policy", "block", other.id.String()}, access)...)
+			harness.CommandOK(t, slices.Concat([]string{"policy", "block", other.ID.String()}, access)...)
 			awaitLookup(other, "old", http.StatusNotFound)
 		})
 	}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -30,57 +31,57 @@ const (
 
 // servedPool is a pool that is set up by running the commands of installPage on the machines of a test network. It implements loadTarget.
 type servedPool struct {
-	*testNetwork
-	followed *netDaemon // stands in for the public index
+	*harness.TestNetwork
+	followed *harness.NetDaemon // stands in for the public index
 	// These are the shell code blocks of installPage.
 	start, inspect, join, remove string
 
 	mu      sync.Mutex
-	running []*netDaemon
+	running []*harness.NetDaemon
 }
 
-func (p *servedPool) frontends() []*netDaemon {
+func (p *servedPool) frontends() []*harness.NetDaemon {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.running)
 }
 
 // entry returns a random running machine, as a load balancer would.
-func (p *servedPool) entry() *netDaemon {
+func (p *servedPool) entry() *harness.NetDaemon {
 	running := p.frontends()
 	return running[rand.N(len(running))]
 }
 
-func (p *servedPool) announceURLs() []string { return []string{p.entry().url(netFindPort)} }
+func (p *servedPool) announceURLs() []string { return []string{p.entry().URL(harness.NetFindPort)} }
 
 // home returns the working directory of a machine. It contains the machine's /var/lib/signpost.
-func (p *servedPool) home(m *netMachine) string { return filepath.Join(p.dir, m.name) }
+func (p *servedPool) home(m *harness.NetMachine) string { return filepath.Join(p.Dir, m.Name) }
 
 // shell returns the arguments for sh that run a code block of installPage on machine m. It replaces the placeholders MEMBER and GONE
 // with the address of other.
-func (p *servedPool) shell(m *netMachine, block string, other *netMachine) []string {
+func (p *servedPool) shell(m *harness.NetMachine, block string, other *harness.NetMachine) []string {
 	block = strings.NewReplacer(
-		"/var/lib/signpost", "data", "https://cid.contact", p.followed.url(netFindPort), "MEMBER", other.addr, "GONE", other.addr,
+		"/var/lib/signpost", "data", "https://cid.contact", p.followed.URL(harness.NetFindPort), "MEMBER", other.Addr, "GONE", other.Addr,
 	).Replace(block)
-	return []string{"-euc", fmt.Sprintf("PATH=%s:$PATH; mkdir -p %[2]s; cd %[2]s; %s", filepath.Dir(signpost), p.home(m), block)}
+	return []string{"-euc", fmt.Sprintf("PATH=%s:$PATH; mkdir -p %[2]s; cd %[2]s; %s", filepath.Dir(harness.Binary), p.home(m), block)}
 }
 
 // run runs a code block of installPage to completion on a daemon's machine, and returns its output.
-func (p *servedPool) run(on *netDaemon, block string, other *netMachine) (string, error) {
-	cmd := exec.Command("ip", append([]string{"netns", "exec", on.namespace, "sh"}, p.shell(on.netMachine, block, other)...)...)
-	cmd.Env = cleanEnv()
+func (p *servedPool) run(on *harness.NetDaemon, block string, other *harness.NetMachine) (string, error) {
+	cmd := exec.Command("ip", append([]string{"netns", "exec", on.Namespace, "sh"}, p.shell(on.NetMachine, block, other)...)...)
+	cmd.Env = harness.CleanEnv()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		return "", fmt.Errorf("%s on %s: %w\n%s", block, on.name, err, out)
+		return "", fmt.Errorf("%s on %s: %w\n%s", block, on.Name, err, out)
 	}
 	return string(out), nil
 }
 
 // serve runs a code block of installPage that starts a daemon on m. Once the daemon is ready, clients start to send it lookups.
-func (p *servedPool) serve(m *netMachine, block string, other *netMachine) *netDaemon {
-	p.t.Helper()
-	proc := m.spawn("sh", p.shell(m, "exec "+block, other)...)
-	d := &netDaemon{m, proc, proc.ready()}
+func (p *servedPool) serve(m *harness.NetMachine, block string, other *harness.NetMachine) *harness.NetDaemon {
+	p.T.Helper()
+	proc := m.Spawn("sh", p.shell(m, "exec "+block, other)...)
+	d := &harness.NetDaemon{NetMachine: m, Proc: proc, Ready: proc.AwaitReady()}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.running = append(p.running, d)
@@ -88,45 +89,45 @@ func (p *servedPool) serve(m *netMachine, block string, other *netMachine) *netD
 }
 
 // token returns the content of a member's token file.
-func (p *servedPool) token(member *netDaemon) []byte {
-	p.t.Helper()
-	token, err := os.ReadFile(filepath.Join(p.home(member.netMachine), "data", "join-token"))
+func (p *servedPool) token(member *harness.NetDaemon) []byte {
+	p.T.Helper()
+	token, err := os.ReadFile(filepath.Join(p.home(member.NetMachine), "data", "join-token"))
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return token
 }
 
 // add copies a member's token to a new machine, which joins through that member.
-func (p *servedPool) add(name string, member *netDaemon) *netDaemon {
-	p.t.Helper()
-	m := p.addMachine(name)
+func (p *servedPool) add(name string, member *harness.NetDaemon) *harness.NetDaemon {
+	p.T.Helper()
+	m := p.AddMachine(name)
 	if err := errors.Join(os.Mkdir(p.home(m), 0o700), os.WriteFile(filepath.Join(p.home(m), "join-token"), p.token(member), 0o600)); err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	return p.serve(m, p.join, member.netMachine)
+	return p.serve(m, p.join, member.NetMachine)
 }
 
 // destroy cuts a machine off, so that its peers get no response at all, and deletes its disk. It returns the time of the failure.
-func (p *servedPool) destroy(d *netDaemon) time.Time {
-	p.t.Helper()
+func (p *servedPool) destroy(d *harness.NetDaemon) time.Time {
+	p.T.Helper()
 	p.mu.Lock()
-	p.running = slices.DeleteFunc(p.running, func(other *netDaemon) bool { return other == d })
+	p.running = slices.DeleteFunc(p.running, func(other *harness.NetDaemon) bool { return other == d })
 	p.mu.Unlock()
 	at := time.Now()
-	d.run("ip", "link", "set", "eth0", "down")
-	d.proc.kill()
-	if err := os.RemoveAll(p.home(d.netMachine)); err != nil {
-		p.t.Fatal(err)
+	d.Run("ip", "link", "set", "eth0", "down")
+	d.Proc.Kill()
+	if err := os.RemoveAll(p.home(d.NetMachine)); err != nil {
+		p.T.Fatal(err)
 	}
 	return at
 }
 
 // awaitRedundancy waits until the pool reports that it is healthy, would survive a failure, and has a standby assigner.
-func (p *servedPool) awaitRedundancy(at *netDaemon) {
-	p.t.Helper()
-	within(p.t, 2*patience, "the pool is redundant", func() error {
-		out, err := p.run(at, p.inspect, at.netMachine)
+func (p *servedPool) awaitRedundancy(at *harness.NetDaemon) {
+	p.T.Helper()
+	harness.Within(p.T, 2*harness.Patience, "the pool is redundant", func() error {
+		out, err := p.run(at, p.inspect, at.NetMachine)
 		if err == nil && (!strings.HasPrefix(out, "ok; the pool would survive") || !strings.Contains(out, "  standby")) {
 			return errors.New(out)
 		}
@@ -140,36 +141,36 @@ func (p *servedPool) awaitRedundancy(at *netDaemon) {
 // The test does not run in parallel with others, because their load could stall its machines. A pool that has just lost a machine
 // cannot hide such a second failure from clients.
 func TestServeInstall(t *testing.T) {
-	needNamespaces(t)
-	p := &servedPool{testNetwork: newNetwork(t)}
+	harness.NeedNamespaces(t)
+	p := &servedPool{TestNetwork: harness.NewNetwork(t)}
 	blocks := blocksFor(t, installPage, "TestServeInstall")
 	if len(blocks) != 4 {
 		t.Fatalf("%s has %d blocks for this test, want 4", installPage, len(blocks))
 	}
 	p.start, p.inspect, p.join, p.remove = blocks[0], blocks[1], blocks[2], blocks[3]
-	outside := p.addMachine("outside")
-	p.followed = outside.startDaemon([]string{"indexer", "--data", filepath.Join(p.dir, "followed"), "--allow-private", "--listen-p2p", "none"})
-	elsewhere := newLedger(t, "announces only to the followed index")
-	elsewhere.addr = addrOf(t, outside.serve(ipnisync.NewHandler(elsewhere.mem)))
+	outside := p.AddMachine("outside")
+	p.followed = outside.StartDaemon([]string{"indexer", "--data", filepath.Join(p.Dir, "followed"), "--allow-private", "--listen-p2p", "none"})
+	elsewhere := harness.NewLedger(t, "announces only to the followed index")
+	elsewhere.Addr = harness.AddrOf(t, outside.Serve(ipnisync.NewHandler(elsewhere.Mem)))
 	announceElsewhere := func() {
-		if err := announce.NewSender(outside.client).Send(t.Context(), p.followed.url(netIngestPort), elsewhere.announced()); err != nil {
+		if err := announce.NewSender(outside.Client).Send(t.Context(), p.followed.URL(harness.NetIngestPort), elsewhere.Announced()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	elsewhere.publish(10)
+	elsewhere.Publish(10)
 	announceElsewhere()
-	traffic := startCapture(p.testNetwork)
+	traffic := startCapture(p.TestNetwork)
 
 	// Only the first machine gets these settings. They are needed because the test's addresses are private, and because the test
 	// cannot wait five minutes for a repair.
-	machine := p.addMachine("first")
+	machine := p.AddMachine("first")
 	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s "+p.start, machine)
-	if want := "--join " + first.hostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.proc.log(), want) {
-		t.Errorf("the first machine has not printed %q:\n%s", want, first.proc.log())
+	if want := "--join " + first.HostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.Proc.Log(), want) {
+		t.Errorf("the first machine has not printed %q:\n%s", want, first.Proc.Log())
 	}
 	began := time.Now()
 	load := startCheckedLoad(p, outside, outside)
-	eventually(t, "the first machine has content", func() error {
+	harness.Eventually(t, "the first machine has content", func() error {
 		if load.countIndexedSince(began) < firstPublishers {
 			return errors.New("too few advertisements are indexed")
 		}
@@ -180,16 +181,16 @@ func TestServeInstall(t *testing.T) {
 	second := p.add("second", first)
 	third := p.add("third", second)
 	p.awaitRedundancy(third)
-	if list, err := p.run(third, "signpost pool list", third.netMachine); !strings.Contains(list, "3 indexers") {
+	if list, err := p.run(third, "signpost pool list", third.NetMachine); !strings.Contains(list, "3 indexers") {
 		t.Errorf("pool list without flags: got %q and the error %v, want the local pool", list, err)
 	}
 	tokens := [][]byte{p.token(third)}
 
 	var failures []time.Time
-	replace := func(lost *netDaemon) {
+	replace := func(lost *harness.NetDaemon) {
 		failures = append(failures, p.destroy(lost))
-		eventually(t, "the operator removes "+lost.name, func() error {
-			_, err := p.run(third, p.remove, lost.netMachine)
+		harness.Eventually(t, "the operator removes "+lost.Name, func() error {
+			_, err := p.run(third, p.remove, lost.NetMachine)
 			return err
 		})
 		tokens = append(tokens, p.token(third))
@@ -201,12 +202,12 @@ func TestServeInstall(t *testing.T) {
 	p.awaitRedundancy(fourth)
 
 	// The pool still follows the index that only the first machine was told about.
-	elsewhere.publish(10)
+	elsewhere.Publish(10)
 	announceElsewhere()
 	end := time.Now()
-	eventually(t, "all advertisements are indexed", func() error { return load.checkIndexed(end) })
-	eventually(t, "the followed content is found", func() error {
-		if r := load.lookUp(fourth, &checkedAd{ledgerAd: elsewhere.ads[1], provider: elsewhere.id}); r.failure != "" || r.wrong != "" {
+	harness.Eventually(t, "all advertisements are indexed", func() error { return load.checkIndexed(end) })
+	harness.Eventually(t, "the followed content is found", func() error {
+		if r := load.lookUp(fourth, &checkedAd{LedgerAd: elsewhere.Ads[1], provider: elsewhere.ID}); r.failure != "" || r.wrong != "" {
 			return errors.New(r.failure + r.wrong)
 		}
 		return nil
@@ -230,9 +231,9 @@ func TestServeInstall(t *testing.T) {
 		len(results), failed, clockTime(failures[0]), clockTime(failures[1]))
 
 	traffic.checkEncrypted(t)
-	for _, d := range []*netDaemon{first, second, third, fourth} {
-		if slices.ContainsFunc(tokens, func(token []byte) bool { return strings.Contains(d.proc.log(), string(bytes.TrimSpace(token))) }) {
-			t.Errorf("the log of %s contains a join token", d.name)
+	for _, d := range []*harness.NetDaemon{first, second, third, fourth} {
+		if slices.ContainsFunc(tokens, func(token []byte) bool { return strings.Contains(d.Proc.Log(), string(bytes.TrimSpace(token))) }) {
+			t.Errorf("the log of %s contains a join token", d.Name)
 		}
 	}
 }
@@ -249,16 +250,16 @@ type capture struct {
 // plaintextMarks are strings that unencrypted traffic between members would contain.
 var plaintextMarks = []string{"HTTP/1.1", "signpost", "12D3KooW"}
 
-func startCapture(n *testNetwork) *capture {
-	leave, err := (&netMachine{namespace: n.bridge}).enter()
+func startCapture(n *harness.TestNetwork) *capture {
+	leave, err := (&harness.NetMachine{Namespace: n.Bridge}).Enter()
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 	const allProtocols = unix.ETH_P_ALL << 8 // in network byte order
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, allProtocols)
 	leave()
 	if err != nil {
-		n.t.Fatal(err)
+		n.T.Fatal(err)
 	}
 	socket := os.NewFile(uintptr(fd), "capture")
 	c := &capture{bytes: make(map[uint16]int), readable: make(map[uint16]string)}
@@ -277,7 +278,7 @@ func startCapture(n *testNetwork) *capture {
 		_ = socket.Close() // fails harmlessly if stop is called twice
 		reading.Wait()
 	}
-	n.t.Cleanup(c.stop)
+	n.T.Cleanup(c.stop)
 	return c
 }
 
@@ -301,7 +302,7 @@ func (c *capture) add(packet []byte) {
 func (c *capture) checkEncrypted(t *testing.T) {
 	t.Helper()
 	c.stop()
-	if c.bytes[netPoolPort] < 1<<20 || c.readable[netFindPort] == "" {
+	if c.bytes[netPoolPort] < 1<<20 || c.readable[harness.NetFindPort] == "" {
 		t.Fatalf("the capture is incomplete: it has these bytes by port: %v", c.bytes)
 	}
 	if text := c.readable[netPoolPort]; text != "" {

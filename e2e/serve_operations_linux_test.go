@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // TestOperations takes pools of signpost serve through the operations of an ordinary year, behind HAProxy and under a load that checks
@@ -19,10 +21,10 @@ func TestOperations(t *testing.T) {
 	if older == "" {
 		t.Skip("run make operations, which builds the release to upgrade from")
 	}
-	needNamespaces(t)
+	harness.NeedNamespaces(t)
 	t.Run("new", func(t *testing.T) {
 		t.Parallel()
-		p := newOperatedPool(t, signpost, 4)
+		p := newOperatedPool(t, harness.Binary, 4)
 		p.found()
 		defer p.report()
 		p.run(phase{name: "grow"}, p.grow)
@@ -35,7 +37,7 @@ func TestOperations(t *testing.T) {
 		p.found()
 		defer p.report()
 		p.run(phase{name: "grow, older release", mayFailFor: throughout}, p.grow)
-		p.binary = signpost
+		p.binary = harness.Binary
 		p.run(phase{name: "upgrade", mayFailFor: throughout}, p.restartAll)
 		p.run(phase{name: "restart"}, p.restartAll)
 		p.run(phase{name: "reinstall"}, p.reinstall)
@@ -64,10 +66,10 @@ type phase struct {
 
 // run performs an operation, and waits until the pool is redundant and has indexed everything that was published in the meantime.
 func (p *operatedPool) run(ph phase, operation func()) {
-	p.t.Helper()
+	p.T.Helper()
 	ph.began = time.Now()
 	p.phases = append(p.phases, ph)
-	p.t.Logf("%s: %s", clockTime(ph.began), ph.name)
+	p.T.Logf("%s: %s", clockTime(ph.began), ph.name)
 	// Let the lookups of the previous phase finish, so that a fault is not blamed on that phase.
 	p.awaitSteady()
 	if ph.isFault {
@@ -77,14 +79,14 @@ func (p *operatedPool) run(ph phase, operation func()) {
 	operation()
 	end := time.Now()
 	p.awaitRedundancy()
-	eventually(p.t, "all advertisements are indexed", func() error { return p.load.checkIndexed(end) })
+	harness.Eventually(p.T, "all advertisements are indexed", func() error { return p.load.checkIndexed(end) })
 	p.awaitSteady()
 }
 
 func (p *operatedPool) awaitSteady() {
-	p.t.Helper()
+	p.T.Helper()
 	since := time.Now()
-	eventually(p.t, "lookups succeed", func() error { return p.load.checkSteady(since) })
+	harness.Eventually(p.T, "lookups succeed", func() error { return p.load.checkSteady(since) })
 }
 
 // report ends the load, logs the counts of each phase, and checks its lookups.
@@ -118,13 +120,13 @@ func (p *operatedPool) report() {
 		}
 		for kind, list := range map[string][]string{"wrong answers": wrong, "unexpected failures": unexpected} {
 			if len(list) > 0 {
-				p.t.Errorf("%s: got %d %s, want none:\n%s\nthe last: %s",
+				p.T.Errorf("%s: got %d %s, want none:\n%s\nthe last: %s",
 					ph.name, len(list), kind, strings.Join(list[:min(len(list), maxExamples)], "\n"), list[len(list)-1])
 			}
 		}
 		table += fmt.Sprintf("\n%-22s %8.0f %8d %8d %8d %8d", ph.name, end.Sub(ph.began).Seconds(), lookups, failed, stale, len(wrong))
 	}
-	p.t.Log(table)
+	p.T.Log(table)
 }
 
 // found starts the first machine and the load.
@@ -155,7 +157,7 @@ func (p *operatedPool) restartAll() {
 func (p *operatedPool) reinstall() {
 	d, flags := p.frontends()[0], p.joinFlags(p.frontends()...)
 	p.stop(d)
-	p.must(os.RemoveAll(p.dataOf(d.netMachine)))
+	p.must(os.RemoveAll(p.dataOf(d.NetMachine)))
 	p.start(d, flags...)
 }
 
@@ -163,7 +165,7 @@ func (p *operatedPool) reinstall() {
 func (p *operatedPool) replace() {
 	operator, old := p.frontends()[0], p.frontends()[1]
 	p.add()
-	p.mustRun(operator, "pool", "drain", old.hostPort(netPoolPort))
+	p.mustRun(operator, "pool", "drain", old.HostPort(netPoolPort))
 	p.remove(old)
 	p.mustRun(operator, "pool", "rotate-token")
 }
@@ -171,7 +173,7 @@ func (p *operatedPool) replace() {
 // replaceCrashed kills a machine, and replaces it with one at another address.
 func (p *operatedPool) replaceCrashed() {
 	crashed := p.frontends()[0]
-	crashed.proc.kill()
+	crashed.Proc.Kill()
 	p.remove(crashed)
 	p.mustRun(p.frontends()[0], "pool", "rotate-token")
 	p.add()
@@ -181,18 +183,18 @@ func (p *operatedPool) replaceCrashed() {
 func (p *operatedPool) partition() {
 	isolated := p.frontends()[1]
 	for _, other := range p.except(isolated) {
-		isolated.partition(other.netMachine)
+		isolated.Partition(other.NetMachine)
 	}
 	for began := time.Now(); time.Since(began) < noticedWithin+5*time.Second; {
 		p.awaitSteady()
 	}
 	for _, d := range p.frontends() {
-		d.heal()
+		d.Heal()
 	}
 	p.awaitStatus(isolated, "/health", http.StatusOK)
 }
 
-func (p *operatedPool) backupDir() string { return filepath.Join(p.dir, "backup") }
+func (p *operatedPool) backupDir() string { return filepath.Join(p.Dir, "backup") }
 
 func (p *operatedPool) backUp() {
 	p.mustRun(p.frontends()[0], "pool", "snapshot", p.backupDir(), "--with-keys")
@@ -201,25 +203,25 @@ func (p *operatedPool) backUp() {
 // restore destroys all machines, and restores them at new addresses. They all get the same settings.
 func (p *operatedPool) restore() {
 	for _, d := range p.frontends() {
-		d.proc.kill()
-		p.must(os.RemoveAll(p.dataOf(d.netMachine)))
+		d.Proc.Kill()
+		p.must(os.RemoveAll(p.dataOf(d.NetMachine)))
 	}
 	var snapshots []struct{ Source string }
-	p.must(json.Unmarshal([]byte(commandOK(p.t, "restore", p.backupDir(), "--list", "--json").stdout), &snapshots))
-	var restored []*netDaemon
+	p.must(json.Unmarshal([]byte(harness.CommandOK(p.T, "restore", p.backupDir(), "--list", "--json").Stdout), &snapshots))
+	var restored []*harness.NetDaemon
 	for _, s := range snapshots {
 		d := p.newMachine()
 		p.mustRun(d, "restore", s.Source)
 		restored = append(restored, d)
 	}
-	token := filepath.Join(p.dir, "new-token")
-	commandOK(p.t, "pool", "new-token", token)
+	token := filepath.Join(p.Dir, "new-token")
+	harness.CommandOK(p.T, "pool", "new-token", token)
 	p.setMembers(restored...)
 	for _, d := range restored {
 		p.launch(d, joinFlagsWith(token, restored)...)
 	}
 	for _, d := range restored {
 		p.awaitStatus(d, "/health", http.StatusOK)
-		p.awaitStatus(d, "/multihash/"+multihashes("absent", 1)[0].B58String(), http.StatusNotFound)
+		p.awaitStatus(d, "/multihash/"+harness.Multihashes("absent", 1)[0].B58String(), http.StatusNotFound)
 	}
 }

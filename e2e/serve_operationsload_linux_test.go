@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
@@ -22,41 +23,41 @@ const (
 // addBrokenPublishers adds publishers that break once their first advertisement is indexed. A quarter of them die. The others lose an
 // advertisement, an entries block or both, and keep publishing. The load checks all of their other content.
 func (l *checkedLoad) addBrokenPublishers() {
-	t := l.clients.net.t
+	t := l.clients.Net.T
 	ctx, cancel := context.WithCancel(t.Context())
 	stopOthers := l.stop
 	l.stop = func() {
 		cancel()
 		stopOthers()
 	}
-	sender := announce.NewSender(l.publishers.client)
-	var ledgers []*ledger
+	sender := announce.NewSender(l.publishers.Client)
+	var ledgers []*harness.Ledger
 	var dead [brokenPublishers]atomic.Bool
 	for n := range brokenPublishers {
-		b := newLedger(t, fmt.Sprint("broken publisher ", n))
-		honest := delayRepeats(ipnisync.NewHandler(b.mem))
-		b.addr = addrOf(t, l.publishers.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		b := harness.NewLedger(t, fmt.Sprint("broken publisher ", n))
+		honest := delayRepeats(ipnisync.NewHandler(b.Mem))
+		b.Addr = harness.AddrOf(t, l.publishers.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if dead[n].Load() {
 				panic(http.ErrAbortHandler)
 			}
 			honest.ServeHTTP(w, r)
 		})))
 		l.extend(b)
-		eventually(t, "the announce is accepted", func() error { return sender.Send(ctx, l.pool.announceURLs()[0], b.announced()) })
+		harness.Eventually(t, "the announce is accepted", func() error { return sender.Send(ctx, l.pool.announceURLs()[0], b.Announced()) })
 		ledgers = append(ledgers, b)
 	}
 	published := time.Now()
-	eventually(t, "the publishers are indexed before they break", func() error { return l.checkIndexed(published) })
+	harness.Eventually(t, "the publishers are indexed before they break", func() error { return l.checkIndexed(published) })
 
-	var alive []*ledger
+	var alive []*harness.Ledger
 	for n, b := range ledgers {
 		losesAd, losesEntries := n&1 != 0, n&2 != 0
-		t.Logf("publisher %s: loses an advertisement: %v, loses entries: %v", b.id, losesAd, losesEntries)
+		t.Logf("publisher %s: loses an advertisement: %v, loses entries: %v", b.ID, losesAd, losesEntries)
 		if losesAd {
-			b.loseAd()
+			b.LoseAd()
 		}
 		if losesEntries {
-			b.loseEntries()
+			b.LoseEntries()
 		}
 		if losesAd || losesEntries {
 			alive = append(alive, b)

@@ -17,13 +17,14 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/e2e/internal/rig"
 )
 
 // TestServeInAnOverload sends twice the capacity of three machines, directly and through the manual's HAProxy. It then kills a machine at
 // 70 % of the capacity. It needs an otherwise idle host, so it runs only with SIGNPOST_SOAK=1.
 func TestServeInAnOverload(t *testing.T) {
-	if !soak() {
+	if !harness.Soak() {
 		t.Skip("SIGNPOST_SOAK=1 is not set")
 	}
 	p := startSlowPool(t)
@@ -43,7 +44,7 @@ func TestServeInAnOverload(t *testing.T) {
 	}
 	p.overload("directly", direct, capacity)
 
-	kill := time.AfterFunc(3*time.Second, func() { p.machines[2].daemon.Kill() })
+	kill := time.AfterFunc(3*time.Second, func() { p.machines[2].Daemon.Kill() })
 	defer kill.Stop()
 	result := p.send("loss of a machine", balanced, 0.7*capacity, 15*time.Second)
 	if result.PerSecond(rig.Complete) < capacity/2 { // two machines have two thirds of it
@@ -59,14 +60,14 @@ func (p *slowPool) overload(phase string, load rig.Load, capacity float64) *rig.
 	defer sending.Wait()
 	sending.Go(func() { result = p.send("twice the capacity, "+phase, load, 2*capacity, 30*time.Second) })
 	time.Sleep(20 * time.Second)
-	health := p.machines[0].run(t, "health").stdout
+	health := p.machines[0].Run(t, "health").Stdout
 	if !strings.Contains(health, "overloaded") || strings.Contains(health, "restart") {
 		t.Errorf("want health to report the overload, and to advise no restart; got:\n%s", health)
 	}
-	c := newChain(t, phase)
-	c.add(phase, multihashes(phase, 1))
-	c.announce(load.URLs[0])
-	untilIndexed(t, p.machines[0].HTTP, c.head)
+	c := harness.NewChain(t, phase)
+	c.Add(phase, harness.Multihashes(phase, 1))
+	c.Announce(load.URLs[0])
+	harness.UntilIndexed(t, p.machines[0].HTTP, c.Head)
 	sending.Wait()
 
 	if result.PerSecond(rig.Complete) < capacity/2 || result.Count(rig.Inconclusive) > result.Count(rig.Complete)/100 {
@@ -76,11 +77,11 @@ func (p *slowPool) overload(phase string, load rig.Load, capacity float64) *rig.
 		t.Error("want the excess to be refused")
 	}
 	for _, m := range p.machines {
-		if peak := peakMemory(t, m.process); peak > 512<<20 {
-			t.Errorf("%s has used %d MiB, want at most 512", m.name, peak>>20)
+		if peak := harness.PeakMemory(t, m.Process); peak > 512<<20 {
+			t.Errorf("%s has used %d MiB, want at most 512", m.Name, peak>>20)
 		}
-		if log := m.log(); strings.Contains(log, "code=pool-node-silent") || strings.Contains(log, "code=backend-down") {
-			t.Errorf("%s has considered a machine down; see %s", m.name, m.stderr)
+		if log := m.Log(); strings.Contains(log, "code=pool-node-silent") || strings.Contains(log, "code=backend-down") {
+			t.Errorf("%s has considered a machine down; see %s", m.Name, m.Stderr)
 		}
 	}
 	load.Conns = 200
@@ -94,22 +95,22 @@ func (p *slowPool) overload(phase string, load rig.Load, capacity float64) *rig.
 // slowPool is a pool of signpost serve behind HAProxy. Its machines are slowed down, so that clients on the same host can overload them.
 type slowPool struct {
 	t                *testing.T
-	machines         []*served
+	machines         []*harness.Served
 	content          []multihash.Multihash
 	url, balancerLog string
 }
 
 func startSlowPool(t *testing.T) *slowPool {
-	dir, addr := workDir(t), freeAddr(t)
+	dir, addr := harness.WorkDir(t), harness.FreeAddr(t)
 	p := &slowPool{t: t, url: "http://" + addr, balancerLog: filepath.Join(dir, "haproxy.log")}
 	config := strings.Replace(manualHAProxyConfig(t), "bind :3000", "bind "+addr, 1)
 	flags := []string{"--allow-private"}
 	for n := range 3 {
-		m := startServed(t, dir, fmt.Sprint("m", n+1), flags...)
-		p.machines, flags = append(p.machines, m), m.joinFlags()
-		config += fmt.Sprintf("    server %s %s\n", m.name, hostport(m.HTTP))
+		m := harness.StartServed(t, dir, fmt.Sprint("m", n+1), flags...)
+		p.machines, flags = append(p.machines, m), m.JoinFlags()
+		config += fmt.Sprintf("    server %s %s\n", m.Name, harness.HostPort(m.HTTP))
 	}
-	p.machines[0].awaitActive(t, len(p.machines))
+	p.machines[0].AwaitActive(t, len(p.machines))
 	time.Sleep(15 * time.Second) // for this long after a machine has joined, lookups query all machines
 
 	haproxy, args := prepareHAProxy(t, dir, config)
@@ -118,14 +119,16 @@ func startSlowPool(t *testing.T) *slowPool {
 		t.Fatal(err)
 	}
 	t.Cleanup(balancer.Kill)
-	eventually(t, "HAProxy serves lookups", func() error { return miss(p.url, multihashes("absent", 1)[0], http.StatusNotFound, "") })
+	harness.Eventually(t, "HAProxy serves lookups", func() error {
+		return harness.Miss(p.url, harness.Multihashes("absent", 1)[0], http.StatusNotFound, "")
+	})
 
 	for n := range 6 {
 		name := fmt.Sprint("publisher ", n)
-		c, mhs := newChain(t, name), multihashes(name, 10_000)
-		c.add(name, mhs)
-		c.announce(p.url)
-		untilIndexed(t, p.url, c.head)
+		c, mhs := harness.NewChain(t, name), harness.Multihashes(name, 10_000)
+		c.Add(name, mhs)
+		c.Announce(p.url)
+		harness.UntilIndexed(t, p.url, c.Head)
 		p.content = append(p.content, mhs...)
 	}
 	var throttle sync.WaitGroup
@@ -135,10 +138,10 @@ func startSlowPool(t *testing.T) *slowPool {
 }
 
 // slowDown lets the machines run for only a part of the time, until ctx ends.
-func slowDown(ctx context.Context, machines []*served) {
+func slowDown(ctx context.Context, machines []*harness.Served) {
 	signalAll := func(s syscall.Signal) {
 		for _, m := range machines {
-			_ = m.daemon.Signal(s) // fails if the test has killed it
+			_ = m.Daemon.Signal(s) // fails if the test has killed it
 		}
 	}
 	for start, paused := time.Now(), time.Duration(0); ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {

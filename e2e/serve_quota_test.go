@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 // The quota bounds the data directory at all times, whether content or tiny advertisements fill it.
@@ -23,16 +25,16 @@ func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := startServed(t, workDir(t), "m", "--allow-private", "--cache-for", "0",
+			s := harness.StartServed(t, harness.WorkDir(t), "m", "--allow-private", "--cache-for", "0",
 				"--freeze-at", "95", "--disk-quota", fmt.Sprint(tc.quota))
-			c := newChain(t, name)
+			c := harness.NewChain(t, name)
 			var peak int64
 			// await waits until the first multihash of a context has the given number of results, and measures the directory meanwhile.
 			await := func(contextID string, want int) {
 				t.Helper()
-				within(t, 3*time.Minute, "the lookup of "+contextID, func() error {
-					peak = max(peak, diskUse(t, s.dir))
-					got, err := findJSON(s.HTTP, raw(multihashes(contextID, 1)[0]))
+				harness.Within(t, 3*time.Minute, "the lookup of "+contextID, func() error {
+					peak = max(peak, harness.DiskUse(t, s.Dir))
+					got, err := harness.FindJSON(s.HTTP, harness.Raw(harness.Multihashes(contextID, 1)[0]))
 					if err != nil || len(got) != want {
 						return fmt.Errorf("got %d results, %v; want %d", len(got), err, want)
 					}
@@ -40,41 +42,41 @@ func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 				})
 			}
 			for _, contextID := range []string{"kept", "removed early", "removed late"} {
-				c.add(contextID, multihashes(contextID, 1))
-				c.announce(s.HTTP)
+				c.Add(contextID, harness.Multihashes(contextID, 1))
+				c.Announce(s.HTTP)
 				await(contextID, 1)
 			}
 
-			c.remove("removed early") // the indexer finds this only after it has read all later ads
+			c.Remove("removed early") // the indexer finds this only after it has read all later ads
 			for n := range tc.ads {
-				c.add(fmt.Sprint(n), multihashes(fmt.Sprint(n), tc.perAd))
+				c.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint(n), tc.perAd))
 			}
-			c.announce(s.HTTP)
+			c.Announce(s.HTTP)
 			await("removed early", 0)
-			eventually(t, "the indexer freezes", func() error {
-				peak = max(peak, diskUse(t, s.dir))
-				if r := s.run(t, "health"); !strings.Contains(r.stdout, "frozen") {
-					return fmt.Errorf("health: %s%s", r.stdout, r.stderr)
+			harness.Eventually(t, "the indexer freezes", func() error {
+				peak = max(peak, harness.DiskUse(t, s.Dir))
+				if r := s.Run(t, "health"); !strings.Contains(r.Stdout, "frozen") {
+					return fmt.Errorf("health: %s%s", r.Stdout, r.Stderr)
 				}
 				return nil
 			})
-			c.add("skipped", multihashes("skipped", 1))
-			c.remove("removed late")
-			c.announce(s.HTTP)
+			c.Add("skipped", harness.Multihashes("skipped", 1))
+			c.Remove("removed late")
+			c.Announce(s.HTTP)
 			await("removed late", 0)
 			await("kept", 1)
-			t.Logf("the directory reached %d bytes, and has %d now", peak, diskUse(t, s.dir))
+			t.Logf("the directory reached %d bytes, and has %d now", peak, harness.DiskUse(t, s.Dir))
 			if peak > int64(tc.quota) || peak < int64(tc.quota/4) {
 				t.Errorf("the directory reached %d bytes, want between a quarter and all of the quota of %d", peak, tc.quota)
 			}
 
 			if tc.replication == "" {
-				s.stop()
-				s.args[slices.Index(s.args, "--disk-quota")+1] = "1GiB"
-				s.start()
-				s.ready()
+				s.Stop()
+				s.Args[slices.Index(s.Args, "--disk-quota")+1] = "1GiB"
+				s.Start()
+				s.AwaitReady()
 			} else {
-				startServed(t, workDir(t), "m2", append(s.joinFlags(), "--replication", tc.replication)...)
+				harness.StartServed(t, harness.WorkDir(t), "m2", append(s.JoinFlags(), "--replication", tc.replication)...)
 			}
 			await("skipped", 1)
 			for n := 0; n < tc.ads; n += tc.ads / 30 {
@@ -84,8 +86,8 @@ func TestServeStaysWithinItsDiskQuota(t *testing.T) {
 			await("removed late", 0)
 			await("never published", 0)
 			await("kept", 1)
-			c.remove("kept")
-			c.announce(s.HTTP)
+			c.Remove("kept")
+			c.Announce(s.HTTP)
 			await("kept", 0)
 			if tc.replication != "" && peak > int64(tc.quota) {
 				t.Errorf("the directory of the former owner reached %d bytes, want at most %d", peak, tc.quota)
