@@ -1,0 +1,20 @@
+package main
+
+import "testing"
+
+func TestGarbageDependsOnTheScannedMemory(t *testing.T) {
+	const mib = 1 << 20
+	for name, tc := range map[string]struct {
+		live, scanned uint64
+		want          int
+	}{
+		"before the first collection": {0, 0, maxGCPercent},
+		"mostly buffers":              {160 * mib, 16 * mib, 50},
+		"only pointers":               {160 * mib, 160 * mib, 320},
+		"a huge page index":           {8000 * mib, 16 * mib, minGCPercent},
+	} {
+		if got := gcPercentFor(tc.live, tc.scanned); got != tc.want {
+			t.Errorf("%s: got GOGC=%d, want %d", name, got, tc.want)
+		}
+	}
+}
