@@ -174,7 +174,7 @@ func (r *manualReader) spawn(text string) *harness.Process {
 	return p
 }
 
-// StartDaemon starts a daemon as on a further machine, whose data directory is empty or restored.
+// startDaemon starts a daemon as on a further machine, whose data directory is empty or restored.
 func (r *manualReader) startDaemon(b block) {
 	s := &harness.Served{Dir: r.newDataDir()}
 	isRestored := len(r.restored) > 0

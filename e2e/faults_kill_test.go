@@ -192,7 +192,7 @@ func (s *killStory) mustKeep() {
 	}
 }
 
-// MustEnd waits until every ad is indexed, and checks that lookups match the chain exactly.
+// mustEnd waits until every ad is indexed, and checks that lookups match the chain exactly.
 func (s *killStory) mustEnd() {
 	s.t.Helper()
 	verdicts := make(map[string]int)

@@ -43,6 +43,13 @@ func newOperatedPool(t *testing.T, binary string, machines int) *operatedPool {
 	}
 	p.balancer = startHAProxy(p.AddMachine("balancer"), config)
 	t.Cleanup(p.balancer.Proc.Kill)
+	// HAProxy sends requests to every server until its first check.
+	harness.Eventually(t, "HAProxy has checked all machines", func() error {
+		if !strings.Contains(p.balancer.Proc.Log(), "has no server available") {
+			return errors.New(p.balancer.Proc.LogTail())
+		}
+		return nil
+	})
 	return p
 }
 
@@ -83,7 +90,7 @@ func (p *operatedPool) newMachine() *harness.NetDaemon {
 	return d
 }
 
-// JoinFlags returns the flags that join a pool through the given machines, with a copy of the token of the first one.
+// joinFlags returns the flags that join a pool through the given machines, with a copy of the token of the first one.
 func (p *operatedPool) joinFlags(members ...*harness.NetDaemon) []string {
 	token, err := os.ReadFile(filepath.Join(p.dataOf(members[0].NetMachine), "join-token"))
 	p.must(err)
