@@ -324,7 +324,7 @@ func TestAlertsAreEachTestedWithAFault(t *testing.T) {
 }
 
 // wantedAlert matches an alert name followed by a non-empty list of instances, as tests pass them to fault.fires.
-var wantedAlert = regexp.MustCompile(`"(Signpost\w+)": *(?:\{"|\{\w+\.name|names\()`)
+var wantedAlert = regexp.MustCompile(`"(Signpost\w+)": *(?:\{"|\{\w+\.[Nn]ame|names\()`)
 
 // TestAlertsFireOnExportedSeries checks that some daemon exports a series for each health code, and that the code's
 // alert fires when the series is 1. This catches alerts on codes that are no longer reported, and alerts on the wrong code.

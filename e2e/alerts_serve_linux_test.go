@@ -45,8 +45,10 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 			t.Errorf("/assigner/metrics of %s has status %d, want 200", s.Name, a.Status)
 		}
 	}
-	// Rates need activity between two scrapes.
+	// A frozen machine causes an alert only if it cannot hand a publisher off, so one publisher must be on all machines.
 	busy := harness.NewChain(t, "busy")
+	harness.CommandOK(t, "pool", "replication", busy.ID.String(), "3", "--data", first.Dir)
+	// Rates need activity between two scrapes.
 	repeat(t, time.Second, func(n int) {
 		busy.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("busy ", n), 1))
 		_ = announce.NewSender(harness.Client).Send(t.Context(), first.HTTP, busy.Announced()) // the next announce compensates for a failure
