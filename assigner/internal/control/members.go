@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // memberTimeout is the timeout for a call to an indexer on behalf of an operator.
@@ -103,9 +104,8 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 	}
 	m := r.anyMember(name)
 	if ctl.Unlist != nil && m.Up && !dry {
-		// An unlisted machine exits immediately, whereas a separate indexer runs until its operator stops it.
-		if !wait.For(r.Context(), time.Until(ctl.Pool.History.NeededUntil(m.Admin))) {
-			return Done{}, r.Context().Err()
+		if err := ctl.prepareExit(r, m); err != nil {
+			return Done{}, err
 		}
 		m = r.anyMember(name)
 	}
@@ -159,6 +159,24 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 		}
 	}
 	return done, ctl.Unlist(m.Admin)
+}
+
+// prepareExit waits until lookups are complete without a machine that is about to be removed. An unlisted machine exits before the
+// frontends learn of its removal, whereas a separate indexer runs until its operator stops it.
+func (ctl *Controller) prepareExit(r *request, m pool.Seen) error {
+	// exitHold covers the wait, and the time until all frontends have dropped the machine.
+	const exitHold = 30 * time.Second
+	delay := time.Until(ctl.Pool.History.NeededUntil(m.Admin))
+	// With one replica, frontends need even an empty indexer, unless it has promised to ingest nothing.
+	if ctl.Replication <= 1 && r.err == nil && ctl.Removable(m) == nil && ctl.requireApproval(r) == nil {
+		ctx, cancel := context.WithTimeout(r.Context(), holdings.PollWithin)
+		defer cancel()
+		if m.Client.Hold(ctx, exitHold, "it is being removed from the pool") == nil { // a broken machine must be removable too
+			delay = max(delay, holdings.HoldNoticeDelay)
+		}
+	}
+	wait.For(r.Context(), delay)
+	return r.Context().Err()
 }
 
 // missedNote explains what happens to publishers that have content only on removed indexers. Such an indexer no longer has
