@@ -1,0 +1,104 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/storetest"
+)
+
+// TestSmallOperationsIgnoreUnrelatedContent runs the operations that requests wait for, beside one and ten times the unrelated content. It
+// counts the blocks of rows and the pages of postings that they read.
+func TestSmallOperationsIgnoreUnrelatedContent(t *testing.T) {
+	slowtest.Mark(t)
+	const unrelatedAds = 1500
+	var small, large map[string]int64
+	synctest.Test(t, func(t *testing.T) { small = countWork(t, unrelatedAds) })
+	synctest.Test(t, func(t *testing.T) { large = countWork(t, 10*unrelatedAds) })
+	for name := range small {
+		t.Logf("%s: %d and %d reads", name, small[name], large[name])
+		grows, wantGrowth := large[name] > 2*small[name], strings.HasPrefix(name, "scan")
+		if grows != wantGrowth {
+			t.Errorf("%s: got %d reads, and %d beside ten times the content; want only scans to double", name, small[name], large[name])
+		}
+	}
+}
+
+// countWork returns the number of reads of each operation in a compacted store, including those of the background work that it starts.
+func countWork(t *testing.T, unrelatedAds uint64) map[string]int64 {
+	var pageReads atomic.Int64
+	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && strings.Contains(op.Path, "pages-") {
+			pageReads.Add(1)
+		}
+		return nil
+	}))
+	s := openTest(t, fs)
+	const entriesPerAd = 20
+	content := storetest.Updating(storetest.Content, records.ProviderUpdate{Addrs: []string{"/a"}})
+	fill := func(id peer.ID, ads uint64) *storetest.Chain {
+		c := storetest.NewChain(id, id)
+		storetest.Must(t, s.Open([]peer.ID{id}, storetest.Time)...)
+		for n := range ads {
+			storetest.Write(t, s.state, c.Next(fmt.Sprint(n), "m"), content, storetest.MHs(n*entriesPerAd, entriesPerAd)...)
+		}
+		return c
+	}
+	fill("released", 5)
+	fill("removed", 5)
+	long := fill("long", unrelatedAds)
+	storetest.Must(t, s.Compact(t.Context()), s.Close())
+	s = openTest(t, fs) // otherwise the smaller store would have all of its rows in the cache of recent transactions
+
+	reads := func() int64 {
+		synctest.Wait()
+		cache := s.state.Rows.Metrics().BlockCache
+		return cache.Hits + cache.Misses + pageReads.Load()
+	}
+	work, before := make(map[string]int64), reads()
+	count := func(name string, errs ...error) {
+		if err := errors.Join(errs...); err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		after := reads()
+		work[name], before = after-before, after
+	}
+	api, all := storeapi.Of(s), func(peer.ID) bool { return true }
+	isReleased := func(id peer.ID) bool { return id == "released" }
+
+	count("look up", errorOf(s.Find(storetest.MH(1))))
+	count("add", errorOf(storetest.TryWrite(s.state, long.Next("new", "m"), content, storetest.MH(1))))
+	count("update", errorOf(storetest.TryWrite(s.state, long.Next("1", "other"), storetest.Metadata)))
+	count("remove", errorOf(storetest.TryWrite(s.state, long.Next("2", ""), storetest.Removal)))
+	count("list the providers", errorOf(s.Providers()), errorOf(s.ProvidersByPublisher()))
+	count("report the counts", errorOf(s.Counts()))
+	count("report the roles", lastErrorOf(s.RoleStates("")))
+	count("report unassigned content", errorOf(api.Inventory.Unassigned(t.Context(), all)))
+	count("summarize a chain", lastErrorOf(api.Merger.Summary("long")))
+	count("offer a copy", lastErrorOf(api.Bulk.PartTo("long", long.Last.Ad, long.Last.Ad, false)))
+	count("freeze", s.Freeze(storetest.Time))
+	count("hand off", errorOf(s.CloseRoles([]peer.ID{"long"}, storetest.Time)))
+	count("check a release", errorOf(s.ServedOnlyBy(t.Context(), "released", isReleased)))
+	count("release", errorOf(s.Release("released", []peer.ID{"released"}, isReleased)))
+	count("remove a provider", errorOf(s.RemoveProvider("removed")))
+
+	// These prove that the test would notice a scan.
+	count("scan the records", errorOf(s.ServedOnlyBy(t.Context(), "long", all)))
+	count("scan the postings", s.ScanKeysFrom(0, func(uint64) bool { return true }))
+	return work
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func lastErrorOf[T, U any](_ T, _ U, err error) error { return err }
