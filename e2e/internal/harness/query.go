@@ -3,28 +3,22 @@ package harness
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // Workers is the number of concurrent lookups.
@@ -208,203 +202,6 @@ func FindRouting(base string, key cid.Cid) ([]peer.ID, error) {
 	return slices.Compact(ids), nil
 }
 
-// Index holds the expected lookup results, keyed by the bytes of the multihash. A multihash that must no longer be found has an
-// entry with no holdings.
-type Index map[string][]Holding
-
-// With adds h to the expected results of mhs and returns x. If h is empty, it records that mhs must not be found.
-func (x Index) With(h Holding, mhs []multihash.Multihash) Index {
-	for _, mh := range mhs {
-		if h == "" {
-			x[string(mh)] = nil
-		} else {
-			x[string(mh)] = append(x[string(mh)], h)
-		}
-	}
-	return x
-}
-
-// Drop removes h from the expected results of mhs.
-func (x Index) Drop(h Holding, mhs []multihash.Multihash) {
-	for _, mh := range mhs {
-		x[string(mh)] = slices.DeleteFunc(slices.Clone(x[string(mh)]), func(o Holding) bool { return o == h })
-	}
-}
-
-// singles is the maximum number of multihashes that index.check looks up one by one, rather than in batches.
-const singles = 50
-
-// Some returns an arbitrary subset of x with at most n multihashes.
-func (x Index) Some(n int) Index {
-	part := make(Index)
-	for mh, want := range x {
-		if len(part) == n {
-			break
-		}
-		part[mh] = want
-	}
-	return part
-}
-
-// Check returns an error if the results at base differ from x. It looks up a sample of the multihashes individually. If x is
-// larger than that sample, it also looks up all of them in batches.
-func (x Index) Check(base string) error {
-	if len(x) > singles {
-		if err := x.CheckBatches(base); err != nil {
-			return err
-		}
-	}
-	return x.Some(singles).Each(func(key cid.Cid, want []Holding) error {
-		got, err := FindJSON(base, key)
-		if err == nil && !slices.Equal(got, want) {
-			err = fmt.Errorf("held by %q, want %q", got, want)
-		}
-		return err
-	})
-}
-
-// CheckBatches is like Check, but uses batch lookups.
-func (x Index) CheckBatches(base string) error {
-	c, err := find.NewClient(base, Client)
-	if err != nil {
-		return err
-	}
-	for keys := range slices.Chunk(slices.Collect(maps.Keys(x)), find.MaxBatch) {
-		mhs := make([]multihash.Multihash, len(keys))
-		for n, key := range keys {
-			mhs[n] = multihash.Multihash(key)
-		}
-		b, err := c.FindBatch(context.Background(), mhs)
-		if err != nil {
-			return err
-		}
-		if len(b.Missing)+len(b.Unknown) > 0 {
-			return fmt.Errorf("%w: %d of %d in a batch, missing %q", ErrUndecided, len(b.Unknown), len(mhs), b.Missing)
-		}
-		found := make(map[string][]Holding, len(mhs))
-		for _, r := range b.Results {
-			if found[string(r.Multihash)], err = Holdings(r.ProviderResults); err != nil {
-				return err
-			}
-		}
-		for _, mh := range mhs {
-			if got, want := found[string(mh)], sorted(x[string(mh)]); !slices.Equal(got, want) {
-				return fmt.Errorf("%s in a batch: held by %q, want %q", Raw(mh), got, want)
-			}
-		}
-	}
-	return nil
-}
-
-// sorted returns a sorted copy of held without duplicates, for comparison with a response.
-func sorted(held []Holding) []Holding {
-	held = slices.Clone(held)
-	slices.Sort(held)
-	return slices.Compact(held)
-}
-
-// Each calls ask concurrently for every multihash in x, passing its CID and its sorted expected results.
-func (x Index) Each(ask func(key cid.Cid, want []Holding) error) error {
-	g := new(errgroup.Group)
-	g.SetLimit(Workers)
-	for mh, want := range x {
-		g.Go(func() error {
-			key := Raw(multihash.Multihash(mh))
-			if err := ask(key, sorted(want)); err != nil {
-				return fmt.Errorf("%s: %w", key, err)
-			}
-			return nil
-		})
-	}
-	return g.Wait()
-}
-
-// MustFind fails the test unless lookups at the URL base return exactly the results in x. It does not retry.
-func (x Index) MustFind(t testing.TB, base, when string) {
-	t.Helper()
-	if err := x.Check(base); err != nil {
-		t.Fatalf("%s: %v", when, err)
-	}
-}
-
-// adStatus is the status that an indexer reports for an ad.
-type adStatus struct {
-	Ad      string
-	Indexed bool
-	Verdict string
-	Reason  string
-}
-
-// GetAdStatus asks what has become of an advertisement.
-func GetAdStatus(ingest string, ad cid.Cid) (s adStatus, err error) {
-	a, err := Get(ingest+"/sync/status/ad/"+ad.String(), "")
-	if err != nil {
-		return s, err
-	}
-	if a.Status != http.StatusOK {
-		return s, fmt.Errorf("status of ad %s: %d %s", ad, a.Status, a.Body)
-	}
-	if err := json.Unmarshal(a.Body, &s); err != nil {
-		return s, err
-	}
-	if s.Ad != ad.String() {
-		return s, fmt.Errorf("status of ad %s names %s", ad, s.Ad)
-	}
-	return s, nil
-}
-
-// Indexing is the timeout for indexing an ad. If a fetch times out, as it can on a busy machine, the indexer retries the ad after
-// a minute.
-const Indexing = 3 * Patience
-
-// UntilIndexed waits until the indexer reports that the ad is durably indexed.
-func UntilIndexed(t testing.TB, ingest string, ad cid.Cid) {
-	t.Helper()
-	Within(t, Indexing, "ad "+ad.String()+" indexed", func() error {
-		s, err := GetAdStatus(ingest, ad)
-		if err == nil && !s.Indexed {
-			err = fmt.Errorf("status %+v", s)
-		}
-		return err
-	})
-}
-
-// UntilDone waits until every ad of the chain is durably indexed or has another final outcome. It checks each ad, because the
-// head may not be the last to finish if the chain contains invalid ads.
-func UntilDone(t testing.TB, ingest string, c *Chain) {
-	t.Helper()
-	for link := c.Head; link.Defined(); {
-		block, err := c.Mem.Block(t.Context(), link)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ad, err := schema.DecodeAdvertisement(link, block)
-		if err != nil {
-			t.Fatal(err)
-		}
-		Within(t, Indexing, "ad "+link.String()+" done", func() error {
-			s, err := GetAdStatus(ingest, link)
-			if err == nil && !s.Indexed && s.Verdict != "rejected" && s.Verdict != "skipped-frozen" && s.Verdict != "marked-done" {
-				err = fmt.Errorf("status %+v", s)
-			}
-			return err
-		})
-		link = ad.PreviousID
-	}
-}
-
-// UntilJudged waits until an ad has an outcome, or until the indexer gives a reason why it is still pending.
-func UntilJudged(t testing.TB, ingest string, ad cid.Cid) {
-	t.Helper()
-	Eventually(t, "ad "+ad.String()+" judged", func() error {
-		s, err := GetAdStatus(ingest, ad)
-		if err == nil && s.Verdict == "pending" && s.Reason == "" {
-			err = fmt.Errorf("status %+v", s)
-		}
-		return err
-	})
-}
-
 // ProviderInfo returns the response to GET /providers/{id}, or nil if the provider is unknown.
 func ProviderInfo(t testing.TB, base string, id peer.ID) *find.ProviderInfo {
 	t.Helper()
@@ -427,66 +224,6 @@ func Unbase64(t testing.TB, s string) []byte {
 		t.Fatal(err)
 	}
 	return b
-}
-
-// SyncEnded returns nil if a sync of the publisher has finished, successfully or not, and none is in progress.
-func SyncEnded(ix *Indexer, publisher peer.ID) error {
-	a, err := Get(ix.Ingest+"/sync/status/"+publisher.String(), "")
-	if err != nil {
-		return err
-	}
-	var s struct{ Scan, ScanHistory json.RawMessage }
-	if a.Status != http.StatusOK {
-		return fmt.Errorf("sync status: %d %s", a.Status, a.Body)
-	}
-	if err := json.Unmarshal(a.Body, &s); err != nil {
-		return err
-	}
-	if s.Scan != nil || s.ScanHistory == nil {
-		return fmt.Errorf("sync status %s", a.Body)
-	}
-	return nil
-}
-
-// AwaitAds sends one long-polling request for the status of the ads, and returns their states separated by spaces. It uses the batch API if
-// there is more than one ad.
-func AwaitAds(base, wait string, ads ...cid.Cid) (string, error) {
-	req, err := http.NewRequest(http.MethodGet, base+"/sync/status/ad/"+ads[0].String()+"?wait="+wait, nil)
-	if len(ads) > 1 {
-		var texts []string
-		for _, ad := range ads {
-			texts = append(texts, ad.String())
-		}
-		body := `{"Ads":["` + strings.Join(texts, `","`) + `"]}`
-		req, err = http.NewRequest(http.MethodPost, base+"/sync/status/ad?wait="+wait, strings.NewReader(body))
-	}
-	if err != nil {
-		return "", err
-	}
-	a, err := Do(req)
-	if err != nil {
-		return "", err
-	}
-	var got struct {
-		State    string
-		Statuses []struct{ State string }
-	}
-	if err := json.Unmarshal(a.Body, &got); err != nil || a.Header.Get("Cache-Control") != "no-store" {
-		return "", fmt.Errorf("got %d %v %s, want JSON with no-store", a.Status, a.Header, a.Body)
-	}
-	for _, status := range got.Statuses {
-		got.State += " " + status.State
-	}
-	return strings.TrimSpace(got.State), nil
-}
-
-// MetricIs returns an error unless a daemon's metric has the given value.
-func MetricIs(base, name string, want int) error {
-	a, err := Get(base+"/metrics", "")
-	if err == nil && !strings.Contains(string(a.Body), fmt.Sprintf("\n%s %d\n", name, want)) {
-		err = errors.New("it is not so")
-	}
-	return err
 }
 
 // Miss looks up mh, which no indexer has, and returns an error if the response does not have the given status and partial-result header.
@@ -550,71 +287,4 @@ func KnownIsPartial(t *testing.T, base string, mhs []multihash.Multihash, missin
 		}
 		return nil
 	})
-}
-
-// Metric returns the sum of the series whose lines start with name.
-func Metric(t *testing.T, page []byte, name string) (sum float64) {
-	t.Helper()
-	for lines := bufio.NewScanner(bytes.NewReader(page)); lines.Scan(); {
-		line, ok := strings.CutPrefix(lines.Text(), name)
-		if !ok {
-			continue
-		}
-		v, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
-		if err != nil {
-			t.Fatalf("metric %s: %v", lines.Text(), err)
-		}
-		sum += v
-	}
-	return sum
-}
-
-// benchPoll is the minimum interval at which UntilDurable polls the indexer. In a long run, the interval grows to the elapsed time
-// divided by benchLooks.
-const (
-	benchPoll  = 5 * time.Millisecond
-	benchLooks = 200
-)
-
-// UntilDurable waits until all advertisements up to the head of c are durable. It has no overall timeout, and fails only if ingest stops
-// making progress. To keep the load on the indexer low, it asks for the overall progress only after the oldest ad and the head are both
-// indexed, or when it is time to check for a stall.
-func UntilDurable(t *testing.T, ix *Indexer, c *Chain, oldest cid.Cid) {
-	t.Helper()
-	start := time.Now()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	var last admin.Progress
-	moved := start
-	for ends := []cid.Cid{oldest, c.Head}; ; {
-		for len(ends) > 0 && isIndexed(t, ix, ends[0]) {
-			ends = ends[1:]
-		}
-		if len(ends) == 0 || time.Since(moved) > Patience {
-			p, err := ix.API().Progress(t.Context(), c.ID)
-			if err != nil && !errors.Is(err, admin.ErrNotFound) {
-				t.Fatal(err)
-			}
-			if p.Durable == c.Head.String() {
-				return
-			}
-			if p.Durable != last.Durable || p.Above != last.Above || p.Pending != last.Pending {
-				last, moved = p, time.Now()
-			}
-			if time.Since(moved) > Patience {
-				t.Fatalf("nothing goes on: %+v; see %s", p, ix.Stderr)
-			}
-		}
-		timer.Reset(max(benchPoll, time.Since(start)/benchLooks))
-		<-timer.C
-	}
-}
-
-func isIndexed(t *testing.T, ix *Indexer, ad cid.Cid) bool {
-	t.Helper()
-	st, err := GetAdStatus(ix.Ingest, ad)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return st.Indexed
 }
