@@ -70,7 +70,12 @@ func TestBenchScaleRecords(t *testing.T) {
 	b.measure("clean", second, func() {
 		b.command(second, "pool", "replication", b.adder.ID.String(), "1")
 		b.command(second, "pool", "replication", b.remover.ID.String(), "1")
-		second.AwaitOutput(t, "pool clean --dry-run", "would release 2 surplus replicas")
+		harness.Eventually(t, "both replicas are surplus", func() error {
+			if said := second.Run(t, "pool", "clean", "--dry-run").Stderr; !strings.Contains(said, "would release 2 surplus replicas") {
+				return errors.New(said)
+			}
+			return nil
+		})
 		b.command(second, "pool", "clean")
 		b.awaitReplicas(1)
 	})
