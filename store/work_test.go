@@ -19,24 +19,27 @@ import (
 )
 
 // TestSmallOperationsIgnoreUnrelatedContent runs the operations that requests wait for, beside one and ten times the unrelated content. It
-// counts the blocks of rows and the pages of postings that they read.
+// counts the reads of rows and of page files separately, because a scan of a page file needs only a few large reads.
 func TestSmallOperationsIgnoreUnrelatedContent(t *testing.T) {
 	slowtest.Mark(t)
 	const unrelatedAds = 1500
-	var small, large map[string]int64
+	var small, large map[string]readCounts
 	synctest.Test(t, func(t *testing.T) { small = countWork(t, unrelatedAds) })
 	synctest.Test(t, func(t *testing.T) { large = countWork(t, 10*unrelatedAds) })
 	for name := range small {
-		t.Logf("%s: %d and %d reads", name, small[name], large[name])
-		grows, wantGrowth := large[name] > 2*small[name], strings.HasPrefix(name, "scan")
-		if grows != wantGrowth {
-			t.Errorf("%s: got %d reads, and %d beside ten times the content; want only scans to double", name, small[name], large[name])
+		t.Logf("%s: %+v and %+v", name, small[name], large[name])
+		grows := large[name].rows > 2*small[name].rows || large[name].pages > 2*small[name].pages
+		if grows != strings.HasPrefix(name, "scan") {
+			t.Errorf("%s: got %+v, and %+v beside ten times the content; want only scans to double", name, small[name], large[name])
 		}
 	}
 }
 
+// readCounts holds the number of reads of blocks of rows, and of page files.
+type readCounts struct{ rows, pages int64 }
+
 // countWork returns the number of reads of each operation in a compacted store, including those of the background work that it starts.
-func countWork(t *testing.T, unrelatedAds uint64) map[string]int64 {
+func countWork(t *testing.T, unrelatedAds uint64) map[string]readCounts {
 	var pageReads atomic.Int64
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && strings.Contains(op.Path, "pages-") {
@@ -61,18 +64,19 @@ func countWork(t *testing.T, unrelatedAds uint64) map[string]int64 {
 	storetest.Must(t, s.Compact(t.Context()), s.Close())
 	s = openTest(t, fs) // otherwise the smaller store would have all of its rows in the cache of recent transactions
 
-	reads := func() int64 {
+	reads := func() readCounts {
 		synctest.Wait()
 		cache := s.state.Rows.Metrics().BlockCache
-		return cache.Hits + cache.Misses + pageReads.Load()
+		return readCounts{rows: cache.Hits + cache.Misses, pages: pageReads.Load()}
 	}
-	work, before := make(map[string]int64), reads()
+	work, before := make(map[string]readCounts), reads()
 	count := func(name string, errs ...error) {
 		if err := errors.Join(errs...); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		after := reads()
-		work[name], before = after-before, after
+		work[name] = readCounts{rows: after.rows - before.rows, pages: after.pages - before.pages}
+		before = after
 	}
 	api, all := storeapi.Of(s), func(peer.ID) bool { return true }
 	isReleased := func(id peer.ID) bool { return id == "released" }
