@@ -53,6 +53,9 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 			if p, err = s.selection(t, publisher, top, stops); err != nil {
 				return err
 			}
+			if t.State.KeySecret.SameAd(p.From, top) {
+				return nil // a copied span can have the ledger entry of the ad that precedes it
+			}
 			p.Life, ok = life, true
 			p.Behind, p.Mark, err = missedRemovals(t, publisher, top, mark)
 			return err

@@ -343,3 +343,18 @@ func TestRangeWithoutHeightsIsCopiedExactly(t *testing.T) {
 	fill(t, source, holder, c[7].Ad, c[4].Ad)
 	checkList(t, "content", c.found(t, holder), 5, 6, 7)
 }
+
+// A backfill that copies an empty range would request the same ad again, and never end.
+func TestSpanDoesNotOfferTheAdBeforeIt(t *testing.T) {
+	c := newTestChain(10)
+	owner := completeOwner(t, c)
+	first, second := newHolder(t, owner), newHolder(t, owner)
+	fill(t, owner, first, c[8].Ad)
+	fill(t, first, second, c[8].Ad, c[4].Ad)
+	checkList(t, "spans of the second holder", roleOf(t, second).Spans, c.span(4, 8))
+
+	part, ok, err := load.On(second).SectionTo("pub", c[4].Ad, c[4].Ad, nil)
+	if ok || err != nil {
+		t.Errorf("got a part from %s to %s and the error %v, want neither", part.From, c[4].Ad, err)
+	}
+}
