@@ -63,12 +63,11 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 
 // mayReportPrevious reports whether the progress of a previous owner can stand in for that of the replicas, which is not confirmed.
 //
-// A recent advertisement of the previous owner may be in only one failure domain. It is not needed if some replica has not just taken the
-// publisher over, because that replica lists the older checkpoints.
+// In a replicated pool, recent progress cannot: only the previous owner may have the content, and frontends may not know that yet.
 func mayReportPrevious(replicas []*find.ProviderInfo, previous *find.ProviderInfo) bool {
 	isRecent := previous.ReadHeight > 0 && previous.ReadAgeSeconds < holdings.ReportedAfter.Seconds()
-	listsCheckpoints := func(r *find.ProviderInfo) bool { return r.Replica.Replicas > 1 && !r.Replica.Partial }
-	return !(isRecent && slices.ContainsFunc(replicas, listsCheckpoints)) && !anyPrecedes(replicas, previous)
+	isReplicated := func(r *find.ProviderInfo) bool { return r.Replica.Replicas > 1 }
+	return !(isRecent && slices.ContainsFunc(replicas, isReplicated)) && !anyPrecedes(replicas, previous)
 }
 
 // anyPrecedes reports whether one of the replicas has made no progress since a previous owner processed its last advertisement, and is

@@ -63,6 +63,8 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.ReadHeight = height
 		return info
 	}
+	idle := reading(3)
+	idle.ReadAgeSeconds = 60
 	// This holder has made no progress on a longer branch for a minute, but its clock is an hour ahead.
 	abandoned := reading(12)
 	abandoned.ReadAgeSeconds, abandoned.LastAdvertisementTime = 60, abandoned.LastAdvertisementTime.Add(time.Hour)
@@ -88,7 +90,8 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"a holder has lagged for a minute", []*find.ProviderInfo{record("a", 0, 9, 60), record("b", 0, 9, 60), reading(8)}, 9},
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"a new publisher has just been handed off", []*find.ProviderInfo{record("a", 0, 3, 0), partial(record("b", 0, 3, 0)), reading(3)}, 0},
-		{"both owners have just handed off", []*find.ProviderInfo{partial(record("a", 0, 3, 0)), partial(record("b", 0, 3, 0)), reading(3)}, 3},
+		{"both owners have just handed off", []*find.ProviderInfo{partial(record("a", 0, 3, 0)), partial(record("b", 0, 3, 0)), reading(3)}, 0},
+		{"both owners of an idle publisher have handed off", []*find.ProviderInfo{partial(record("a", 0, 3, 0)), idle}, 3},
 		{"two publishers are unconfirmed", []*find.ProviderInfo{record("a", 0, 2, 0), otherPublisher(record("b", 0, 9, 1, 5, 15))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
