@@ -213,6 +213,9 @@ func (o *oursIndexer) Backfill(ctx context.Context, ids []peer.ID) ([]admin.Outc
 
 func (o *oursIndexer) Release(ctx context.Context, ids []peer.ID) ([]admin.Outcome, error) {
 	return o.step(ctx, "release", ids, func(p peer.ID) error {
+		if o.refuses[p] {
+			return admin.ErrBusy
+		}
 		delete(o.roles, p)
 		return nil
 	})

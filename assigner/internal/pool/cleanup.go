@@ -101,7 +101,7 @@ func (p *Planner) advanceCleanup(v plan.View, steps []plan.Step, now time.Time) 
 		}
 		r.queue, r.started, r.advanced = r.queue[1:], false, now
 	}
-	if len(steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
+	if len(steps) == 0 && len(v.Busy) == 0 && len(plan.SurplusAfter(v, nil)) == 0 {
 		p.cleaning.Store(false)
 		r.surveyed = false
 	}
