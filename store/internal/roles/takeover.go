@@ -123,8 +123,11 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if err != nil {
 			return at, err
 		}
-		if known {
+		if known && !precedesUnreadAds(t, pub, entry.Pos) {
 			return continueAtKnown(t, o, at, entry.Pos)
+		}
+		if known {
+			until = at.Ad // the content already reflects the removals up to there
 		}
 		if w := t.Revisit(pub); w.Follow {
 			until = w.Until.Ad
@@ -146,6 +149,13 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	}
 	return at, chains.NoteRevisit(t, pub,
 		rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
+}
+
+// precedesUnreadAds reports whether the store knows the ad at pos only because it has filled a range that is older than the point from
+// which it follows the chain. No walk would read the ads in between, so the store must start over to get their content.
+func precedesUnreadAds(t *state.Tx, pub peer.ID, pos rows.Position) bool {
+	epoch := t.Progress(pub).Epoch
+	return pos < epoch+resetStride && t.Publisher(pub).Assignment.HasSpanInSlot(epoch)
 }
 
 // continueAtKnown implements continueAt when the store already knows the ad in o.Mark. pos is the position of that ad.

@@ -179,6 +179,11 @@ func (a Assignment) FreeSlot(epoch Position) Position {
 	return slot
 }
 
+// HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
+func (a Assignment) HasSpanInSlot(epoch Position) bool {
+	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && s.Last <= epoch+firstSlot+1 })
+}
+
 // FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start.
 func FirstBelow(last, epoch Position) Position {
 	if last > epoch+firstSlot+1 {
