@@ -231,6 +231,9 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	recordDone := chains.Done
 	if e.Kind == records.EffectRemove {
 		recordDone = chains.RemovalDone
+		if c.Spared, err = roles.SpansReflecting(t, ad.Publisher, ad.Pos); err != nil {
+			return err
+		}
 	}
 	known, err := recordDone(t, ad.Publisher, ad.AdRef, now)
 	if err != nil {

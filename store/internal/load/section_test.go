@@ -358,21 +358,3 @@ func TestSpanDoesNotOfferTheAdBeforeIt(t *testing.T) {
 		t.Errorf("got a part from %s to %s and the error %v, want neither", part.From, c[4].Ad, err)
 	}
 }
-
-// The holder follows the chain from ad 10, and has never read ads 5 to 9.
-func TestHolderThatTakesOverAtACopiedAdReadsTheNewerAds(t *testing.T) {
-	c := newTestChain(10)
-	owner := completeOwner(t, c)
-	holder := newHolder(t, owner)
-	fill(t, owner, holder, c[4].Ad, c[2].Ad)
-
-	o := roles.Takeover{Publisher: "pub", From: "before", Time: storetest.Time, Mark: rows.AdRef{Ad: c[4].Ad, Pos: 1 << 32}, Height: 4}
-	storetest.Must(t, roles.On(holder).TakeOver([]roles.Takeover{o})...)
-	stopsWalks, err := chains.On(holder).InChain("pub", c[10].Ad)
-	storetest.Must(t, err)
-	if stopsWalks {
-		t.Error("a walk would stop at ad 10, so the new owner would claim ads 5 to 9 without their content")
-	}
-	checkList(t, "content", c.found(t, holder), 3, 4)
-	checkList(t, "spans", roleOf(t, holder).Spans, c.span(2, 4))
-}

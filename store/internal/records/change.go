@@ -1,6 +1,8 @@
 package records
 
 import (
+	"slices"
+
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -17,6 +19,8 @@ type Change struct {
 	Again      bool // the ad is at or below the progress mark, so it is being reprocessed
 	superseded bool // a newer ad has already removed the record
 	Counted    bool // the ad's postings are already included in the totals
+	// Spared lists the spans whose content a removal must keep, although it has lower positions.
+	Spared []rows.Span
 }
 
 // Written describes the multihashes that an AdWriter has stored with Put.
@@ -121,7 +125,12 @@ func (c *Change) remove() error {
 	own := rec.SeenList.Of(pub)
 	newest := !c.Again && pos >= own.Last && !(rec.Publisher == pub && rec.Pos > pos)
 
+	reused := false // a spared span has newer content of the record
 	err := Generations(c.Batch, c.ID, *rec, func(gen rows.Generation) error {
+		if gen.Publisher == c.pub && slices.ContainsFunc(c.Spared, func(s rows.Span) bool { return s.Has(gen.Last) }) {
+			reused = true
+			return nil
+		}
 		if (gen.Publisher == c.pub && gen.Last < pos) || (gen.Publisher != c.pub && newest) {
 			return endGeneration(c.Tx, c.ID, rec, gen)
 		}
@@ -130,7 +139,7 @@ func (c *Change) remove() error {
 	if err != nil {
 		return err
 	}
-	if (rec.Publisher == pub && rec.Pos <= pos) || (rec.Publisher != pub && newest) {
+	if !reused && (rec.Publisher == pub && rec.Pos <= pos || rec.Publisher != pub && newest) {
 		setMetadata(c.Tx, rec, Ad{})
 	}
 	if newest {
@@ -140,6 +149,9 @@ func (c *Change) remove() error {
 	}
 	own.Last, own.Removed = max(own.Last, pos), max(own.Removed, pos)
 	rec.SeenList.Set(own)
+	if reused {
+		return nil
+	}
 	return c.removeExtended()
 }
 
