@@ -247,6 +247,7 @@ growth: ## ingest 1e8 entries on machines that each hold a third of them, then r
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
 	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings
+	$(TEST) -run '^$$' -bench MergeOfOneAd -benchtime 1x -cpu 1 ./store/internal/merge
 	cd e2e/bench && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
 
 # build-older builds bin/signpost-older from the commit in its argument.

@@ -69,7 +69,7 @@ func randomChain(rng *rand.Rand, length int) []testAd {
 // replica is a store that ingests a chain as package ingest does.
 type replica struct {
 	*store.Store
-	t       *testing.T
+	t       testing.TB
 	chain   []testAd
 	givesUp int  // index of an ad that the replica rejects, or -1
 	blocks  bool // the replica's policy rejects every provider
@@ -78,7 +78,7 @@ type replica struct {
 	meanwhile func()
 }
 
-func newReplica(t *testing.T, chain []testAd) *replica {
+func newReplica(t testing.TB, chain []testAd) *replica {
 	st, err := store.Open(store.Config{Dir: "store", FS: vfs.NewMem(), MemoryBytes: 16 << 20, ReserveBytes: -1, Secret: bytes.Repeat([]byte{7}, 32)})
 	if err != nil {
 		t.Fatal(err)
