@@ -68,6 +68,7 @@ type section struct {
 	fromHead bool           // the ads share one position
 	stop     cid.Cid        // the previous head, if fromHead is set
 	ads      uint64         // the number that it has read
+	passed   []cid.Cid      // the ends of the store's spans among them
 	trouble  store.Trouble
 
 	overtaken bool              // a newer section has started, so this one applies only removals
@@ -176,6 +177,10 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 
 // run skims until the section is done, an ad cannot be loaded, or the session has other work.
 func (sec *section) run(ctx context.Context, s *session) (done bool, err error) {
+	role, _, err := s.i.cfg.Store.RoleState(s.publisher)
+	if err != nil {
+		return false, err
+	}
 	s.prefetcher.unlistedAds = 0
 	stopsAt := func(ad cid.Cid) (bool, error) {
 		if !ad.Defined() || ad == sec.stop {
@@ -189,6 +194,9 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 			return false, sec.handleLoadError(ctx, s, err)
 		}
 		s.chargeQuota(1, 0)
+		if slices.ContainsFunc(role.Spans, func(r store.Range) bool { return r.To == sec.next }) {
+			sec.passed = append(sec.passed, sec.next)
+		}
 		if err := sec.apply(s, ad); err != nil {
 			return false, err
 		}
@@ -227,6 +235,7 @@ func (sec *section) apply(s *session, ad *schema.Advertisement) error {
 	}
 	change := storeapi.UnrecordedAd{
 		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Remove: held && ad.IsRm,
+		Passed: sec.passed,
 	}
 	if !sec.overtaken && len(sec.contexts)+len(sec.providers) < maxSkimUpdates {
 		if held && !ad.IsRm && !sec.contexts[contextOf(ad)] {

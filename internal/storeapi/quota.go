@@ -42,4 +42,6 @@ type UnrecordedAd struct {
 	Remove    bool
 	Metadata  []byte   // empty to keep the record's metadata
 	Addrs     []string // empty to keep the provider's addresses
+	// Passed lists the ends of the store's spans that the caller has read on its way back to this ad, including the ad itself.
+	Passed []cid.Cid
 }

@@ -231,7 +231,7 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	recordDone := chains.Done
 	if e.Kind == records.EffectRemove {
 		recordDone = chains.RemovalDone
-		if c.Spared, err = roles.SpansReflecting(t, ad.Publisher, ad.Pos); err != nil {
+		if c.Spared, err = chains.SpansReflecting(t, ad.Publisher, ad.Pos, nil); err != nil {
 			return err
 		}
 	}

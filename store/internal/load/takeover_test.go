@@ -1,13 +1,19 @@
 package load_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/inventory"
+	"github.com/signpost-index/signpost/store/internal/merge"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -53,19 +59,40 @@ func TestHolderThatTakesOverAtACopiedAdReadsTheNewerAds(t *testing.T) {
 	checkList(t, "spans", roleOf(t, holder).Spans, c.span(2, 4))
 }
 
-// Ad 5 removes a context, and ad 7 uses it again. Ad 11 removes the context of ad 8.
-func TestHolderThatReadsARemovalAgainKeepsNewerContent(t *testing.T) {
+// newReusingChain returns a chain in which ad 5 removes a context, and ad 7 uses it again. Ad 11 removes the context of ad 8.
+func newReusingChain() testChain {
 	c := newTestChain(11)
 	c[5].ContextID, c[11].ContextID = c[7].ContextID, c[8].ContextID
-	owner := openMember(t, vfs.NewMem())
-	storetest.Must(t, roles.On(owner).Open([]peer.ID{"pub"}, storetest.Time)...)
-	c.walk(t, owner, 0, 10)
-	c.remove(t, owner, 5)
-	c.apply(t, owner, 1, 2, 3, 4, 6, 7, 8, 9, 10)
+	return c
+}
+
+// ownerOfReusingChain returns a store that has read that chain up to head, and has applied its removals and the given ads.
+func ownerOfReusingChain(t *testing.T, head int, applied ...int) *state.State {
+	t.Helper()
+	c, s := newReusingChain(), openMember(t, vfs.NewMem())
+	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)...)
+	c.walk(t, s, 0, head)
+	for _, removal := range []int{11, 5} {
+		if removal <= head {
+			c.remove(t, s, removal)
+		}
+	}
+	c.apply(t, s, applied...)
+	return s
+}
+
+// restartedHolder returns a store that has copied ads 7 to 9 of the reusing chain, and has then taken over at the given height.
+func restartedHolder(t *testing.T, height int) (testChain, *state.State) {
+	t.Helper()
+	c, owner := newReusingChain(), ownerOfReusingChain(t, 10, 1, 2, 3, 4, 6, 7, 8, 9, 10)
 	holder := newHolder(t, owner)
 	fill(t, owner, holder, c[9].Ad, c[6].Ad)
+	c.takeOver(t, holder, height, c.span(6, 9))
+	return c, holder
+}
 
-	c.takeOver(t, holder, 2, c.span(6, 9))
+func TestHolderThatReadsARemovalAgainKeepsNewerContent(t *testing.T) {
+	c, holder := restartedHolder(t, 2)
 	if request := holder.Known("pub").Revisit; request.Follow && request.Until.Ad != c[2].Ad {
 		t.Error("the store would apply the removals before ad 2 again")
 	}
@@ -76,4 +103,75 @@ func TestHolderThatReadsARemovalAgainKeepsNewerContent(t *testing.T) {
 	c.apply(t, holder, 3, 4, 6, 7, 8, 9, 10)
 	checkList(t, "content", c.found(t, holder), 3, 4, 6, 7, 9, 10)
 	checkList(t, "spans", roleOf(t, holder).Spans, c.span(6, 9))
+}
+
+// A store that still has to apply older removals may do so before it reads the head of the chain.
+func TestHolderThatReprocessesARemovalKeepsNewerContent(t *testing.T) {
+	c, holder := restartedHolder(t, 6)
+	c[5].Pos = holder.Known("pub").Progress.Mark.Pos - 1
+	c.remove(t, holder, 5)
+	checkList(t, "content", c.found(t, holder), 7, 8, 9)
+}
+
+func TestHolderThatSkimsARemovalKeepsNewerContent(t *testing.T) {
+	c, holder := restartedHolder(t, 2)
+	skim := func(height int, passed ...cid.Cid) {
+		ad := c[height]
+		storetest.Must(t, inventory.On(holder).ApplyUnrecorded(storeapi.UnrecordedAd{
+			Publisher: "pub", Provider: ad.Provider, Ad: ad.Ad, Pos: uint64(ad.Pos), ContextID: ad.ContextID, Remove: true, Passed: passed,
+		}))
+	}
+	skim(11)
+	skim(5, c[9].Ad)
+	checkList(t, "content", c.found(t, holder), 7, 9)
+}
+
+// mergeRows merges one store into another, except for the postings.
+func mergeRows(t *testing.T, from, to *state.State) {
+	t.Helper()
+	ctx, noPause := t.Context(), func() error { return nil }
+	summaryOf := func(s *state.State) []storeapi.ChainSummary {
+		summary, _, err := merge.On(s).Summary("pub")
+		storetest.Must(t, err)
+		return []storeapi.ChainSummary{summary}
+	}
+	described, err := merge.On(from).Describe(ctx, summaryOf(to), noPause)
+	storetest.Must(t, err)
+	m, err := merge.On(to).Begin(ctx, described, func(_, _ peer.ID) bool { return true }, noPause)
+	storetest.Must(t, err)
+	err = merge.On(from).Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+		return errors.Join(m.AddRecords(records, make(map[uint64]uint64)), m.AddProviders(providers))
+	})
+	storetest.Must(t, err)
+	storetest.Must(t, m.Commit(ctx, summaryOf(from)), m.Results()[0].Err)
+}
+
+func TestHolderThatMergesOlderAdsKeepsNewerContent(t *testing.T) {
+	for _, tc := range []struct {
+		name    string
+		head    int   // of the source
+		applied []int // by the source
+		want    []int
+	}{
+		{"the removals are in the tail", 11, []int{1, 2}, []int{7, 9}},
+		{"the checkpoint precedes the span", 11, []int{1, 2, 3, 4, 6}, []int{7, 9}},
+		{"the tail precedes the span", 6, []int{1, 2}, []int{7, 8, 9}},
+		{"the whole source precedes the span", 6, []int{1, 2, 3, 4, 6}, []int{7, 8, 9}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			c, holder := restartedHolder(t, 2)
+			source := ownerOfReusingChain(t, tc.head, tc.applied...)
+			registerProvider(t, source)
+			mergeRows(t, source, holder)
+			checkList(t, "content", c.found(t, holder), tc.want...)
+		})
+	}
+}
+
+// registerProvider adds the provider of the test chains to a store's registry. A merge deletes only the content of such providers.
+func registerProvider(t *testing.T, s *state.State) {
+	t.Helper()
+	storetest.Must(t, s.ChangeNow("register the provider", func(tx *state.Tx) error {
+		return records.TakeOverProvider(tx, records.Provider{ID: "prov", Publisher: "pub"}, 0)
+	}))
 }

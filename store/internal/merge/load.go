@@ -124,7 +124,7 @@ func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map
 		return 0, err
 	}
 	if ad.Pos = p.inTail(r.Removed); ad.Pos != 0 {
-		if err := records.MergeRemoval(t, ad); err != nil {
+		if err := records.MergeRemoval(t, ad, p.spansReflecting(ad.Pos)); err != nil {
 			return 0, err
 		}
 	}

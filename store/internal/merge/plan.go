@@ -44,6 +44,8 @@ type plan struct {
 	moved  []step      // the target's ads that must first make room, newest first; see room.go
 	loans  []rows.Loan // the ranges that the target starts to borrow
 
+	oldSpans []oldSpan // see oldspans.go
+
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
 	passed     []step
@@ -87,6 +89,9 @@ func (m *merge) makePlan(p *plan) error {
 		}
 	}
 	p.placeTail(tail)
+	if err := m.placeOldSpans(p); err != nil {
+		return err
+	}
 	p.markBorrowed()
 	p.tolerateNewerAds()
 	for _, s := range p.tail {

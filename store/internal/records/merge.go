@@ -19,12 +19,13 @@ func reprocess(t *state.Tx, ad Ad) (*Change, error) {
 	return c, c.LoadRecord(Written{})
 }
 
-// MergeRemoval removes a record's older content, and remembers the removal.
-func MergeRemoval(t *state.Tx, ad Ad) error {
+// MergeRemoval removes a record's older content, except in the spared spans, and remembers the removal.
+func MergeRemoval(t *state.Tx, ad Ad, spared []rows.Span) error {
 	c, err := reprocess(t, ad)
 	if err != nil || c.superseded {
 		return err
 	}
+	c.Spared = spared
 	return c.ChangeRecord(Written{}, Effect{Kind: EffectRemove, Verdict: rows.Applied})
 }
 

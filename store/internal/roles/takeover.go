@@ -179,22 +179,3 @@ func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) 
 	w.Height = max(w.Height, at.Height)
 	return at, revisitSkipped(t, pub, at)
 }
-
-// SpansReflecting returns the spans that already reflect the removal at pos, although their positions are lower. A store has such spans
-// if it has started over in a takeover, and reads the chain again. A walk then passes the end of a span before any older removal.
-func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows.Span, _ error) {
-	epoch := t.Progress(pub).Epoch
-	for _, s := range t.Publisher(pub).Assignment.Spans {
-		if s.Last > epoch {
-			continue
-		}
-		end, known, err := chains.LedgerEntry(t, pub, s.To)
-		if err != nil {
-			return nil, err
-		}
-		if known && pos <= end.Pos {
-			spans = append(spans, s)
-		}
-	}
-	return spans, nil
-}

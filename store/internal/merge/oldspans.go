@@ -1,0 +1,90 @@
+package merge
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// A holder that takes over a publisher may start over behind its own spans. Their content then has positions below the epoch, although
+// it is newer than some of the ads that a merge brings. This file finds the true order, so that the merge does not delete that content.
+
+// oldSpan is a span of the target that has positions below the epoch.
+type oldSpan struct {
+	rows.Span
+	end rows.Position // of its newest ad after the merge, or 0 if that is unknown
+}
+
+// placeOldSpans sets p.oldSpans. If one of them may be newer than the checkpoint, the merge prunes nothing below the epoch. If its order
+// relative to the tail is unknown, the tail is not merged.
+func (m *merge) placeOldSpans(p *plan) error {
+	own, epoch := p.before.Assignment, p.before.Progress.Epoch
+	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }
+	for _, span := range own.Spans {
+		if span.Last > epoch {
+			continue
+		}
+		recorded, err := m.recordedPosition(p, span.To)
+		if err != nil {
+			return err
+		}
+		end := cmp.Or(recorded, m.plannedPosition(p, span.To))
+		p.oldSpans = append(p.oldSpans, oldSpan{span, end})
+
+		_, isAtSource := slices.BinarySearch(p.source.Applied, keyPrefix(m.s.KeySecret.LedgerKey(span.To)[1:]))
+		mayBeNewer := span.Filled && end == 0 && !isAtSource
+		if p.checkpoint != nil && (mayBeNewer || end > p.checkpoint.pos) {
+			p.keepBelow = max(p.keepBelow, epoch)
+		}
+		if mayBeNewer && len(p.tail) > 0 && slices.ContainsFunc(own.Loans, isUnplaced) {
+			p.tail, p.result.Obstacle = nil, cmp.Or(p.result.Obstacle, unknownOrder)
+		}
+	}
+	return nil
+}
+
+// recordedPosition returns the position of an ad in the target's ledger, or 0.
+func (m *merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err error) {
+	if err := m.s.Enter(); err != nil {
+		return 0, err
+	}
+	defer m.s.Exit()
+	err = m.s.Read(func(t *state.Tx) error {
+		entry, known, err := chains.LedgerEntry(t, p.source.Publisher, ad)
+		if known {
+			pos = entry.Pos
+		}
+		return err
+	})
+	return pos, err
+}
+
+// plannedPosition returns the position of an ad of the tail, or that of the checkpoint if the catch-up passes the ad.
+// Otherwise it returns 0.
+func (m *merge) plannedPosition(p *plan, ad cid.Cid) rows.Position {
+	key := m.s.KeySecret.LedgerKey(ad)[1:]
+	matches := func(s step) bool { return bytes.Equal(s.Key, key) }
+	if i := slices.IndexFunc(p.tail, matches); i >= 0 {
+		return p.tail[i].pos
+	}
+	if p.checkpoint != nil && (matches(*p.checkpoint) || slices.ContainsFunc(p.passed, matches)) {
+		return p.checkpoint.pos
+	}
+	return 0
+}
+
+// spansReflecting is like chains.SpansReflecting, for a removal in the tail.
+func (p *plan) spansReflecting(pos rows.Position) (spans []rows.Span) {
+	for _, s := range p.oldSpans {
+		if pos <= s.end {
+			spans = append(spans, s.Span)
+		}
+	}
+	return spans
+}
