@@ -288,7 +288,7 @@ func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) erro
 	}
 	s.addLanes(ctx)
 	s.dropOvertaken(t, r.head)
-	s.i.stages.announced(r.head, t.since)
+	s.i.stages.announced(r.head, t.announcedAt(r.head))
 	return s.walkFromHead(ctx, r.signed, *t)
 }
 

@@ -111,3 +111,24 @@ func TestGoodAnnounceEndsTheErrorOfAWrongOne(t *testing.T) {
 	n.untilApplied(c, head)
 	n.until("the error ends", func() bool { return !hasError() })
 }
+
+func TestHeadFoundByTheRetryOfAWrongAnnounceIsNotTimedFromIt(t *testing.T) {
+	c := newTestChain(t)
+	old := c.put("old", testMultihashes(t, "old", 3))
+	n := openNode(t, vfs.NewMem(), c)
+	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond
+	n.i.headLagTimeout = time.Hour
+	n.notify(c, old)
+	n.untilApplied(c, old)
+	n.notify(c, testCID(t, "forged"))
+	n.until("the wrong announce is reported", func() bool {
+		said, _ := n.store.PublisherError(c.id())
+		return said != ""
+	})
+	published := time.Now()
+	head := c.put("new", testMultihashes(t, "new", 3))
+	n.untilApplied(c, head)
+	if stages, _ := n.i.Stages(head); stages.Announced.Before(published) {
+		t.Errorf("the ad counts as announced %v before it was published", published.Sub(stages.Announced))
+	}
+}

@@ -74,3 +74,13 @@ func (t *syncRequest) merge(newer syncRequest) (over []notice) {
 	}
 	return over
 }
+
+// announcedAt returns the time from which the latency of a head counts. That is now if the request only retries announces of other ads,
+// because those may not exist.
+func (t *syncRequest) announcedAt(head cid.Cid) time.Time {
+	mayConcernHead := func(n notice) bool { return n.head == head || n.missedAt == nil }
+	if len(t.notices) > 0 && !slices.ContainsFunc(t.notices, mayConcernHead) {
+		return time.Now()
+	}
+	return t.since
+}
