@@ -5,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +55,7 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	}
 	for _, c := range chains {
 		harness.Within(t, harness.Indexing, "the older pool reports "+c.name, func() error { return load.checkReported(c.stored()) })
-		if repairsReplicas(p.Pool) {
+		if repairsReplicas(c.behind) {
 			c.looksEqual = c.looksEqual && checkOwners(p.Pool, c.Ledger) != nil // a chain that is already repaired excuses no wrong answer
 		} else if err := c.checkReplicas(); err != nil {
 			t.Fatalf("before the upgrade, %s: %v", c.name, err)
@@ -138,12 +137,10 @@ func startOlderPool(t *testing.T, older string) *olderPool {
 	return p
 }
 
-// repairsReplicas reports whether the older release may end a difference before the upgrade. Such a release keeps recent blocks.
-func repairsReplicas(p *harness.Pool) bool {
-	return slices.ContainsFunc(p.Indexers, func(ix *harness.Indexer) bool {
-		_, err := os.Stat(filepath.Join(ix.Dir, "recent"))
-		return err == nil
-	})
+// repairsReplicas reports whether an indexer's release may end a difference before the upgrade. Such a release can keep recent blocks.
+func repairsReplicas(ix *harness.Indexer) bool {
+	metrics, err := harness.Get(ix.Admin+"/metrics", "")
+	return err == nil && strings.Contains(string(metrics.Body), "signpost_indexer_recent_bytes")
 }
 
 // upgradeAll restarts each daemon with the current binary, following "Install another version" in doc/manual/upgrade.md.

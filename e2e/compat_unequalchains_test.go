@@ -194,7 +194,7 @@ func (c *unequalChain) checkReplicas() error {
 				got = append(got, n)
 			}
 		}
-		isRepaired := repairsReplicas(c.pool) && slices.Equal(got, c.repaired())
+		isRepaired := slices.Equal(got, c.repaired()) && repairsReplicas(ix)
 		if !slices.Equal(got, want) && !isRepaired {
 			return fmt.Errorf("%s has the content of advertisements %v, want %v", ix.Name, got, want)
 		}
