@@ -108,6 +108,21 @@ func TestRelocationReleasesOnlyWhatOthersHave(t *testing.T) {
 	}
 }
 
+func TestRelocationThatFitsIsNotLimitedAgain(t *testing.T) {
+	r := Relocation{Indexer: "A", Publishers: []peer.ID{"p"}, Needed: 5, Duplicates: 5}
+	source, target := filler("A", 0, "..x"), filler("E", 1000, "x..")
+	for stored, want := range map[int64]bool{target.Room: false, 2 * target.Room: true} {
+		source.Stored = stored
+		steps := r.Plan(View{Indexers: []Indexer{source, target}, Replication: 1}).Steps
+		if len(steps) != 1 || steps[0].fill == nil {
+			t.Fatalf("got %q, want one backfill", summarize(steps))
+		}
+		if got := steps[0].fill.KeepsRoom; got != want {
+			t.Errorf("a copy of %d bytes into %d keeps room: got %t, want %t", stored/2, target.Room, got, want)
+		}
+	}
+}
+
 func TestReplacedOwnerWithATailIsClosed(t *testing.T) {
 	frozen := filler("A", 0, "..")
 	frozen.Held[0].Above = 3

@@ -83,6 +83,11 @@ func (r Relocation) Plan(v View) RelocationPlan {
 		if s.Why == ReasonDrain {
 			s.Why = reasonDuplicates
 		}
+		if s.fill != nil && r.fitsOn(t, s.Indexer) {
+			// The indexer would deduct that room in addition to its own margin, and divide a copy that fits. It could not always finish
+			// such a copy, because a store of an older release may be unable to select the older part alone.
+			s.fill.KeepsRoom = false
+		}
 		result.Steps = append(result.Steps, s)
 	}
 	return result
@@ -97,7 +102,7 @@ func (r Relocation) Fits(v View) bool {
 	}
 	source := t.indexers[i]
 	source.Draining = true
-	bytes := float64(source.Stored) * float64(r.Needed) / float64(max(int64(source.multihashes), r.Needed+r.Duplicates))
+	bytes := r.bytesAt(source)
 	usable := make(map[*entry]bool) // the indexers that are outside the other replicas of some publisher
 	for _, p := range r.Publishers {
 		var others []*lineage
@@ -114,10 +119,27 @@ func (r Relocation) Fits(v View) bool {
 		case e.Room < 0:
 			return true
 		default:
-			bytes -= float64(max(e.Room-(e.Room+e.Stored)/keptRoomDivisor, 0))
+			bytes -= e.spareRoom()
 		}
 	}
 	return bytes <= 0
+}
+
+// fitsOn reports whether one indexer can accept the whole relocation, and still has room for new advertisements.
+func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
+	from := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == r.Indexer })
+	to := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == target })
+	return from >= 0 && to >= 0 && r.bytesAt(t.indexers[from]) <= t.indexers[to].spareRoom()
+}
+
+// bytesAt estimates the size of the content that is copied from the relocation's indexer.
+func (r Relocation) bytesAt(source *entry) float64 {
+	return float64(source.Stored) * float64(r.Needed) / float64(max(int64(source.multihashes), r.Needed+r.Duplicates))
+}
+
+// spareRoom returns the bytes that a relocation may use. It is 0 if the room is unknown.
+func (e *entry) spareRoom() float64 {
+	return float64(max(e.Room-(e.Room+e.Stored)/keptRoomDivisor, 0))
 }
 
 // mayRelocate reports whether publisher p needs no repair, and the counts of all its indexers are available and comparable.
