@@ -30,6 +30,13 @@ func TestSurplusChoosesAmongEqualReplicas(t *testing.T) {
 	}
 }
 
+func TestPredictedSurplusIncludesARunningRelease(t *testing.T) {
+	v := View{Indexers: []Indexer{filler("A", 0, "..x"), filler("E", 50, "..")}, Replication: 1, Busy: []peer.ID{"p"}}
+	if got, want := summarize(SurplusAfter(v, nil)), "release at A"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestSurveyFindsDuplicates(t *testing.T) {
 	// counts maps the name of an indexer to its total, and the name with a range to the size of that range.
 	type counts = map[string]int64

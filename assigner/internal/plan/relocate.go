@@ -25,9 +25,10 @@ type Relocation struct {
 }
 
 // SurplusAfter predicts the result of Surplus once the relocations are done.
-// It includes the releases that an indexer has rejected for now, as it does until it has checked the records of a large provider.
+// It includes the releases that are running. It also includes those that an indexer has rejected for now, as it does until it has checked
+// the records of a large provider.
 func SurplusAfter(v View, relocations []Relocation) []Step {
-	v.Indexers = slices.Clone(v.Indexers)
+	v.Busy, v.Indexers = nil, slices.Clone(v.Indexers)
 	for i := range v.Indexers {
 		v.Indexers[i].Refused = nil
 	}
