@@ -181,6 +181,7 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 	if err != nil {
 		return false, err
 	}
+	sameAd := storeapi.Of(s.i.cfg.Store).Bulk.SameAd
 	s.prefetcher.unlistedAds = 0
 	stopsAt := func(ad cid.Cid) (bool, error) {
 		if !ad.Defined() || ad == sec.stop {
@@ -194,7 +195,7 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 			return false, sec.handleLoadError(ctx, s, err)
 		}
 		s.chargeQuota(1, 0)
-		if slices.ContainsFunc(role.Spans, func(r store.Range) bool { return r.To == sec.next }) {
+		if slices.ContainsFunc(role.Spans, func(r store.Range) bool { return sameAd(r.To, sec.next) }) {
 			sec.passed = append(sec.passed, sec.next)
 		}
 		if err := sec.apply(s, ad); err != nil {

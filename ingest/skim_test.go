@@ -2,12 +2,15 @@ package ingest
 
 import (
 	"bytes"
+	"errors"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
@@ -59,4 +62,41 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 	n.wantGone(replaced)
 	n.wantFound(replacement, "replaced")
 	wantNewest()
+}
+
+// A holder has filled a range that ends at a ledger key, as those of a divided copy do. It takes over at an older ad, and is then full.
+func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
+	c := newTestChain(t)
+	reused, removed := testMultihashes(t, "reused", 1), testMultihashes(t, "removed", 1)
+	first := c.put("first", testMultihashes(t, "first", 1))
+	removal := c.remove("reused")
+	c.put("reused", reused)
+	top := c.put("removed", removed)
+	c.put("last", testMultihashes(t, "last", 1))
+
+	n := openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	bulk := storeapi.Of(n.store).Bulk
+	if err := bulk.Hold(c.id(), storeapi.ReadPoint{Ad: c.head, Height: 5}, nil, timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	request := storeapi.FillRequest{Top: storeapi.AdOfKey(bulk.LedgerKey(top)), Stops: []cid.Cid{removal}, Height: 4}
+	if err := errors.Join(bulk.RequestFill(c.id(), request), bulk.FillByCopy(c.id(), request.Top, false)); err != nil {
+		t.Fatal(err)
+	}
+	n.sync(c)
+	n.wantFound(reused, "reused")
+
+	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: first, Pos: positionStride}, Height: 1}
+	if err := n.store.TakeOver([]store.Takeover{o})[0]; err != nil {
+		t.Fatal(err)
+	}
+	if err := n.store.Freeze(timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.notify(c, c.remove("removed"))
+	n.until("the older removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
+	n.wantGone(removed)
+	n.wantFound(reused, "reused")
 }

@@ -24,10 +24,19 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 		if err != nil {
 			return nil, err
 		}
-		followsMark := slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.To == s.To && l.Last == 0 })
-		if known && pos <= end.Pos || followsMark && pos <= progress.Mark.Pos || slices.Contains(passed, s.To) {
+		if !known && bordersUnreadLoan(t, a, s) {
+			end.Pos, known = progress.Mark.Pos, true // a lower bound, because loans follow the checkpoint
+		}
+		isEnd := func(ad cid.Cid) bool { return t.State.KeySecret.SameAd(ad, s.To) }
+		if known && pos <= end.Pos || slices.ContainsFunc(passed, isEnd) {
 			spans = append(spans, s)
 		}
 	}
 	return spans, nil
+}
+
+// bordersUnreadLoan reports whether a span has the same start or the same end as a loan that the store has not read.
+func bordersUnreadLoan(t *state.Tx, a rows.Assignment, s rows.Span) bool {
+	sameAd := t.State.KeySecret.SameAd
+	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last == 0 && (sameAd(l.From, s.From) || sameAd(l.To, s.To)) })
 }

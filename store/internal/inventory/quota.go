@@ -51,11 +51,14 @@ func (c Store) ApplyUnrecorded(u storeapi.UnrecordedAd) error {
 		if err := chains.CheckEpoch(t, ad); err != nil {
 			return err
 		}
-		spared, err := chains.SpansReflecting(t, ad.Publisher, ad.Pos, u.Passed)
-		if err != nil {
-			return err
+		change := &records.Change{Tx: t, Ad: ad, Again: ad.Pos <= t.Progress(ad.Publisher).Mark.Pos}
+		if u.Remove {
+			spared, err := chains.SpansReflecting(t, ad.Publisher, ad.Pos, u.Passed)
+			if err != nil {
+				return err
+			}
+			change.Spared = spared
 		}
-		change := &records.Change{Tx: t, Ad: ad, Again: ad.Pos <= t.Progress(ad.Publisher).Mark.Pos, Spared: spared}
 		if err := change.LoadRecord(records.Written{}); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/inventory"
+	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/merge"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -107,10 +108,28 @@ func TestHolderThatReadsARemovalAgainKeepsNewerContent(t *testing.T) {
 
 // A store that still has to apply older removals may do so before it reads the head of the chain.
 func TestHolderThatReprocessesARemovalKeepsNewerContent(t *testing.T) {
-	c, holder := restartedHolder(t, 6)
-	c[5].Pos = holder.Known("pub").Progress.Mark.Pos - 1
-	c.remove(t, holder, 5)
-	checkList(t, "content", c.found(t, holder), 7, 8, 9)
+	for _, tc := range []struct {
+		name      string
+		from, to  int // of the loan
+		endsAtKey bool
+	}{
+		{"the loan equals the span", 6, 9, false},
+		{"the loan ends later", 6, 10, false},
+		{"the loan starts earlier and the span ends at a ledger key", 5, 9, true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			c, owner := newReusingChain(), ownerOfReusingChain(t, 10, 1, 2, 3, 4, 6, 7, 8, 9, 10)
+			holder, top := newHolder(t, owner), c[9].Ad
+			if tc.endsAtKey {
+				top = storeapi.AdOfKey(load.On(owner).LedgerKey(top))
+			}
+			fill(t, owner, holder, top, c[6].Ad)
+			c.takeOver(t, holder, tc.from, c.span(tc.from, tc.to))
+			c[5].Pos = holder.Known("pub").Progress.Mark.Pos - rows.Position(tc.from-5)
+			c.remove(t, holder, 5)
+			checkList(t, "content", c.found(t, holder), 7, 8, 9)
+		})
+	}
 }
 
 func TestHolderThatSkimsARemovalKeepsNewerContent(t *testing.T) {
