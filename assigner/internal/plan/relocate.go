@@ -85,8 +85,8 @@ func (r Relocation) Plan(v View) RelocationPlan {
 			s.Why = reasonDuplicates
 		}
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
-			// The indexer would deduct that room in addition to its own margin, and divide a copy that fits. It could not always finish
-			// such a copy, because a store of an older release may be unable to select the older part alone.
+			// The indexer would deduct room for new advertisements in addition to its own margin, and divide a copy that fits. It could
+			// not always finish such a copy, because a store of an older release may be unable to select the older part alone.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)
