@@ -126,12 +126,22 @@ func (c *frontendCheck) run() {
 		if len(lacking) == 0 || !c.frontend.CompleteWithout(others) {
 			continue
 		}
-		if w.explainMiss(c.machine, r, time.Now()) == "" {
+		if w.explainMiss(c.machine, r, time.Now()) == "" && !c.wouldBeCutOff(r) {
 			text := fmt.Sprintf("would be not found if only %v responded, but %s reported it %v ago; it is on %v",
 				lacking, r.added.reportedBy, time.Since(r.added.reported), w.holders(r))
 			w.report(violation{property: verdictIsTrue, record: r, machine: c.machine, text: text})
 		}
 	}
+}
+
+// wouldBeCutOff reports whether the failure that the check assumes would cut the frontend off before it can hear of a new record. That is
+// the case if a running indexer with the record has been unreachable for so long that it no longer counts as a recent failure.
+func (c *frontendCheck) wouldBeCutOff(r *record) bool {
+	isRecent := func(k contact) bool { return k.end.IsZero() || time.Since(k.end) <= holdings.RelayedAfter-polledWithin }
+	isBeyondPartition := func(x witness) bool {
+		return x.machine.responds() && !slices.ContainsFunc(c.machine.w.contacts[route{c.machine, x.machine}], isRecent)
+	}
+	return time.Since(r.added.reported) < holdings.ReportedAfter && slices.ContainsFunc(r.added.witnesses, isBeyondPartition)
 }
 
 // responding returns the machine of each backend, or nil if the check must treat the backend as failed. That includes two kinds of
