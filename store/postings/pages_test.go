@@ -1,6 +1,7 @@
 package postings
 
 import (
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -61,6 +62,49 @@ func TestPageCompactionWaitsForEndOfBacklog(t *testing.T) {
 			t.Error("got no page file after the backlog")
 		}
 	})
+}
+
+// A slow flush throttles the writers, so their low rate does not show that the backlog has ended.
+func TestPageCompactionWaitsForEndOfFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20})
+		put(t, x, 1, 1, testHashes(0, 200_000)...)
+		flush(t, x)
+		x.pace.flushing.Store(true)
+		time.Sleep(3 * quietTime)
+		if n := len(x.meta.Load().files()); n > 0 {
+			t.Errorf("got %d page files during the flush, want none", n)
+		}
+		x.pace.flushing.Store(false)
+		time.Sleep(2 * quietTime)
+		if len(x.meta.Load().files()) == 0 {
+			t.Error("got no page file after the flush")
+		}
+	})
+}
+
+// Puts block until the previous flush has ended, so a flush must not last as long as a rewrite of the whole index.
+func TestFlushEndsDuringARewrite(t *testing.T) {
+	x := openTest(t, memConfig())
+	put(t, x, 1, 1, testHashes(0, 100)...)
+	flushed, ended := make(chan error, 1), regions
+	_, err := x.settleEach(t.Context(), nil, func(region int, _ *regionMeta) (bool, error) {
+		if region == 0 {
+			go func() { flushed <- x.Flush(t.Context()) }()
+		}
+		if len(flushed) > 0 {
+			ended = min(ended, region)
+		} else {
+			time.Sleep(20 * time.Millisecond) // as if the region were large
+		}
+		return false, nil
+	})
+	if err := errors.Join(err, <-flushed); err != nil {
+		t.Fatal(err)
+	}
+	if ended > regions/4 {
+		t.Errorf("the flush has waited for the rewrite of %d of %d regions", ended, regions)
+	}
 }
 
 // TestPageCompactionIsOffDuringCheck checks that an index that is opened to check it for damage is not compacted into pages. Such a

@@ -73,18 +73,29 @@ func (x *Index) widthFor(pageEntries uint64) uint {
 
 // settleFull runs after a flush and compacts full buckets into pages, region by region. It stops after writing the
 // equivalent of about four flushes, which bounds how long writers are blocked.
+//
+// It takes x.ingesting only for full regions. During a rewrite of the whole index, each acquisition waits for one of its page files.
 func (x *Index) settleFull() {
+	isFull := func(region int, r *regionMeta) (bool, error) { return x.isFull(region, r), nil }
 	written := uint64(0)
-	x.settleWhere(func(region int, r *regionMeta) bool {
-		// All regions fill at the same rate, so stagger their thresholds by up to 50%. Otherwise all regions would need
-		// compaction at the same time.
-		full := max(x.cfg.fill<<(r.width-8), r.pageEntries/2) / regions * uint64(regions+region/2)
-		if r.bucketEntries() <= full || written > 4*x.flushEntries() {
-			return false
+	for region := 0; region < regions && written <= 4*x.flushEntries(); region++ {
+		r := &x.meta.Load().regions[region]
+		if !x.isFull(region, r) {
+			continue
 		}
 		written += r.entries
-		return true
-	})
+		if _, _, err := x.settleIf(x.halted, region, nil, isFull); err != nil {
+			x.logSettleError(err)
+			return
+		}
+	}
+}
+
+// isFull reports whether the buckets of a region must be compacted into pages even during a backlog.
+func (x *Index) isFull(region int, r *regionMeta) bool {
+	// All regions fill at the same rate, so stagger their thresholds by up to 50%. Otherwise all regions would need
+	// compaction at the same time.
+	return r.bucketEntries() > max(x.cfg.fill<<(r.width-8), r.pageEntries/2)/regions*uint64(regions+region/2)
 }
 
 // settleLoop compacts buckets into pages whenever the index is idle. It runs until the index is halted.
@@ -97,10 +108,12 @@ func (x *Index) settleLoop() {
 			return
 		}
 		if x.meta.Load() == seen && x.Entries() > quietEntries {
-			x.settleWhere(func(region int, r *regionMeta) bool {
+			_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) {
+				// An unfinished flush throttles the writers, so their rate does not show whether they have a backlog.
 				rate := float64(x.added.Load()-added) / time.Since(since).Seconds()
-				return rate < backlogRate && r.isDueWhenIdle(region)
+				return rate < backlogRate && !x.pace.flushing.Load() && r.isDueWhenIdle(region), nil
 			})
+			x.logSettleError(err)
 		}
 		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.noRecentLookups() {
 			// Rewriting the unchanged meta row makes Pebble re-evaluate how many compactions may run.
@@ -122,8 +135,8 @@ func (r *regionMeta) isDueWhenIdle(region int) bool {
 	return r.bucketEntries() > r.pageEntries/pinnedShare || !r.pages.isPinned()
 }
 
-func (x *Index) settleWhere(shouldCompact func(region int, r *regionMeta) bool) {
-	_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) { return shouldCompact(region, r), nil })
+// logSettleError reports the failure of a compaction into pages that no caller waits for. err may be nil.
+func (x *Index) logSettleError(err error) {
 	if err != nil && x.halted.Err() == nil && !errors.Is(err, errNoRoom) {
 		x.metrics.flushErrors.Inc()
 		x.cfg.Logger.Warn("cannot compact postings into page files; will retry", "err", err)
@@ -149,23 +162,32 @@ func (x *Index) settleEach(
 	ctx context.Context, damageLog *losses, shouldCompact func(region int, r *regionMeta) (bool, error),
 ) (dropped uint64, err error) {
 	for region := 0; region < regions && err == nil; {
-		x.ingesting.Lock()
-		end, before := region+1, x.Entries()
-		yes, err1 := shouldCompact(region, &x.meta.Load().regions[region])
-		if err = errors.Join(err1, ctx.Err()); yes && err == nil {
-			err = x.checkRoom(region)
-		}
-		if yes && err == nil {
-			end, err = x.settleFrom(ctx, region, damageLog)
-			dropped += before - x.Entries()
-		}
-		x.ingesting.Unlock()
-		region = end
+		var n uint64
+		region, n, err = x.settleIf(ctx, region, damageLog, shouldCompact)
+		dropped += n
 	}
+	return dropped, err
+}
+
+// settleIf is like settleEach, for the one page file that starts at a region. It also returns the next region to consider.
+func (x *Index) settleIf(
+	ctx context.Context, region int, damageLog *losses, shouldCompact func(region int, r *regionMeta) (bool, error),
+) (end int, dropped uint64, err error) {
+	x.ingesting.Lock()
+	end, before := region+1, x.Entries()
+	yes, err := shouldCompact(region, &x.meta.Load().regions[region])
+	if err = errors.Join(err, ctx.Err()); yes && err == nil {
+		err = x.checkRoom(region)
+	}
+	if yes && err == nil {
+		end, err = x.settleFrom(ctx, region, damageLog)
+		dropped = before - x.Entries()
+	}
+	x.ingesting.Unlock()
 	if err = wrapCorruption(err); isDamage(err) {
 		x.scheduleSalvage()
 	}
-	return dropped, err
+	return end, dropped, err
 }
 
 // settleFrom rewrites a region into a new page file and atomically deletes its buckets. It adds subsequent regions to
