@@ -23,7 +23,7 @@ const queueLen = 32
 // results first, and most clients use only those.
 const checkedResults = 1024
 
-// largeAnswerTimeout is how long a backend may take to start a large answer.
+// largeAnswerTimeout is how long a backend may take to start a large answer, unless it needs a long timeout.
 const largeAnswerTimeout = 2 * time.Second
 
 // event carries one result from a backend, or marks the end of its answer.
@@ -335,7 +335,7 @@ func (g *gathering) queryBackend(
 	return omitted, err
 }
 
-// needsLongTimeout reports whether backend i, which is slow, gets initialTimeout instead of the shorter adaptive timeout. It
+// needsLongTimeout reports whether backend i, which is slow, gets the extended timeout instead of the adaptive one. It
 // returns true in these cases:
 //
 //   - No backend has answered yet, so the whole pool may be slow.
@@ -361,7 +361,10 @@ func (g *gathering) timeoutForLargeAnswer() time.Duration {
 }
 
 // extendedTimeout implements watchOwner.
-func (g *gathering) extendedTimeout(i int) (time.Duration, bool) {
+func (g *gathering) extendedTimeout(i int, large bool) (time.Duration, bool) {
+	if large { // the backend has responded, so it is busy and not down
+		return g.meter.timeout, g.needsLongTimeout(i)
+	}
 	return min(initialTimeout, g.meter.timeout), g.needsLongTimeout(i)
 }
 

@@ -241,3 +241,28 @@ func TestLookupReadsTheLocalBackendDirectly(t *testing.T) {
 		})
 	}
 }
+
+// The first lookup of a popular multihash scans its records, which can take seconds while a new machine copies the index.
+func TestLookupWaitsForALargeAnswerOfTheOnlyReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newZonedPool("", 2, "- p q", "- p")
+		reader := direct.NewReader(&actor{steps: slices.Repeat([]string{"P/a/x"}, 2000)}, func() string { return "a" })
+		reader.StartWorkers(t.Context())
+		synctest.Wait()
+		var backends []Backend
+		for i, d := range p.backends {
+			backends = append(backends, Backend{p.reports[i].Backend, d, localTeller{reader: reader}})
+		}
+		p.SetBackends(backends)
+		p.lookUp(t, mh)
+
+		p.backends[0].set("wait 3s")
+		if took, missing := oneFind(t, p.Finder); took != 3*time.Second || len(missing) > 0 {
+			t.Errorf("with a slow scan: took %v and missed %v; want 3s and none", took, missing)
+		}
+		p.backends[0].set("hang")
+		if took, missing := oneFind(t, p.Finder); took != DefaultTimeout || !slices.Contains(missing, "a") {
+			t.Errorf("with a hung scan: took %v and missed %v; want %v and a", took, missing, DefaultTimeout)
+		}
+	})
+}

@@ -11,8 +11,9 @@ import (
 type watchOwner interface {
 	// timeoutForLargeAnswer returns the timeout of a backend that has announced a large answer.
 	timeoutForLargeAnswer() time.Duration
-	// extendedTimeout returns a longer timeout for a slow backend, and whether it currently applies.
-	extendedTimeout(backend int) (time.Duration, bool)
+	// extendedTimeout returns a longer timeout for a slow backend, and whether it currently applies. large is true if the backend has
+	// announced a large answer.
+	extendedTimeout(backend int, large bool) (time.Duration, bool)
 	// reportTimeout is called after the backend's request has been cancelled.
 	reportTimeout(backend int)
 }
@@ -79,7 +80,7 @@ func (w *watch) ExtendForLargeAnswer() {
 
 // onTimer is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
 func (w *watch) onTimer() {
-	extended, extend := w.owner.extendedTimeout(w.backend)
+	extended, extend := w.owner.extendedTimeout(w.backend, w.large.Load())
 	w.mu.Lock()
 	left := time.Until(w.due)
 	if extend {

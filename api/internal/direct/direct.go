@@ -106,6 +106,7 @@ type lookup struct {
 	done     chan struct{} // closed once the worker has set the fields below
 	results  []find.ProviderResult
 	complete bool
+	large    bool // the answer is incomplete because of its size
 	took     time.Duration
 }
 
@@ -120,7 +121,8 @@ func (l *lookup) read(ctx context.Context, index selector) {
 		l.results = append(l.results, r)
 		return len(l.results) <= maxResults
 	})
-	l.complete = err == nil && omitted == selection.Nothing && len(l.results) <= maxResults
+	l.large = omitted != selection.Nothing || len(l.results) > maxResults
+	l.complete = err == nil && !l.large
 }
 
 func (l *lookup) Ended() bool {
@@ -170,6 +172,9 @@ func (l *lookup) Select(
 		}
 	}
 	if !l.complete {
+		if timeout, ok := ctx.(selection.TimeoutExtender); ok && l.large {
+			timeout.ExtendForLargeAnswer()
+		}
 		return l.api.Select(ctx, mh, q, yield)
 	}
 	for _, r := range l.results {
