@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -93,11 +94,13 @@ func TestReadmeSetupsLoseNoProvider(t *testing.T) {
 	for n := range adsEach {
 		shared = append(shared, multihashes(fmt.Sprint("shared ", n), perAd))
 	}
-	for range providers {
+	for p := range providers {
 		c := startChain(t)
 		var head cid.Cid
 		for n, mhs := range shared {
-			head = c.put(fmt.Sprint(n), mhs, overBitswap)
+			// Each provider uses another order, so that its entry chunks are its own. storetheindex deletes a chunk after indexing it, even
+			// if it has yet to index that chunk for another publisher.
+			head = c.put(fmt.Sprint(n), slices.Concat(mhs[p:], mhs[:p]), overBitswap)
 		}
 		c.tell(ref.ready, head)
 	}
