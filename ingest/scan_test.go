@@ -1,7 +1,11 @@
 package ingest
 
 import (
+	"fmt"
+	"net/http"
+	"path"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
@@ -40,4 +44,27 @@ func TestFrequentAnnouncesDoNotStarveReprocessing(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.until("the oldest advertisement is fetched again", func() bool { return c.timesAsked(ads[0]) > before })
+}
+
+// TestCancelledWalkAppliesItsRemovals stops a sync in the middle of a chain, as a shutdown or a handoff does. The indexer reports the
+// recorded advertisements as read, so frontends rely on their removals.
+func TestCancelledWalkAppliesItsRemovals(t *testing.T) {
+	inNetwork(t, func(t *testing.T, n *testNetwork) {
+		const contexts = 20
+		c, server := n.newPublisher()
+		for i := range contexts {
+			n.announce(c.add(fmt.Sprint(i)), server)
+			n.wantIndexedWithin(time.Minute, c, fmt.Sprint(i))
+		}
+		for i := range contexts {
+			slow := c.add(fmt.Sprint("slow ", i))
+			server.slowDown(time.Hour, func(r *http.Request) bool { return path.Base(r.URL.Path) == slow.String() })
+			n.announce(c.remove(fmt.Sprint(i)), server)
+			time.Sleep(stallDelay / 2)
+			n.i.Forget(c.id())
+			if n.isIndexed(c, fmt.Sprint(i)) {
+				t.Fatalf("context %d is found, although the walk has read its removal", i)
+			}
+		}
+	})
 }

@@ -298,18 +298,28 @@ func (w *walk) record(jobs []job, done bool) error {
 
 // applyRemovals applies the removals and returns the other jobs. It also applies the ads whose content a previous owner has, because
 // they need no entries either.
+//
+// It finishes the removals even if ctx is done. The indexer reports the recorded ads as read, and a removal that stayed pending would wait
+// for the whole backlog, including the content that it removes.
 func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
 	defer w.lane.releaseCPU()
 	spans := storeapi.Of(w.s.i.cfg.Store).Bulk
 	others := jobs[:0]
+	var borrowErr error
 	for _, j := range jobs {
-		if !j.ad.IsRm && !spans.Borrows(w.s.publisher, uint64(j.Pos)) {
+		switch {
+		case j.ad.IsRm:
+			if err := w.lane.apply(context.WithoutCancel(ctx), j); err != nil {
+				return nil, fmt.Errorf("apply removal %s: %w", j.Ad, err)
+			}
+		case !spans.Borrows(w.s.publisher, uint64(j.Pos)):
 			others = append(others, j)
-			continue
+		case borrowErr == nil:
+			borrowErr = w.lane.apply(ctx, j)
 		}
-		if err := w.lane.apply(ctx, j); err != nil {
-			return nil, fmt.Errorf("apply removal %s: %w", j.Ad, err)
-		}
+	}
+	if borrowErr != nil {
+		return nil, fmt.Errorf("apply an ad of a previous owner: %w", borrowErr)
 	}
 	return others, nil
 }
