@@ -59,7 +59,7 @@ type gathering struct {
 
 	query    selection.Query
 	omitted  []selection.Omitted     // what each backend omitted from its answer
-	received [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
+	received [][]find.ProviderResult // each backend's first results (see recordResult); nil with only one backend
 }
 
 // newGathering returns the initial state of a lookup.
@@ -280,9 +280,14 @@ func (g *gathering) askInBackground(i int, mh multihash.Multihash, inFlight look
 	}()
 }
 
-// recordResult records a result of backend i so that newerVersions can check later whether it is outdated.
+// recordResult records a result of backend i so that newerVersions can check later whether it is outdated. While a backend is
+// stale, any result may be needed to confirm a suspect.
 func (g *gathering) recordResult(i int, r find.ProviderResult) {
-	if g.received != nil && len(g.received[i]) < checkedResults {
+	limit := checkedResults
+	if len(g.router.Stale()) > 0 {
+		limit = selection.MaxLimit
+	}
+	if g.received != nil && len(g.received[i]) < limit {
 		g.received[i] = append(g.received[i], r)
 	}
 }
@@ -290,7 +295,7 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 // withhold keeps a result of backend i back if it is suspect, and reports whether it has.
 func (g *gathering) withhold(i int, r find.ProviderResult) bool {
 	replacement := replacementFor(g.router.Coverage, g.backends[i].Name, &r)
-	if replacement == nil || len(g.suspects) == checkedResults {
+	if replacement == nil || len(g.suspects) == selection.MaxLimit {
 		return false
 	}
 	g.suspects = append(g.suspects, suspect{g.backends[i].Name, r, replacement})
@@ -303,7 +308,8 @@ func (g *gathering) resolveSuspects() (needed []find.ProviderResult) {
 		return nil
 	}
 	truncated := slices.Contains(g.omitted, selection.Truncated)
-	needed, g.unconfirmed = resolveSuspects(g.suspects, slices.Concat(g.received...), missingOf(g.backends, g.errs), truncated)
+	failed := missingOf(g.backends, g.errs)
+	needed, g.unconfirmed = resolveSuspects(g.suspects, slices.Concat(g.received...), failed, truncated, g.query.Distinct)
 	return needed
 }
 

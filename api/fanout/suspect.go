@@ -30,18 +30,24 @@ func replacementFor(c *tracker.Coverage, backend string, result *find.ProviderRe
 
 // resolveSuspects decides about the suspect results of one key, given the other results and the backends whose requests have failed.
 // It returns the results that must be used after all, because their replacement has failed, and the backends that count as unresponsive.
-// A truncated answer does not claim to have all records, so a dropped one does not make it partial.
+// A truncated answer does not claim to have all records, so a dropped one does not make it partial. If distinct is set, each backend
+// has returned only one of a provider's records with the same metadata, so any of them confirms the others.
 func resolveSuspects(
-	suspects []suspect, trusted []find.ProviderResult, failed []string, truncated bool,
+	suspects []suspect, trusted []find.ProviderResult, failed []string, truncated, distinct bool,
 ) (needed []find.ProviderResult, unconfirmed []string) {
 	type record struct {
 		provider peer.ID
 		context  string
 	}
-	confirmed := make(map[record]bool)
+	type offer struct {
+		provider peer.ID
+		metadata string
+	}
+	confirmed, offered := make(map[record]bool), make(map[offer]bool)
 	for _, r := range trusted {
 		if r.Provider != nil {
 			confirmed[record{r.Provider.ID, string(r.ContextID)}] = true
+			offered[offer{r.Provider.ID, string(r.Metadata)}] = true
 		}
 	}
 	for _, s := range suspects {
@@ -49,6 +55,7 @@ func resolveSuspects(
 		case len(failed) > 0 && !s.replacement.IsCompleteWithout(failed):
 			needed = append(needed, s.result)
 		case truncated && len(trusted) > 0:
+		case distinct && offered[offer{s.result.Provider.ID, string(s.result.Metadata)}]:
 		case !confirmed[record{s.result.Provider.ID, string(s.result.ContextID)}]:
 			unconfirmed = append(unconfirmed, s.backend)
 		}

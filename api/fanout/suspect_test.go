@@ -2,6 +2,7 @@ package fanout
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"testing"
 	"testing/synctest"
@@ -10,6 +11,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -85,6 +87,44 @@ func TestLookupWithANeededBackendThatLags(t *testing.T) {
 				batch, err := f.FindBatch(t.Context(), []multihash.Multihash{mh})
 				if got = (outcome{len(batch.Results) > 0, len(batch.Missing) > 0}); err != nil || got != c.want {
 					t.Errorf("FindBatch: got %+v and %v, want %+v", got, err, c.want)
+				}
+			})
+		})
+	}
+}
+
+// TestPopularLookupWithANeededBackendThatLags checks that an answer is complete if the current replica has all records of the stale one,
+// even if it returns many others first, or only the newest of several that are alike.
+func TestPopularLookupWithANeededBackendThatLags(t *testing.T) {
+	var records []string
+	for n := range 2 * checkedResults {
+		records = append(records, fmt.Sprintf("p/%d/metadata", n))
+	}
+	for _, c := range []struct {
+		name     string
+		atA, atB []string
+		distinct bool
+		partial  bool
+	}{
+		{name: "all records", atA: records, atB: []string{records[0], records[len(records)-1]}},
+		{name: "distinct records", atA: records[:1], atB: records[7:8], distinct: true},
+		{name: "a removed record", atA: records, atB: []string{"p/removed/metadata"}, partial: true},
+		{name: "a removed distinct record", atA: records[:1], atB: []string{"p/removed/other"}, distinct: true, partial: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := New(Config{Backends: []Backend{{Name: "a", Finder: &actor{steps: c.atA}}, {Name: "b", Finder: &actor{steps: c.atB}}}})
+				for _, pause := range []time.Duration{0, holdings.StaleAfter} {
+					time.Sleep(pause)
+					all := []Holdings{replica("a", time.Now(), "p[..]@5"), replica("b", time.Now(), "p[..]@5 q[..]@1")}
+					atA, atB := &all[0].Coverage.Publishers[0], &all[1].Coverage.Publishers[0]
+					atA.Publisher, atB.Publisher = peerNamed("p"), peerNamed("p")
+					atA.Ahead = 2
+					f.SetHoldings(all)
+				}
+				_, err := f.Select(t.Context(), mh, selection.Query{Distinct: c.distinct}, func(find.ProviderResult) bool { return true })
+				if (err != nil) != c.partial {
+					t.Errorf("got the error %v, want a partial answer: %t", err, c.partial)
 				}
 			})
 		})
