@@ -32,14 +32,14 @@ type Source struct {
 
 // AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
 // members that responded, the best source first. anyFailed is true if any member did not respond. It omits
-// off-chain content that this indexer already has.
+// off-chain content that this indexer already has. The timeout is that of copies.Client.Ask.
 func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	find := c.cfg.PoolMap.Members()
 	// A lost indexer never responds, so a request that waited for its response would never end.
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(find)), func(id peer.ID) bool { return lost.IsURL(find[id]) })
-	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) { return c.client.Ask(ctx, find[id], wanted, nil) })
+	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) {
+		return c.client.Ask(ctx, find[id], wanted, timeout)
+	})
 	for n, id := range ids {
 		if errs[n] != nil {
 			level := slog.LevelWarn

@@ -104,7 +104,7 @@ func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 	c.cfg.Log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
 	if len(taken) > 0 {
 		// If this acknowledgement fails, the assigner requests the copy again.
-		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil {
+		if err := c.client.Acknowledge(ctx, cp.Find, taken); err != nil {
 			c.cfg.Log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
 		}
 	}

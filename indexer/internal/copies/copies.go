@@ -91,6 +91,9 @@ type Request struct {
 	MapBytes uint64
 	// Room limits the answer to the parts that fit into that many bytes; see measure.go. It is 0 for no limit, and requires Ask.
 	Room int64
+	// KeepAlive is the interval at which the source sends empty frames while it makes progress with the Answer. It is 0 for none, and
+	// requires Ask. Older releases ignore it.
+	KeepAlive time.Duration
 	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
 	// each publisher to the chain position up to which the target indexer now has that content.
 	//

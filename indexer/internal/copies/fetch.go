@@ -57,20 +57,39 @@ var (
 	errFrame   = errors.New("malformed response")
 )
 
+const (
+	// keepAlivesPerTimeout is the number of empty frames that Ask requests within its timeout.
+	keepAlivesPerTimeout = 8
+	// maxAskTimeouts limits the whole duration of Ask, as a multiple of its timeout.
+	maxAskTimeouts = 6
+)
+
 // Ask asks another indexer which of the wanted sections of publishers' chains it stores. base is the URL of that
 // indexer's find API.
 //
-// acknowledged may be nil. It tells the other indexer that the content from an earlier copy is durable in this store;
-// see [Request.Taken].
-func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledged map[peer.ID]uint64) (a Answer, err error) {
-	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: acknowledged}, func(f frame) (bool, error) {
-		if f.Has == nil {
-			return true, errFrame
+// The timeout applies to the time without progress, because a busy indexer needs several milliseconds for each publisher. Giving up on
+// it could mean fetching a whole index from the publishers.
+func (c *Client) Ask(ctx context.Context, base string, wanted []Part, timeout time.Duration) (a Answer, err error) {
+	ctx, cancel := context.WithTimeout(ctx, maxAskTimeouts*timeout)
+	defer cancel()
+	silence := time.AfterFunc(timeout, cancel)
+	q := Request{Ask: true, Parts: wanted, KeepAlive: timeout / keepAlivesPerTimeout}
+	err = c.open(ctx, base, q, func(f frame) (bool, error) {
+		silence.Reset(timeout)
+		if f.Has != nil {
+			a = *f.Has
 		}
-		a = *f.Has
-		return true, nil
+		return f.Has != nil, nil
 	})
+	if !silence.Stop() && err != nil {
+		err = fmt.Errorf("no response for %v: %w", timeout, context.DeadlineExceeded)
+	}
 	return a, err
+}
+
+// Acknowledge tells another indexer that the content from an earlier copy is durable in this store; see [Request.Taken].
+func (c *Client) Acknowledge(ctx context.Context, base string, taken map[peer.ID]uint64) error {
+	return c.open(ctx, base, Request{Ask: true, Taken: taken}, func(f frame) (bool, error) { return f.Has != nil, nil })
 }
 
 // open sends a request and calls handleFrame for each frame of the response, until handleFrame reports the last frame

@@ -101,7 +101,10 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		default:
 		}
 		begun = true
-		return enc.Encode(f)
+		if err := enc.Encode(f); err != nil || !q.Ask || f.Has != nil {
+			return err
+		}
+		return control.Flush() // an empty frame is useless in a buffer
 	})
 	if err != nil && begun { // the client detects the failure from the missing final frame
 		h.Log.Info("copy to another indexer interrupted", "to", q.From, "err", err)
@@ -150,7 +153,8 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 			return err
 		}
 	}
-	has, err := h.availableParts(q.Parts)
+	keepAlive := q.keepAlive(send)
+	has, err := h.availableParts(q.Parts, keepAlive)
 	if err != nil {
 		return err
 	}
@@ -178,7 +182,7 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 		err = h.sendPostings(q.Hash, ids, maxScanWorkers, p, send)
 	}
 	if err == nil {
-		has, err = h.availableParts(q.Parts) // check again, because content may have been removed during the copy
+		has, err = h.availableParts(q.Parts, keepAlive) // check again, because content may have been removed during the copy
 	}
 	if err == nil {
 		err = send(frame{Has: &has})
@@ -190,6 +194,18 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 		return err
 	}
 	return send(frame{End: true})
+}
+
+// keepAlive returns a function that sends an empty frame if one is due.
+func (q Request) keepAlive(send func(frame) error) func() error {
+	last := time.Now()
+	return func() error {
+		if q.KeepAlive <= 0 || time.Since(last) < q.KeepAlive {
+			return nil
+		}
+		last = time.Now()
+		return send(frame{})
+	}
 }
 
 func byPublisher(parts []Part) map[peer.ID]Part {
@@ -221,8 +237,8 @@ func (h *Handler) isDamaged() bool {
 	return h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete()
 }
 
-// availableParts returns an Answer that lists which of the requested content the store contains.
-func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
+// availableParts returns an Answer that lists which of the requested content the store contains. It calls keepAlive before each part.
+func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answer, err error) {
 	counts, err := h.Store.Counts()
 	if err != nil || h.isDamaged() {
 		return a, err
@@ -231,6 +247,9 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	a.Bytes = h.storeBytes()
 	offers := sync.OnceValue(h.Offers)
 	for _, p := range wanted {
+		if err := keepAlive(); err != nil {
+			return a, err
+		}
 		if p.WantsReadPoint {
 			if err := h.addReadPoint(&a, p); err != nil {
 				return a, err

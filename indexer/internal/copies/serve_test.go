@@ -100,7 +100,7 @@ func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
 	handle := storeapi.Of(s)
 	handle.Bulk = closingStore{handle.Bulk, s.Close}
 	h := &Handler{Store: s}
-	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}})
+	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}}, func() error { return nil })
 	if !errors.Is(err, store.ErrClosed) {
 		t.Errorf("got %d parts and the error %v, want %v", len(answer.Parts), err, store.ErrClosed)
 	}

@@ -107,7 +107,8 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 			allowed = append(allowed, id)
 		}
 	}
-	adopted := k.cfg.Copier.Adopt(ctx, backfill.OpenTimeout, allowed)
+	// A busy member can take longer than the assigner waits. The assigner then allows for the call to succeed a little later.
+	adopted := k.cfg.Copier.Adopt(context.WithoutCancel(ctx), backfill.OpenTimeout, allowed)
 	allowed = slices.DeleteFunc(allowed, func(id peer.ID) bool {
 		if adopted[id] {
 			errs[id] = nil
