@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce"
@@ -349,4 +350,24 @@ func TestStatusDoesNotPromiseDeletedContent(t *testing.T) {
 	p.publish("later", "metadata")
 	p.index(s...)
 	s.awaitText(p.info.ID, "has deleted earlier content")
+}
+
+// TestAnnounceOfAnIndexedHeadEndsAWrongAnnounce lets the retry of a made-up announce find the next advertisement before that is announced.
+func TestAnnounceOfAnIndexedHeadEndsAWrongAnnounce(t *testing.T) {
+	t.Parallel()
+	n, a := startNode(t, func(*Config) {}), newAuthor(t)
+	hasFailed := func() bool {
+		failure, _ := n.ix.store.PublisherError(a.info.ID)
+		return failure != ""
+	}
+	a.publish("old", "metadata")
+	a.index(n)
+	if err := n.ix.ingester.Notify(a.info, cid.NewCidV1(cid.Raw, mhsOf("made up")[0])); err != nil {
+		t.Fatal(err)
+	}
+	n.eventually("the wrong announce is reported", hasFailed)
+	a.publish("new", "metadata")
+	n.eventually("a retry finds the new head", func() bool { return n.ix.store.DurableProgress(a.info.ID).Mark.Ad == a.head })
+	a.index(n)
+	n.eventually("the failure ends", func() bool { return !hasFailed() })
 }

@@ -103,7 +103,7 @@ func (in *Receiver) usesAddrs(announced peer.AddrInfo) bool {
 }
 
 // needsNoSync reports whether an announce requires no work. That is the case if the announced head has already been
-// processed in this publisher's chain, and no other ad is pending.
+// processed in this publisher's chain, no other ad is pending, and the last sync has succeeded.
 func (in *Receiver) needsNoSync(publisher peer.ID, head cid.Cid) bool {
 	// Most heads are new. Unlike AdState, InChain caches that result for the sync that follows.
 	if known, err := in.cfg.Store.InChain(publisher, head); err != nil || !known {
@@ -115,6 +115,9 @@ func (in *Receiver) needsNoSync(publisher peer.ID, head cid.Cid) bool {
 	}
 	if p := in.cfg.Store.ProgressSummary(publisher); p.Pending > 0 || len(p.Scans) > 0 {
 		return false
+	}
+	if failure, _ := in.cfg.Store.PublisherError(publisher); failure != "" {
+		return false // the announce may supersede a wrong one that is still being retried
 	}
 	again, err := in.cfg.Store.AgainBacklog(publisher, 0, 1)
 	_, requested, rerr := in.cfg.Store.Revisit(publisher)
