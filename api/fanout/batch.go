@@ -108,7 +108,7 @@ func (f *Finder) selectBatch(
 		if suspects[n] != nil {
 			failed := slices.DeleteFunc(slices.Clone(unresponsive[n]), func(name string) bool { return slices.Contains(omit, name) })
 			isTruncated := slices.ContainsFunc(truncated, func(key multihash.Multihash) bool { return slices.Equal(key, mh) })
-			needed, unconfirmed := resolveSuspects(suspects[n], found[n], failed, isTruncated, false)
+			needed, unconfirmed := resolveSuspects(&q, suspects[n], found[n], failed, isTruncated)
 			found[n] = append(found[n], needed...)
 			missing = append(missing, unconfirmed...)
 			unresponsive[n] = tracker.SortedUnion(unresponsive[n], unconfirmed)

@@ -309,7 +309,7 @@ func (g *gathering) resolveSuspects() (needed []find.ProviderResult) {
 	}
 	truncated := slices.Contains(g.omitted, selection.Truncated)
 	failed := missingOf(g.backends, g.errs)
-	needed, g.unconfirmed = resolveSuspects(g.suspects, slices.Concat(g.received...), failed, truncated, g.query.Distinct)
+	needed, g.unconfirmed = resolveSuspects(&g.query, g.suspects, slices.Concat(g.received...), failed, truncated)
 	return needed
 }
 

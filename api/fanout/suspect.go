@@ -5,6 +5,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/fanout/internal/tracker"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // Lookups may need a stale backend for other publishers (see package tracker). If current replicas have all content of a stale replica, its
@@ -30,10 +31,10 @@ func replacementFor(c *tracker.Coverage, backend string, result *find.ProviderRe
 
 // resolveSuspects decides about the suspect results of one key, given the other results and the backends whose requests have failed.
 // It returns the results that must be used after all, because their replacement has failed, and the backends that count as unresponsive.
-// A truncated answer does not claim to have all records, so a dropped one does not make it partial. If distinct is set, each backend
-// has returned only one of a provider's records with the same metadata, so any of them confirms the others.
+// A truncated answer does not claim to have all records, so a dropped one does not make it partial. Neither does a record that q
+// excludes or considers a duplicate. Only the backends with many records apply q, so the others can return more.
 func resolveSuspects(
-	suspects []suspect, trusted []find.ProviderResult, failed []string, truncated, distinct bool,
+	q *selection.Query, suspects []suspect, trusted []find.ProviderResult, failed []string, truncated bool,
 ) (needed []find.ProviderResult, unconfirmed []string) {
 	type record struct {
 		provider peer.ID
@@ -55,7 +56,8 @@ func resolveSuspects(
 		case len(failed) > 0 && !s.replacement.IsCompleteWithout(failed):
 			needed = append(needed, s.result)
 		case truncated && len(trusted) > 0:
-		case distinct && offered[offer{s.result.Provider.ID, string(s.result.Metadata)}]:
+		case !q.Wants(s.result.Item()):
+		case q.Distinct && offered[offer{s.result.Provider.ID, string(s.result.Metadata)}]:
 		case !confirmed[record{s.result.Provider.ID, string(s.result.ContextID)}]:
 			unconfirmed = append(unconfirmed, s.backend)
 		}

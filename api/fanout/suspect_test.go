@@ -94,22 +94,25 @@ func TestLookupWithANeededBackendThatLags(t *testing.T) {
 }
 
 // TestPopularLookupWithANeededBackendThatLags checks that an answer is complete if the current replica has all records of the stale one,
-// even if it returns many others first, or only the newest of several that are alike.
+// even if it returns many others first, or omits those that the query excludes.
 func TestPopularLookupWithANeededBackendThatLags(t *testing.T) {
 	var records []string
 	for n := range 2 * checkedResults {
 		records = append(records, fmt.Sprintf("p/%d/metadata", n))
 	}
+	distinct := selection.Query{Distinct: true}
+	bitswap := selection.Query{Filter: selection.Filter{Protocols: []string{"transport-bitswap"}}}
 	for _, c := range []struct {
 		name     string
 		atA, atB []string
-		distinct bool
+		query    selection.Query
 		partial  bool
 	}{
 		{name: "all records", atA: records, atB: []string{records[0], records[len(records)-1]}},
-		{name: "distinct records", atA: records[:1], atB: records[7:8], distinct: true},
+		{name: "distinct records", atA: records[:1], atB: records[7:8], query: distinct},
+		{name: "filtered records", atA: []string{"p/new/\x80\x12"}, atB: records[:1], query: bitswap},
 		{name: "a removed record", atA: records, atB: []string{"p/removed/metadata"}, partial: true},
-		{name: "a removed distinct record", atA: records[:1], atB: []string{"p/removed/other"}, distinct: true, partial: true},
+		{name: "a removed distinct record", atA: records[:1], atB: []string{"p/removed/other"}, query: distinct, partial: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -122,7 +125,7 @@ func TestPopularLookupWithANeededBackendThatLags(t *testing.T) {
 					atA.Ahead = 2
 					f.SetHoldings(all)
 				}
-				_, err := f.Select(t.Context(), mh, selection.Query{Distinct: c.distinct}, func(find.ProviderResult) bool { return true })
+				_, err := f.Select(t.Context(), mh, c.query, func(find.ProviderResult) bool { return true })
 				if (err != nil) != c.partial {
 					t.Errorf("got the error %v, want a partial answer: %t", err, c.partial)
 				}
