@@ -33,6 +33,8 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	if len(wanted) == 0 {
 		return nil
 	}
+	c.adopting.Add(1)
+	defer c.adopting.Add(-1)
 	var batch []store.Takeover
 	var infos []peer.AddrInfo
 	handedOff := make(map[peer.ID]bool)

@@ -45,6 +45,8 @@ const (
 	// unfulfilled requests are reconsidered.
 	batchDelay      = 2 * time.Second
 	recheckInterval = 30 * time.Second
+	// maxBatchDelays limits how often batchDelay is repeated while publishers are being adopted.
+	maxBatchDelays = 8
 )
 
 // Config holds the settings and components that a Copier uses.
@@ -90,6 +92,7 @@ type Copier struct {
 	wake   chan struct{} // capacity 1; signals a new request
 
 	progress atomic.Pointer[copies.Progress] // progress of the running copy, or nil
+	adopting atomic.Int32                    // the number of running calls of Adopt
 
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
@@ -169,7 +172,7 @@ func (c *Copier) Run(ctx context.Context) error {
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
-		if len(cp.Parts) == 0 && wait.Or(ctx, pause, c.wake) && wait.For(ctx, batchDelay) {
+		if len(cp.Parts) == 0 && wait.Or(ctx, pause, c.wake) && c.awaitBatch(ctx) {
 			cp = c.planCopy(ctx)
 		}
 		if len(cp.Parts) > 0 {
@@ -180,6 +183,17 @@ func (c *Copier) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// awaitBatch waits for further requests, and returns false if ctx is done first. A new indexer gets its publishers in several concurrent
+// calls, and a copy that started after the first of them would cause a second scan of the source.
+func (c *Copier) awaitBatch(ctx context.Context) bool {
+	for range maxBatchDelays {
+		if !wait.For(ctx, batchDelay) || c.adopting.Load() == 0 {
+			break
+		}
+	}
+	return ctx.Err() == nil
 }
 
 // Progress returns the progress of all running copies, both outgoing and incoming.
