@@ -89,7 +89,12 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, timeout ti
 
 // Acknowledge tells another indexer that the content from an earlier copy is durable in this store; see [Request.Taken].
 func (c *Client) Acknowledge(ctx context.Context, base string, taken map[peer.ID]uint64) error {
-	return c.open(ctx, base, Request{Ask: true, Taken: taken}, func(f frame) (bool, error) { return f.Has != nil, nil })
+	return c.open(ctx, base, Request{Ask: true, Taken: taken}, func(f frame) (bool, error) {
+		if f.Has == nil {
+			return true, errFrame
+		}
+		return true, nil
+	})
 }
 
 // open sends a request and calls handleFrame for each frame of the response, until handleFrame reports the last frame
