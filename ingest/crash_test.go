@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
@@ -116,6 +118,56 @@ func TestPowerLossAnywhere(t *testing.T) {
 		n.wantFound(mhs, ctxID)
 	}
 	n.wantGone(removed)
+}
+
+// TestPowerLossLeavesNoRemovalPending simulates a power loss whenever the indexer validates an advertisement. The indexer reports the
+// recorded advertisements as read, so their removals must not be left to the backlog.
+func TestPowerLossLeavesNoRemovalPending(t *testing.T) {
+	c := newTestChain(t)
+	fs := vfs.NewCrashableMem()
+	var (
+		n       *testNode
+		mu      sync.Mutex
+		crashes []*vfs.MemFS
+	)
+	crash := func(_, _ peer.ID) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		if err := n.store.Sync(); err != nil {
+			t.Error(err)
+		}
+		crashes = append(crashes, fs.CrashClone(vfs.CrashCloneCfg{}))
+		return true
+	}
+	n = openNodeOn(t, store.Config{Dir: "data", FS: fs, MemoryBytes: 64 << 20}, crash, c)
+	first, second := testMultihashes(t, "first", 1), testMultihashes(t, "second", 1)
+	c.put("first", first)
+	c.put("second", second)
+	n.sync(c)
+	removed := map[cid.Cid]multihash.Multihash{c.remove("first"): first[0]}
+	c.put("third", testMultihashes(t, "third", 1))
+	removed[c.remove("second")] = second[0]
+	n.sync(c)
+	n.close()
+
+	recorded := 0
+	for _, clone := range crashes {
+		restarted := openNode(t, clone) // the publisher is unreachable
+		for removal, mh := range removed {
+			known, err := restarted.store.InChain(c.id(), removal)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if known {
+				recorded++
+				restarted.wantGone([]multihash.Multihash{mh})
+			}
+		}
+		restarted.close()
+	}
+	if recorded == 0 {
+		t.Error("no power loss came after a removal had been recorded")
+	}
 }
 
 func (n *testNode) wantAll(mhs []multihash.Multihash) {

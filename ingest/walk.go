@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,11 +17,6 @@ import (
 )
 
 const (
-	// A walk writes its progress to the store after scanBatch ads or after scanDelay, whichever comes first.
-	scanBatch = 512
-	scanDelay = 100 * time.Millisecond
-	// scannedAdBytes is about what the store logs for each ad of a batch.
-	scannedAdBytes = 200
 	// minWalkAds is the minimum number of ads that a walk loads before it yields to other work. This guarantees
 	// progress even under a constant stream of announces.
 	minWalkAds = 16
@@ -104,6 +98,7 @@ type walk struct {
 
 	lane    *lane // used to apply removals during the walk
 	jobs    []job // ads loaded but not yet stored, newest first
+	weight  int   // the sum of batchWeight for jobs
 	flushed time.Time
 	streams bool // the walk has already passed a batch of ads to the feed
 }
@@ -162,7 +157,7 @@ func (w *walk) run(ctx context.Context) error {
 			return w.handleLoadError(ctx, err)
 		}
 		w.pass(ad, block)
-		if w.at.Next.Defined() && (len(w.jobs) >= s.i.scanBatchAds() || time.Since(w.flushed) > scanDelay) {
+		if w.at.Next.Defined() && (w.weight >= s.i.scanBatchAds() || time.Since(w.flushed) > scanDelay) {
 			if err := w.flush(ctx, false); err != nil {
 				return err
 			}
@@ -179,9 +174,6 @@ func (w *walk) pause(ctx context.Context, over error) error {
 	w.s.i.metrics.overAllowance.Inc()
 	return unreachableError{over}
 }
-
-// scanBatchAds returns the number of ads that a walk stores at a time. It is below scanBatch only if the disk quota is small.
-func (i *Ingester) scanBatchAds() int { return min(scanBatch, i.diskQuota.StepBytes()/scannedAdBytes) }
 
 // shouldYield reports whether a walk should pause, because the time slice has ended or a sync request is due. A repair cannot
 // serve sync requests, and those of a dead publisher are often due.
@@ -220,6 +212,7 @@ func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisemen
 func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	ref := store.AdRef{Ad: w.at.Next, Prev: ad.PreviousID, Pos: w.at.Pos}
 	w.jobs = append(w.jobs, job{PendingAd: store.PendingAd{AdRef: ref}, ad: ad, raw: w.s.i.toMirror(block), bytes: len(block)})
+	w.weight += batchWeight(ad)
 	w.s.i.cfg.Recent.AddBlock(w.s.publisher, ref.Ad, block)
 	w.s.chargeQuota(1, 0)
 	w.s.st.scanned(ref.Ad)
@@ -234,94 +227,6 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 		w.at.Depth--
 		w.last = w.at.Depth == 0
 	}
-}
-
-// flush stores the ads that the walk has loaded since the last flush.
-//
-// flush applies the removals first, so that the entries of superseded ads are never fetched. It then queues the other
-// ads to be applied. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
-func (w *walk) flush(ctx context.Context, walkComplete bool) error {
-	s, jobs := w.s, w.jobs
-	w.jobs, w.flushed = nil, time.Now()
-	if len(jobs) == 0 && !walkComplete && w.row == w.at.Pos {
-		return nil
-	}
-	s.feed.beginWrite()
-	err := w.record(jobs, walkComplete)
-	if err == nil {
-		found := len(jobs)
-		jobs, err = w.applyRemovals(ctx, jobs)
-		if !walkComplete || w.streams || len(jobs) < found { // a short walk is cheap to repeat, and its lanes flush anyway
-			s.i.flush()
-		}
-	}
-	if err != nil {
-		s.feed.push(nil, false)
-		s.feed.noteOnDisk()
-		return err
-	}
-	newest := 0
-	for newest < len(jobs) && jobs[newest].Pos > w.expressAbove {
-		newest++
-	}
-	jobs = jobs[s.startExpressLanes(ctx, jobs[:newest]):]
-	if walkComplete && !w.streams {
-		slices.Reverse(jobs)
-	}
-	s.feed.push(jobs, w.fromHead && !w.streams)
-	w.streams = true
-	s.addLanes(ctx)
-	return nil
-}
-
-func (w *walk) record(jobs []job, done bool) error {
-	var next *store.Scan
-	if !done {
-		next = &store.Scan{Next: w.at.Next, Pos: w.at.Pos, Depth: w.at.Depth}
-	}
-	refs := make([]store.AdRef, len(jobs))
-	for n, j := range jobs {
-		refs[n] = j.AdRef
-	}
-	if err := w.s.checkNotRecovered(); err != nil {
-		return err
-	}
-	if err := w.s.i.cfg.Store.AddScanned(w.s.publisher, refs, w.row, next); err != nil {
-		return err
-	}
-	w.row = 0
-	if next != nil {
-		w.row = next.Pos
-	}
-	return nil
-}
-
-// applyRemovals applies the removals and returns the other jobs. It also applies the ads whose content a previous owner has, because
-// they need no entries either.
-//
-// It finishes the removals even if ctx is done. The indexer reports the recorded ads as read, and a removal that stayed pending would wait
-// for the whole backlog, including the content that it removes.
-func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
-	defer w.lane.releaseCPU()
-	spans := storeapi.Of(w.s.i.cfg.Store).Bulk
-	others := jobs[:0]
-	var borrowErr error
-	for _, j := range jobs {
-		switch {
-		case j.ad.IsRm:
-			if err := w.lane.apply(context.WithoutCancel(ctx), j); err != nil {
-				return nil, fmt.Errorf("apply removal %s: %w", j.Ad, err)
-			}
-		case !spans.Borrows(w.s.publisher, uint64(j.Pos)):
-			others = append(others, j)
-		case borrowErr == nil:
-			borrowErr = w.lane.apply(ctx, j)
-		}
-	}
-	if borrowErr != nil {
-		return nil, fmt.Errorf("apply an ad of a previous owner: %w", borrowErr)
-	}
-	return others, nil
 }
 
 // handleLoadError ends a walk at an ad that could not be loaded. It returns an error if the failure is local or the

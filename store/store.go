@@ -5,6 +5,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
@@ -57,6 +58,7 @@ func newHandle(s *state.State) *storeapi.Handle {
 	return &storeapi.Handle{
 		Lookups:    records.NewLookups(s),
 		Inventory:  inventory.On(s),
+		Walks:      apply.WalksOn(s),
 		Bulk:       load.On(s),
 		Merger:     merge.On(s),
 		Damage:     integrity.On(s),

@@ -18,6 +18,7 @@ import (
 type Handle struct {
 	Lookups    Lookups
 	Inventory  Inventory
+	Walks      Walks
 	Bulk       Bulk
 	Merger     Merger
 	Damage     Damage

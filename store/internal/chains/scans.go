@@ -16,21 +16,24 @@ import (
 
 // AddScanned implements store.Store.AddScanned.
 func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Position, next *rows.Scan) error {
+	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error { return AddScanned(t, publisher, ads, from, next) })
+}
+
+// AddScanned is like Store.AddScanned, but runs within a transaction.
+func AddScanned(t *state.Tx, pub peer.ID, ads []rows.AdRef, from rows.Position, next *rows.Scan) error {
 	if err := checkScanned(ads, next); err != nil {
 		return err
 	}
-	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error {
-		if len(ads) > 0 && c.s.Quota.Full() {
-			return storeapi.ErrQuotaFull
-		}
-		if err := PlaceLoans(t, publisher, ads); err != nil {
-			return err
-		}
-		if err := addVisited(t, publisher, ads); err != nil {
-			return err
-		}
-		return MoveScan(t, publisher, from, next)
-	})
+	if len(ads) > 0 && t.State.Quota.Full() {
+		return storeapi.ErrQuotaFull
+	}
+	if err := PlaceLoans(t, pub, ads); err != nil {
+		return err
+	}
+	if err := addVisited(t, pub, ads); err != nil {
+		return err
+	}
+	return MoveScan(t, pub, from, next)
 }
 
 // addVisited is like QueuePending for ads that are ordered newest first. Usually no rows exist at the positions of these

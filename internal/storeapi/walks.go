@@ -1,0 +1,50 @@
+package storeapi
+
+import (
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Walks stores the progress of walks along advertisement chains.
+type Walks interface {
+	// Record is like Store.AddScanned, and applies the batch's removals in the same transaction. An indexer reports the recorded
+	// advertisements as read, so a removal that a crash left pending would be missed until the backlog reached it.
+	//
+	// applied has an element for each advertisement, which reports whether Record has applied it. A removal is not applied if it is
+	// invalid, or if the checkpoint has passed it.
+	Record(batch WalkBatch) (applied []bool, err error)
+}
+
+// WalkBatch describes the advertisements that a walk has read since its last batch.
+type WalkBatch struct {
+	Publisher peer.ID
+	Ads       []WalkedAd // newest first
+	// PreviousPos is the position of the walk's stored cursor, or 0 for a new walk.
+	PreviousPos uint64
+	// Cursor is the point at which the walk resumes, or nil if it has finished.
+	Cursor *WalkCursor
+	// Check is called at the start of the transaction, while the store cannot recover from a failure. If it returns an error, nothing is
+	// stored. It must not block, or use the store.
+	Check func() error
+}
+
+// WalkedAd is an advertisement with its position in the chain.
+type WalkedAd struct {
+	Ad, Prev cid.Cid
+	Pos      uint64
+	Removal  *Removal // nil unless the advertisement is a verified removal
+}
+
+// Removal has the fields of an advertisement that removes a context.
+type Removal struct {
+	Provider  peer.ID
+	ContextID []byte
+	Addrs     []string // the provider's addresses
+}
+
+// WalkCursor has the fields of a store.Scan that locate an unfinished walk.
+type WalkCursor struct {
+	Next  cid.Cid
+	Pos   uint64
+	Depth int
+}

@@ -1,0 +1,72 @@
+package apply
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// walks implements storeapi.Walks.
+type walks struct{ s *state.State }
+
+// WalksOn returns the interface through which walks write to a store.
+func WalksOn(s *state.State) storeapi.Walks { return walks{s} }
+
+// Record implements storeapi.Walks.
+func (c walks) Record(batch storeapi.WalkBatch) ([]bool, error) {
+	refs := make([]rows.AdRef, len(batch.Ads))
+	for i, ad := range batch.Ads {
+		refs[i] = rows.AdRef{Ad: ad.Ad, Prev: ad.Prev, Pos: rows.Position(ad.Pos)}
+	}
+	var next *rows.Scan
+	if cursor := batch.Cursor; cursor != nil {
+		next = &rows.Scan{Next: cursor.Next, Pos: rows.Position(cursor.Pos), Depth: cursor.Depth}
+	}
+	applied := make([]bool, len(refs))
+	err := c.s.Change("add scanned ads of", batch.Publisher, func(t *state.Tx) error {
+		if err := batch.Check(); err != nil {
+			return err
+		}
+		err := chains.AddScanned(t, batch.Publisher, refs, rows.Position(batch.PreviousPos), next)
+		if err != nil {
+			return err
+		}
+		for i, ad := range batch.Ads {
+			if ad.Removal == nil {
+				continue
+			}
+			if applied[i], err = commitRemoval(t, batch.Publisher, refs[i], *ad.Removal); err != nil {
+				return fmt.Errorf("apply removal %s: %w", ad.Ad, err)
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return applied, nil
+}
+
+// commitRemoval does the work of AdWriter.Plan and AdWriter.Commit for a removal, within a transaction. It reports whether it has
+// applied the removal.
+func commitRemoval(t *state.Tx, publisher peer.ID, ref rows.AdRef, r storeapi.Removal) (bool, error) {
+	w := &AdWriter{s: t.State, ad: records.Ad{AdRef: ref, Publisher: publisher, Provider: r.Provider, ContextID: r.ContextID}}
+	plan, err := w.plan(t, records.EffectRemove, false)
+	if err != nil || plan.Passed {
+		return false, err
+	}
+	effect := plan.Effect
+	effect.Provider = &records.ProviderUpdate{Addrs: r.Addrs, Time: time.Now()}
+	if w.check(effect) != nil {
+		return false, nil // an invalid ad must not fail the batch; Commit reports the error when the caller applies that ad
+	}
+	t.After(t.State.Metrics.Commits.WithLabelValues(effect.Verdict.String()).Inc)
+	return true, commitAd(t, w, effect)
+}
