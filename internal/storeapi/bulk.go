@@ -152,6 +152,9 @@ type LoadRecord struct {
 	// Top, if defined, identifies the backfill request that the record belongs to (see FillByCopy). Add skips the
 	// record if that request no longer exists.
 	Top cid.Cid
+	// RemovalsApplied is the position in this store up to which the source of the record has applied the publisher's removals, or 0.
+	// Add ignores those removals, because the record's content must be newer than they are.
+	RemovalsApplied uint64
 }
 
 // StoredRecord is a record exported from a store, with the record IDs that its postings refer to.

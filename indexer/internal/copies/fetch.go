@@ -206,6 +206,7 @@ type incoming struct {
 	at              Place
 	p               *Progress
 	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
+	removalsApplied map[peer.ID]uint64  // the values of LoadRecord.RemovalsApplied, by publisher
 	postingsFlushed bool                // all postings of the pass have been received and flushed
 	hasRecords      bool                // the first postings have arrived, so ids is complete
 	ids             idMap
@@ -265,14 +266,41 @@ func (in *incoming) updateParts(a Answer) error {
 		return ErrNothing
 	}
 	in.tops = make(map[peer.ID]cid.Cid, len(cp.Parts))
+	in.removalsApplied = make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
 		in.tops[p.Publisher] = p.Top
+		applied, err := in.c.removalsAppliedBySource(now[p.Publisher])
+		if err != nil {
+			return err
+		}
+		in.removalsApplied[p.Publisher] = applied
 	}
 	if cp.Begun && len(cp.Parts) == before {
 		return nil
 	}
 	cp.Begun = true
 	return in.c.Save(cp)
+}
+
+// removalsAppliedBySource returns the position in this store up to which the source of a part is known to have applied the removals. It
+// returns 0 for a part without off-chain content, whose position orders it correctly.
+//
+// If this store has read the chain after a fork, it loads the abandoned branch below the ads that precede the fork. Without this bound, a
+// removal among those ads would keep out what the branch has added to the same context.
+func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
+	if p.Left == 0 {
+		return 0, nil
+	}
+	mark, known, err := c.Store.AdState(p.Mark)
+	switch {
+	case err != nil:
+		return 0, err
+	case known && mark.Publisher == p.Publisher:
+		return uint64(mark.Pos), nil
+	case p.Behind:
+		return 0, nil
+	}
+	return uint64(p.Since.Pos), nil
 }
 
 // records stores a frame's providers and records, regardless of the policy, which was checked when this indexer took over the chain.
@@ -293,6 +321,7 @@ func (in *incoming) records(f frame) error {
 	for n, r := range f.Records {
 		taken[n] = r.LoadRecord
 		taken[n].Top = in.tops[r.Publisher]
+		taken[n].RemovalsApplied = in.removalsApplied[r.Publisher]
 	}
 	ids, err := in.load.Add(taken)
 	for n, id := range ids {

@@ -38,7 +38,7 @@ func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err erro
 		return 0, false, err
 	}
 	recID, rec, err := Record(t, ad.Provider, ad.ContextID)
-	if err != nil || ad.Pos < rec.SeenList.Of(ad.Publisher).Removed {
+	if err != nil || max(ad.Pos, rows.Position(r.RemovalsApplied)) < rec.SeenList.Of(ad.Publisher).Removed {
 		return 0, false, err
 	}
 	gen, created, err := joinGeneration(t, &recID, &rec, ad)
