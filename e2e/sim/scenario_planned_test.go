@@ -27,7 +27,7 @@ func (w *world) keepPublishing(names ...string) (stop func() int) {
 	})
 }
 
-// Publishers advertise throughout the planned operations, and no lookup may fail.
+// Publishers advertise throughout the planned operations. That must not delay them, and no lookup may fail.
 func TestPlannedOperationsWithBusyPublishers(t *testing.T) {
 	for name, test := range map[string]struct{ pool, steps string }{
 		"restart":        {"serve=2", "restart all; restart all"},
@@ -45,7 +45,9 @@ func TestPlannedOperationsWithBusyPublishers(t *testing.T) {
 				w.do(brokenPublishers)
 				defer w.keepPublishing("p1", "p2", "p3", "p4")()
 				defer w.inBackground(200*time.Millisecond, w.lookUpThroughBalancer)()
+				start := time.Now()
 				w.do("wait 5s; " + test.steps + "; wait 10s")
+				w.must(expect(time.Since(start) < 3*time.Minute, "the operations took %v, want less than 3 minutes", time.Since(start)))
 			})
 		})
 	}

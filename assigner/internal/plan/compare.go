@@ -37,6 +37,10 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 // assumes that all are. It is a function and not a field, because Indexer is part of the exported API.
 func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
 
+// SetEarlier adds a report of the same content that a holder made a few seconds earlier. The holder may delete its replica if the owners
+// have caught up with either report, so that a busy publisher cannot delay that for ever.
+func SetEarlier(h *Held, earlier Held) { h.earlier = &earlier }
+
 // ReplicaOf converts one of an indexer's roles. The result includes no information about branches.
 func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 	r := holdings.Replica{
@@ -89,12 +93,31 @@ func (t *tally) addBranches(replicas []holdings.Replica) {
 func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
+	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
+	return t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
+}
+
+// compareForDeletion determines whether the others have enough replicas of c's content, and would still have acrossZones of them after
+// the loss of a zone. If they are merely behind, it tries c's earlier report.
+func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
+	result := t.compareAllContent(c, others, acrossZones)
+	if result.Cause != holdings.Behind || c.reported.earlier == nil {
+		return result
+	}
+	c.reported = c.reported.earlier
+	if earlier := t.compareAllContent(c, others, acrossZones); earlier.Enough() {
+		return earlier
+	}
+	return result
+}
+
+// compareAllContent is like compareForDeletion, but uses only c.reported.
+func (t *tally) compareAllContent(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
 	if !result.Enough() {
 		return result
 	}
-	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
-	if across := t.compareAcrossZones(c, others, t.ownerDomains(c.Publisher)-1); !across.Enough() {
+	if across := t.compareAcrossZones(c, others, acrossZones); !across.Enough() {
 		return across
 	}
 	return result

@@ -218,6 +218,8 @@ type Held struct {
 	blocked bool
 	denied  bool
 	deleted bool
+
+	earlier *Held // see SetEarlier
 }
 
 // Kind is the type of a Step.

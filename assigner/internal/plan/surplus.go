@@ -93,9 +93,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 		if verify {
 			t.addBranches(others)
 		}
-		replicated := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(p)).Enough() &&
-			t.keepsOffChainReplicas(c, gone)
-		if replicated && t.staysIndependent(c, gone) && t.compareAcrossZones(c, others, max(t.ownerDomains(p)-1, 1)).Enough() {
+		replicated := t.compareForDeletion(c, others, max(t.ownerDomains(p)-1, 1)).Enough() && t.keepsOffChainReplicas(c, gone)
+		if replicated && t.staysIndependent(c, gone) {
 			gone[c.on.ID] = true
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
 		}

@@ -53,6 +53,7 @@ type Facts struct {
 	// branches records whether this indexer is on the same branch of each chain as the members that are unavailable or
 	// leaving.
 	branches branch.Known
+	history  roleHistory // see earlier.go
 	// mappedReplicas is admin.MappedMember.Replicas, if the state comes from a pool map. trackRestoreLoss sets it too.
 	mappedReplicas int
 }
@@ -141,6 +142,9 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 		h := plan.HeldOf(r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
 		h.Stale, h.Hidden = empty && now.Sub(since) > staleAfter, HidesContent(r)
+		if earlier := f.earlierReport(r); earlier != nil {
+			plan.SetEarlier(&h, plan.HeldOf(earlier, f.Plain))
+		}
 		hs = append(hs, h)
 	}
 	return hs

@@ -135,6 +135,9 @@ func (p *Poller) Poll(ctx context.Context, n *Member) time.Duration {
 		p.readBranches(ctx, w, old, f)
 	}
 	now := time.Now()
+	if err == nil {
+		f.continueHistory(old, started)
+	}
 	p.cfg.Metrics.pollSeconds.Observe(now.Sub(started).Seconds())
 	return p.FinishPoll(n, seq, f, err, now)
 }
