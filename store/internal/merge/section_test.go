@@ -18,6 +18,7 @@ func (r *replica) checkSections(rng *rand.Rand) {
 	bulk, content := storeapi.Of(r.Store).Bulk, r.content()
 	loader, err := bulk.Loader("hashes")
 	r.must(err)
+	all := r.allPostings()
 	for range 8 {
 		top := 1 + rng.IntN(len(r.chain)-1)
 		stop := rng.IntN(top)
@@ -26,7 +27,7 @@ func (r *replica) checkSections(rng *rand.Rand) {
 		if !ok {
 			continue // a merge does not bring the ledger entries that the source lacks
 		}
-		selected := r.hashesOf(part)
+		selected := r.hashesOf(part, all)
 		for i := range content {
 			isInPart := i <= top && (i > stop || !part.From.Defined())
 			if isInPart && !slices.Contains(selected, loader.Hash(r.chain[i].cid.Hash())) {
@@ -37,20 +38,28 @@ func (r *replica) checkSections(rng *rand.Rand) {
 	r.must(loader.End())
 }
 
-// hashesOf returns the hashes of the postings that a copy of the part would bring.
-func (r *replica) hashesOf(part storeapi.ChainPart) (hashes []postings.Hash) {
+// allPostings returns the postings of the replica's index.
+func (r *replica) allPostings() (all []postings.Posting) {
 	bulk := storeapi.Of(r.Store).Bulk
-	records, _, err := bulk.RecordsOf(nil, func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }, 0, 1000)
+	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
+		page, next, err := bulk.PostingsFrom(r.t.Context(), nil, from, 1000, 0, func(uint64) bool { return true })
+		r.must(err)
+		all, from = append(all, page...), next
+	}
+	return all
+}
+
+// hashesOf returns the hashes of those postings that a copy of the part would bring.
+func (r *replica) hashesOf(part storeapi.ChainPart, all []postings.Posting) (hashes []postings.Hash) {
+	isInPart := func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }
+	records, _, err := storeapi.Of(r.Store).Bulk.RecordsOf(nil, isInPart, 0, 1000)
 	r.must(err)
 	var ids []uint64
 	for _, record := range records {
 		ids = append(ids, record.IDs...)
 	}
-	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
-		var page []postings.Posting
-		page, from, err = bulk.PostingsFrom(r.t.Context(), nil, from, 1000, 0, func(id uint64) bool { return slices.Contains(ids, id) })
-		r.must(err)
-		for _, p := range page {
+	for _, p := range all {
+		if slices.Contains(ids, p.ID) {
 			hashes = append(hashes, p.Hash)
 		}
 	}
