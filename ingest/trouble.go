@@ -55,7 +55,7 @@ func retryWaitsLonger(err error) bool {
 	return errors.As(err, &slow) && slow.RetryWaitsLonger()
 }
 
-// noAnswer is the prefix of Trouble.Reason for a transport error.
+// noAnswer is the prefix of Trouble.Reason for a transport error. It is stored on disk, and must not change.
 const noAnswer = "no answer: "
 
 // nextTrouble returns the retry state after an attempt that failed at the given time. The backoff starts at minBackoff

@@ -45,6 +45,15 @@ func TestTroubleIsClassifiedByOrigin(t *testing.T) {
 	}
 }
 
+// TestStoredOutageIsRecognized pins the prefix with which all releases have stored a transport error.
+func TestStoredOutageIsRecognized(t *testing.T) {
+	now := time.Unix(1_700_000_000, 0)
+	stored := store.Trouble{Attempts: 9, Since: now.Add(-24 * time.Hour), Next: now, Reason: "no answer: connection refused"}
+	if got := nextTrouble(stored, ipnihttp.ErrNotFound, kindBlock, now, time.Minute, time.Hour); !got.Since.Equal(now) {
+		t.Errorf("got failures since %v, want them to be counted from the end of the outage at %v", got.Since, now)
+	}
+}
+
 func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	var tr store.Trouble
