@@ -91,7 +91,7 @@ func tableOf(err error) string {
 	return "unknown"
 }
 
-// Check reads all buckets and pages from disk and calls fn for each corrupt part. It stops if fn returns an error.
+// Check reads the meta row, all buckets and all pages from disk and calls fn for each corrupt part. It stops if fn returns an error.
 // Check does not modify the index, and other operations can run concurrently.
 func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 	if err := x.acquireOpen(); err != nil {
@@ -100,6 +100,9 @@ func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 	defer x.releaseOpen()
 	x.forgetBlocks()
 	var lost losses
+	if err := x.checkMeta(&lost); err != nil {
+		return err
+	}
 	for region := range regions {
 		if err := x.readRegion(ctx, region, &lost); err != nil {
 			return err
@@ -110,6 +113,20 @@ func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// checkMeta records damage of the table that has the meta row. Nothing else reads that table while the index is open, but the index
+// cannot open without it.
+func (x *Index) checkMeta(lost *losses) error {
+	m, err := readMeta(x.db)
+	if err == nil && m != nil {
+		err = m.readHighestIDs(x.db)
+	}
+	if !isDamage(err) {
+		return err
+	}
+	lost.found = append(lost.found, Damage{Table: tableOf(err), None: true, Err: wrapCorruption(err)})
 	return nil
 }
 

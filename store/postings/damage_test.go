@@ -612,21 +612,51 @@ func TestPowerLossAfterSalvage(t *testing.T) {
 	}
 }
 
-// TestSalvageOfTheMetaRow checks that an open index can rewrite a damaged meta row from memory.
-func TestSalvageOfTheMetaRow(t *testing.T) {
-	slowtest.Mark(t)
+// TestCheckFindsADamagedMetaRow covers damage that no lookup meets, but that would keep the index from opening again.
+func TestCheckFindsADamagedMetaRow(t *testing.T) {
 	cfg := damagedConfig()
 	x := openTest(t, cfg)
-	fillForDamage(t, x)
+	if err := x.updateLost(func(*pieces) {}); err != nil {
+		t.Fatal(err)
+	}
+	flipInMetaTable(t, x, func(uint64) uint64 { return 3 })
+	var found []Damage
+	err := x.Check(t.Context(), func(d Damage) error {
+		found = append(found, d)
+		return nil
+	})
+	if err != nil || len(found) != 1 || !found[0].None || !errors.Is(found[0].Err, ErrCorrupt) {
+		t.Fatalf("got %+v, %v; want one damaged table without postings", found, err)
+	}
+	if _, err := x.Salvage(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if left := checkAll(t, anew(t, x)); len(left) > 0 {
+		t.Errorf("got %+v after a salvage and a restart, want no damage", left)
+	}
+}
+
+// flipInMetaTable flips a bit in the table that has the meta row. offset receives the size of that table.
+func flipInMetaTable(t *testing.T, x *Index, offset func(size uint64) uint64) {
+	t.Helper()
 	levels, err := x.db.SSTables()
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, info := range slices.Concat(levels...) {
 		if info.Smallest.UserKey[0] == prefixMeta {
-			flip(t, cfg.FS, x.cfg.FS.PathJoin(x.dbDir(), info.BackingSSTNum.String()+".sst"), info.Size-3)
+			flip(t, x.cfg.FS, x.cfg.FS.PathJoin(x.dbDir(), info.BackingSSTNum.String()+".sst"), offset(info.Size))
 		}
 	}
+}
+
+// TestSalvageOfTheMetaRow checks that an open index can rewrite a damaged meta row from memory.
+func TestSalvageOfTheMetaRow(t *testing.T) {
+	slowtest.Mark(t)
+	cfg := damagedConfig()
+	x := openTest(t, cfg)
+	fillForDamage(t, x)
+	flipInMetaTable(t, x, func(size uint64) uint64 { return size - 3 })
 	if found, err := x.Salvage(t.Context()); err != nil {
 		t.Fatalf("%+v, %v", found, err)
 	}
