@@ -21,14 +21,14 @@ const (
 	scanDelay = 100 * time.Millisecond
 	// scannedAdBytes is about what the store logs for each ad of a batch.
 	scannedAdBytes = 200
-	// removalWeight is the number of ads as which a removal counts in a batch, because the same transaction applies it.
+	// removalWeight is the cost of a removal relative to other ads. It is higher because the batch's transaction also applies it.
 	removalWeight = 4
 )
 
 // scanBatchAds returns the number of ads that a walk stores at a time. It is below scanBatch only if the disk quota is small.
 func (i *Ingester) scanBatchAds() int { return min(scanBatch, i.diskQuota.StepBytes()/scannedAdBytes) }
 
-// batchWeight returns the number of ads as which an ad counts in a batch.
+// batchWeight returns the amount that an ad adds to the size of a batch, which scanBatchAds limits.
 func batchWeight(ad *schema.Advertisement) int {
 	if ad.IsRm {
 		return removalWeight
