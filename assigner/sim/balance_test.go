@@ -57,9 +57,9 @@ func TestLoadBecomesEvenAndStays(t *testing.T) {
 		w := balanced(t, cfg, publishers, s, 2, stays, table)
 		if s == 1.0 {
 			plot(t, loadsPlot(w), "loads")
-			plot(t, Plot{Title: "most loaded node / mean, s = 1.0", Unit: "max/mean", From: 1, Curves: []Curve{
-				w.curve("max/mean", func(s sample) float64 { return max(s.maxToMean, 1) }),
-				w.curve("what is promised", func(s sample) float64 { return max(s.balanceBound(), 1) }),
+			plot(t, Plot{Title: "load of the busiest indexer relative to the mean, s = 1.0", Unit: "ratio", From: 1, Curves: []Curve{
+				w.curve("load", func(s sample) float64 { return max(s.maxToMean, 1) }),
+				w.curve("bound", func(s sample) float64 { return max(s.balanceBound(), 1) }),
 			}}, "even")
 		}
 	}
@@ -68,7 +68,7 @@ func TestLoadBecomesEvenAndStays(t *testing.T) {
 
 // loadsPlot plots the load of each node over time.
 func loadsPlot(w *World) Plot {
-	p := Plot{Title: "load of each node: 10 nodes, 2 more join", Unit: "multihashes a second"}
+	p := Plot{Title: "load of each indexer: 10 indexers, and 2 that join", Unit: "multihashes per second"}
 	for n := range w.nodes {
 		p.Curves = append(p.Curves, w.curve("", func(s sample) float64 {
 			if n < len(s.loads) {

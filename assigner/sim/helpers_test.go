@@ -33,7 +33,11 @@ func (w *World) curve(name string, of func(sample) float64) Curve {
 // mean load. The bound is normally 1.05. If the largest publisher alone exceeds the mean load, the bound is 1.05 times
 // the ratio of that publisher's load to the mean.
 func (s sample) balanceBound() float64 {
-	return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1)
+	highest := slices.Max(s.loads)
+	if highest == 0 {
+		return 1.05
+	}
+	return 1.05 * max(s.largest*s.maxToMean/highest, 1)
 }
 
 // checkChains checks that no content was lost without a cause. It increments w.unexplained for each publisher that was

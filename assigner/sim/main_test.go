@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"os"
@@ -22,12 +23,16 @@ func TestMain(m *testing.M) {
 // soak reports whether the simulations should run at full size.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }
 
-// plot writes p as an SVG file to the directory that the -plots flag names. It does nothing if the flag is not set.
+// plot renders p as SVG. If the -plots flag names a directory, plot also writes the file there.
 func plot(t *testing.T, p Plot, name string) {
+	svg := p.SVG()
+	if bytes.Contains(svg, []byte("NaN")) {
+		t.Fatalf("the plot %q has coordinates that are not numbers", name)
+	}
 	if *plots == "" {
 		return
 	}
-	if err := os.WriteFile(*plots+"/scale-"+name+".svg", p.SVG(), 0o644); err != nil {
+	if err := os.WriteFile(*plots+"/scale-"+name+".svg", svg, 0o644); err != nil {
 		t.Fatal(err)
 	}
 }
