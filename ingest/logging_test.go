@@ -91,3 +91,26 @@ func TestFailingPublisherWarnsOncePerOutage(t *testing.T) {
 		})
 	}
 }
+
+// A sync that Close interrupts has not failed, so it must not log a warning.
+func TestCloseDuringASyncDoesNotWarn(t *testing.T) {
+	c := newTestChain(t)
+	c.put("first", testMultihashes(t, "first", 1))
+	n := openNode(t, vfs.NewMem(), c)
+	log := new(recordedLog)
+	n.i.log = slog.New(slog.NewTextHandler(log, nil))
+	n.sync(c)
+
+	var syncing atomic.Bool
+	blockUntilClose := func() {
+		syncing.Store(true)
+		<-n.i.ctx.Done()
+	}
+	c.onHead.Store(&blockUntilClose)
+	n.notify(c, c.put("second", testMultihashes(t, "second", 1)))
+	n.until("the head is requested", syncing.Load)
+	n.close()
+	if got := log.count("level=WARN"); got != 0 {
+		t.Errorf("got %d warnings, want none:\n%s", got, log.out)
+	}
+}

@@ -222,6 +222,9 @@ func (w *worker) requestFailed(t syncRequest, err error) {
 		streak = &w.laggingHeads
 	}
 	level := streak.Fail(slog.LevelWarn)
+	if w.ctx.Err() != nil { // the worker was stopped, so the publisher is not at fault
+		level = slog.LevelDebug
+	}
 	w.i.log.Log(w.ctx, level, "sync will be retried", "publisher", w.publisher, "heads", text.All(t.notices), "in", delay, "err", err)
 	t.lagging = lagging
 	w.failed = time.Now()
