@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator simulator-long histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -122,6 +122,9 @@ TIMED_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-
 UNTIMED = -skip '$(TIMED)$$' $(PACKAGES)
 SERIAL  = -p 1 -parallel 1 -run '$(TIMED)$$' $(TIMED_PACKAGES)
 
+# The most expensive tests of the simulator. They are part of make test-all, but not of make test.
+LONG_SIMULATIONS = (Histories|LongScripts)$$
+
 # The process tests of make test. They need no other programs and no privileges. The target e2e runs all others.
 PROCESS_FILES = $(wildcard $(patsubst %,e2e/%_test.go,operate_* publish_* serve compat_released faults_crash faults_sigterm security_secrets))
 PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- | paste -s -d '|' -))$$
@@ -129,7 +132,7 @@ PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- 
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
 # compile time. Version control stamps are off because git refuses to read another user's checkout.
-SAME_FLAGS = std quick lint unit checks simulator single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden scale
+SAME_FLAGS = std quick lint unit checks simulator simulator-long single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden scale
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
@@ -143,8 +146,9 @@ test: ## run the tests that need only Go: unit tests, simulated pools, basic pro
 	@$(MAKE) processes
 
 # With a cold cache, lint analyzes every dependency twice, which takes almost as long as all of test.
-test-all: test ## run test, and then lint, the race detector, the remaining process tests and interop
+test-all: test ## run test, and then lint, the long simulations, the race detector, the remaining process tests and interop
 	@$(MAKE) -j 3 lint tools helia
+	@$(MAKE) simulator-long
 	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
@@ -166,7 +170,7 @@ quick: ## run before a commit: gofmt, vet, and the short unit tests
 	@GOGC=400 $(MAKE) checks
 
 unit: ## run all unit tests in full, without the race detector
-	$(UNIT) -timeout 10m $(UNTIMED)
+	GOGC=400 $(UNIT) -timeout 10m $(UNTIMED)
 	$(TEST) $(SERIAL)
 
 race: ## run the unit tests with -short under the race detector
@@ -177,8 +181,11 @@ race: ## run the unit tests with -short under the race detector
 checks: ## run the tests in the subpackages of e2e: the docs, the promised interfaces, the OpenAPI document, the benchmark's tools
 	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim|/bench)?$$')
 
-simulator: ## test whole pools in virtual time, with fixed seeds
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
+simulator: ## test whole pools in virtual time: the scenarios and the short regression scripts
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m -skip '$(LONG_SIMULATIONS)' ./sim
+
+simulator-long: ## run the simulations that the target simulator omits: the long scripts, and histories with fixed seeds
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m -run '$(LONG_SIMULATIONS)' ./sim
 
 histories: single-fault-histories overlapping-histories ## test both kinds of histories of simulated pools
 
@@ -283,7 +290,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest
 	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 4h ./...
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
-	cd e2e && $(TEST) -count 1 -timeout 1h -run TestScripts ./sim -script 'testdata/slow/*.txt'
+	cd e2e && $(TEST) -count 1 -timeout 1h -run TestScripts ./sim -script 'testdata/soak/*.txt'
 	@$(MAKE) histories
 	@$(MAKE) rollback
 	@$(MAKE) upgrade

@@ -30,7 +30,7 @@ var (
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
-// These are the numbers of histories in make test. A growth history is several times as expensive as the others.
+// These are the numbers of histories in make simulator-long. A growth history is several times as expensive as the others.
 const (
 	defaultHistories       = 10
 	defaultGrowthHistories = 3
@@ -146,11 +146,18 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 
 // TestScripts runs the regression scripts in testdata. Any violation fails the test, even one that a known limit explains.
 func TestScripts(t *testing.T) {
-	playFiles(t, *scriptFiles, func(t *testing.T, _ string, violations []violation) {
-		for _, v := range violations {
-			t.Error(v)
-		}
-	})
+	playFiles(t, *scriptFiles, wantNoViolations)
+}
+
+// TestLongScripts is like TestScripts, but runs the expensive scripts: those that fill machines, or let hours pass.
+func TestLongScripts(t *testing.T) {
+	playFiles(t, "testdata/long/*.txt", wantNoViolations)
+}
+
+func wantNoViolations(t *testing.T, _ string, violations []violation) {
+	for _, v := range violations {
+		t.Error(v)
+	}
 }
 
 // TestLimits checks that each known limit can still be reproduced, so that a limit is removed from the list once its cause is fixed.
