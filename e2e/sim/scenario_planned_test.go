@@ -3,9 +3,11 @@ package sim
 import (
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
 )
 
@@ -92,6 +94,37 @@ func TestRestartOfTwoIndexersAtOnce(t *testing.T) {
 		w.do("wait 6m")
 		w.must(expect(!ownsPublishers(others[1]), "%s has taken over a publisher before the end of --away-for", others[1]))
 	})
+}
+
+// The Helm chart stops drained indexers together, as soon as a dry run of their removal succeeds. Their last reports then still announce
+// a release.
+func TestTwoIndexersStopRightAfterTheirDrains(t *testing.T) {
+	for _, gap := range []time.Duration{500 * time.Millisecond, 1500 * time.Millisecond} {
+		t.Run(gap.String(), func(t *testing.T) {
+			run(t, "indexers=4 replicas=2 frontends=2", func(w *world) {
+				w.do("publish p1 3; publish p2 3; publish p3 3; publish p4 3; settle")
+				uncached := w.machine("f2")
+				defer w.inBackground(100*time.Millisecond, func(n int) error {
+					return uncached.answers(digest(fmt.Sprint("absent ", n)), http.StatusNotFound, nil)
+				})()
+				w.do("at a1 drain i3; at a1 drain i4")
+				leaving := []*machine{w.machine("i3"), w.machine("i4")}
+				for _, m := range leaving {
+					w.within(2*time.Minute, m.name+" can be removed", func() error {
+						_, err := w.machine("a1").operator().Remove(w.ctx, m.id.String(), true, assigner.Wish{})
+						return err
+					})
+				}
+				var stops sync.WaitGroup
+				for _, m := range leaving {
+					stops.Go(m.stop)
+					time.Sleep(gap)
+				}
+				stops.Wait()
+				w.do("wait 10s")
+			})
+		})
+	}
 }
 
 func ownsPublishers(m *machine) bool {

@@ -136,7 +136,7 @@ func (c *Coverage) meetsRequirements(unresponsive []string, now time.Time) bool 
 	for _, name := range unresponsive {
 		replicated := c.replicated[name]
 		staysFrozen := !now.After(c.frozen[name].until) && c.covers(question{key, name, holdings.ReportedContent}, unresponsive)
-		if replicated.replicas > 0 && (!staysFrozen || c.isReleasing()) {
+		if replicated.replicas > 0 && (!staysFrozen || c.isReleasing(unresponsive)) {
 			replicas = min(replicas, replicated.replicas)
 			if !slices.Contains(failed, replicated.domain) {
 				failed = append(failed, replicated.domain)
@@ -152,10 +152,13 @@ func (c *Coverage) meetsRequirements(unresponsive []string, now time.Time) bool 
 	return true
 }
 
-// isReleasing reports whether a backend may have deleted a replica that its report still lists. The pool then has only the wanted number
-// of replicas, so even a frozen backend counts toward the limit on failures.
-func (c *Coverage) isReleasing() bool {
-	return slices.ContainsFunc(c.reports, func(h Holdings) bool { return h.Coverage.Releasing && !h.silent })
+// isReleasing reports whether a responding backend may have deleted a replica that its report still lists. The pool then has only the
+// wanted number of replicas, so even a frozen backend counts toward the limit on failures. The unresponsive backends are ignored, because
+// they replace no others.
+func (c *Coverage) isReleasing(unresponsive []string) bool {
+	return slices.ContainsFunc(c.reports, func(h Holdings) bool {
+		return h.Coverage.Releasing && !h.silent && !slices.Contains(unresponsive, h.Backend)
+	})
 }
 
 // covers answers a question. That can visit every shard, so it happens only once, and lookups share the result.

@@ -175,5 +175,8 @@ func TestReleasingBackendDoesNotReplaceAllOtherReplicas(t *testing.T) {
 		if !c.CompleteWithout([]string{"c"}, now) {
 			t.Errorf("with Releasing %v: lookups need the frozen backend", releasing)
 		}
+		if !c.CompleteWithout([]string{"a", "c"}, now) {
+			t.Errorf("with Releasing %v: lookups need the spare or the frozen backend, although the owner responds", releasing)
+		}
 	}
 }
