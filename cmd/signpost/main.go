@@ -124,21 +124,23 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 	for _, cmd := range commands {
 		withSharedBehavior(cmd.Subcommands...)
 		cmd.OnUsageError = settings.UsageError
-		has := func(names ...string) bool {
-			return slices.ContainsFunc(cmd.Flags, func(f cli.Flag) bool { return slices.Contains(names, f.Names()[0]) })
+		// Flag.Names is slow, and this runs for all commands at every start, so it is called only once for each flag.
+		has := make(map[string]bool)
+		for _, f := range cmd.Flags {
+			has[f.Names()[0]] = true
 		}
-		asks := has(flagAdmin, flagFind, flagTo, flagSample) && !has(flagTLSCert)
+		asks := (has[flagAdmin] || has[flagFind] || has[flagTo] || has[flagSample]) && !has[flagTLSCert]
 		if asks {
 			cmd.Flags = append(cmd.Flags, tlsFlags("client certificate")...)
 		}
-		asksMember := has(flagAdmin) && !has(flagData)
+		asksMember := has[flagAdmin] && !has[flagData]
 		if asksMember {
 			cmd.Flags = append(cmd.Flags, memberFlag())
 		}
 		action := cmd.Action
 		if action == nil {
 			action = cli.ShowSubcommandHelp
-		} else if !has(flagJSON) && cmd.Name != "completion" {
+		} else if !has[flagJSON] && cmd.Name != "completion" {
 			cmd.Flags = append(cmd.Flags, settings.JSONFlag())
 		}
 		cmd.BashComplete = func(c *cli.Context) {
