@@ -112,8 +112,15 @@ func TestFlushWaitsForLog(t *testing.T) {
 // TestFailedReadOfACompactionDoesNotStopPuts covers a transient read error in a compaction. Pebble then avoids compacting the affected
 // key range for at least half a minute, so level 0 fills up. If nothing is damaged, flushes must not be blocked during that time.
 func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
+	synctest.Test(t, testFailedReadOfACompaction)
+}
+
+func testFailedReadOfACompaction(t *testing.T) {
+	// Pebble measures time from the real start of the process, so the virtual clock must be past that.
+	time.Sleep(time.Until(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)))
 	var fail atomic.Bool
 	cfg := memConfig()
+	cfg.Processors = 64 // a flush that waited for a CPU would stop the virtual clock
 	cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && fail.Load() {
 			return errorfs.ErrInjected // not corruption, which would trigger a salvage
@@ -154,12 +161,10 @@ func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 		t.Error("Pebble kept off nothing any more")
 	}
 	// Wait until Pebble allows the key range to be compacted again. No write triggers a compaction in the meantime.
-	if !testing.Short() {
-		for x.db.Metrics().Compact.NumProblemSpans > 0 {
-			time.Sleep(time.Second)
-		}
-		fill(x, 1)
+	for x.db.Metrics().Compact.NumProblemSpans > 0 {
+		time.Sleep(time.Second)
 	}
+	fill(x, 1)
 	got, err := x.Find(testHash(1 << 30))
 	if err != nil || uint64(len(got)) != pos {
 		t.Errorf("%d found of %d, %v", len(got), pos, err)
