@@ -33,6 +33,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 var (
@@ -342,6 +343,7 @@ func TestOutdatedRecordsDoNotSurviveTruncation(t *testing.T) {
 // TestDeniedRecordsNeverCauseAMiss uses a denylist that covers every record that fits in an indexer's response. An older record is
 // allowed, but does not fit. The frontend must respond with 503 instead of "not found".
 func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		records := deals(providerNumber(0), selection.MaxLimit+1)

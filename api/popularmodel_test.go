@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestSelectionMatchesAModel compares the answers of an indexer and of a pool with a simple model, for random records,
@@ -25,7 +26,7 @@ import (
 func TestSelectionMatchesAModel(t *testing.T) {
 	t.Parallel()
 	seed := seedtest.Seed(t)
-	for n := range uint64(10) {
+	for n := range slowtest.Size[uint64](3, 10) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, n))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 const allDone = "done: done done done"
@@ -17,7 +18,7 @@ const allDone = "done: done done done"
 // TestUpgradeResumesAfterAnyKill runs an upgrade many times. Each run kills and restarts the assigner, and the client that runs the restart
 // commands, at a different tick. Every indexer must be restarted exactly once, and never two at the same time.
 func TestUpgradeResumesAfterAnyKill(t *testing.T) {
-	for kill := range 70 {
+	for kill := 0; kill < 70; kill += slowtest.Size(5, 1) {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
 			u := newUpgradeTest(t, dir)

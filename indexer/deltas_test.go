@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // reportCopies holds a client's copies of two reports of an indexer: its role for each publisher, and its coverage (the parts of each chain
@@ -77,7 +78,7 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 		cmpopts.IgnoreFields(admin.Coverage{}, "Publishers", "Cursor", "Since", "Removed", "AsOf", "Releasing"),
 	}
 	var got reportCopies
-	for step := range 150 {
+	for step := range slowtest.Size(40, 150) {
 		event := randomEvent(n, rng, authors)
 		// The indexer keeps working, so the reports may differ briefly. If a delta omitted a change, they would differ for seconds or
 		// permanently.
@@ -200,6 +201,7 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // page. Each poll fails after one request, so the client must resume at the next page. The test also removes a publisher from the indexer
 // after each failed poll. The assembled report must equal the unpaged report that a client of an older release gets.
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	n := startNode(t, pooledWithoutCache)
 	var ids []peer.ID

@@ -19,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/keyset"
 )
@@ -26,11 +27,7 @@ import (
 // TestFilterNeverRulesOutIndexedContent applies random events to a store and to a frontend that follows its fingerprints. From
 // the moment an ad is durable, the frontend must never claim that the store lacks any of the ad's multihashes.
 func TestFilterNeverRulesOutIndexedContent(t *testing.T) {
-	seeds := 6
-	if testing.Short() {
-		seeds = 2
-	}
-	for seed := range seeds {
+	for seed := range slowtest.Size(2, 6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel() // each subtest mostly waits for the disk
 			synctest.Test(t, func(t *testing.T) {
@@ -44,7 +41,7 @@ func TestFilterNeverRulesOutIndexedContent(t *testing.T) {
 					f.stop()
 					f.must(f.store.Close())
 				}()
-				for range 60 {
+				for range slowtest.Size(20, 60) {
 					f.happen()
 				}
 				f.settle()

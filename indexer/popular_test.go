@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -194,7 +195,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 		add(chains[rng.IntN(2)*rng.IntN(len(chains))])
 	}
 
-	for step := range 300 {
+	for step := range slowtest.Size(100, 300) {
 		c, n := chains[rng.IntN(len(chains))], rng.IntN(len(model.records))
 		switch r := model.records[n]; rng.IntN(8) {
 		case 0:
@@ -250,6 +251,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 // One provider has more records than a lookup can return. The results must still include the other provider, the extended provider of the
 // oldest record, and the record that was written through the relay.
 func TestPopularKeepsEveryProviderBeyondLimit(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	ix, mh := openIdle(t), digest("popular")
 	large, small := newStoredChain(t, ix, "large"), newStoredChain(t, ix, "small")

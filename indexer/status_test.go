@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // nodes is a standalone indexer, or the members of a pool.
@@ -240,7 +241,7 @@ func TestStatusAgreesWithLookups(t *testing.T) {
 			t.Parallel()
 			rng := rand.New(rand.NewPCG(seedtest.Seed(t), uint64(stream)))
 			var chains []*modelChain
-			for n := range 40 {
+			for n := range slowtest.Size(12, 40) {
 				chains = append(chains, randomChain(t, rng, n))
 			}
 			s := startNodes(t, kind, chains)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,6 +46,7 @@ func (s *testServer) breakEntries(contextID string, fault http.HandlerFunc) {
 
 func TestBrokenEntriesDoNotHoldUpOthers(t *testing.T) {
 	const ads = 150
+	shortCases := []string{"newest closed", "newest hang", "newest garbage", "newest 503"}
 	for part, isBroken := range map[string]func(int) bool{
 		"newest":    func(k int) bool { return k >= 50 },
 		"middle":    func(k int) bool { return k >= 25 && k < 125 },
@@ -53,10 +55,10 @@ func TestBrokenEntriesDoNotHoldUpOthers(t *testing.T) {
 		"scattered": func(k int) bool { return k%2 == 0 },
 		"batched":   func(k int) bool { return k < 100 && k%2 == 0 },
 	} {
-		if testing.Short() && part != "newest" {
-			continue
-		}
 		for name, fault := range blockFaults {
+			if testing.Short() && !slices.Contains(shortCases, part+" "+name) {
+				continue
+			}
 			t.Run(part+" "+name, func(t *testing.T) {
 				inNetwork(t, func(t *testing.T, n *testNetwork) {
 					c := newTestChain(t)

@@ -128,6 +128,9 @@ func (r *reindexed) mustComeBack() {
 // applied once the indexer accepts content again.
 func TestReindexIsIncompleteWhileContentIsSkipped(t *testing.T) {
 	for name, kill := range map[string]bool{"": false, " and killed": true} {
+		if testing.Short() && !kill {
+			continue
+		}
 		t.Run("frozen"+name, func(t *testing.T) {
 			r := losePostings(t)
 			letGo := r.reindex(15)

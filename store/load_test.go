@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -73,6 +74,7 @@ func TestLoadCopiesRequestedPublishers(t *testing.T) {
 
 // TestLoadKeepsLogShort checks that the log stays near its size limit while many records are loaded.
 func TestLoadKeepsLogShort(t *testing.T) {
+	slowtest.Mark(t)
 	cfg := testConfig(vfs.NewMem())
 	cfg.tuning.LogBytes = 64 << 10
 	s, err := Open(cfg)
@@ -114,7 +116,8 @@ func TestLoadCursorMatchesPostingsOnDisk(t *testing.T) {
 // TestLoadResumesAfterPowerLoss interrupts a load with power losses at random points. In the end, nothing may be missing or counted
 // twice. A record that its publisher removes during the load must stay removed.
 func TestLoadResumesAfterPowerLoss(t *testing.T) {
-	const records, each = 40, 1000
+	const records = 40
+	each := slowtest.Size(150, 1000)
 	rng, fs := storetest.Rand(t), vfs.NewCrashableMem()
 	s, err := Open(testConfig(fs))
 	storetest.Must(t, err)
@@ -169,7 +172,7 @@ func TestLoadResumesAfterPowerLoss(t *testing.T) {
 	}
 	counts, err := s.Counts()
 	storetest.Must(t, err, storetest.Sound(s.state))
-	if counts.Postings != (records-1)*each {
+	if counts.Postings != uint64((records-1)*each) {
 		t.Errorf("%d postings are counted, want %d", counts.Postings, (records-1)*each)
 	}
 	l, err := storeapi.Of(s).Bulk.Loader("test")

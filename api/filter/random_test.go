@@ -13,23 +13,20 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // TestFilterLosesNoKeyUnderRandomEvents applies random events to a frontend and its indexers, and compares the frontend's filters
 // with a list of all keys.
 func TestFilterLosesNoKeyUnderRandomEvents(t *testing.T) {
-	seeds := 10
-	if testing.Short() {
-		seeds = 3
-	}
-	for seed := range seeds {
+	for seed := range slowtest.Size(2, 10) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel() // the subtests mostly wait for the disk
 			synctest.Test(t, func(t *testing.T) {
 				s := newStory(t, uint64(seed))
 				defer func() { s.stop() }()
-				for range 60 {
+				for range slowtest.Size(30, 60) {
 					s.happen()
 					s.compare()
 				}

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // endless is a Finder with an unlimited number of results for one multihash, and a single result for every other.
@@ -70,6 +72,7 @@ func TestSizeLimitMakesBatchKeyInconclusive(t *testing.T) {
 // TestSizeLimitFitsLargestStoreResult checks that one response can hold the maximum number of records that a store returns, even if
 // each has metadata of the maximum length.
 func TestSizeLimitFitsLargestStoreResult(t *testing.T) {
+	slowtest.Mark(t)
 	s := &static{}
 	for n := range 16_384 {
 		s.results = append(s.results, result(fmt.Sprintf("%064d", n), make([]byte, 1024), provider))

@@ -6,6 +6,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // balanced simulates a pool whose publishers have Zipf-distributed loads with exponent s. The simulation has two phases: the pool starts
@@ -47,6 +48,7 @@ func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, sta
 }
 
 func TestLoadBecomesEvenAndStays(t *testing.T) {
+	slowtest.Mark(t)
 	cfg := Config{Seed: seedtest.Seed(t), Nodes: 10, Moves: assigner.DefaultMoves, Sample: 10 * time.Second, Tick: 10 * time.Second}
 	table := &Table{Columns: []string{"s", "what", "max/mean", "at most", "even after", "moves", "at least"}}
 	exponents, publishers, stays := []float64{1.0}, 120, time.Hour

@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // disturb applies one random event to the pool: a crash, the loss of a node, a freeze, a join, or the restart of an assigner. Most crashed
@@ -90,6 +91,7 @@ func failureTable() *Table {
 }
 
 func TestFailuresLeaveNoPublisherBehind(t *testing.T) {
+	slowtest.Mark(t)
 	days, publishers := 0.1, 60
 	if soak() {
 		days, publishers = 3, 300

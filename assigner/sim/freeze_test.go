@@ -5,10 +5,12 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes simultaneously. The others have different amounts of free space.
 func TestFreezeWaveIsHandedOffWithinAMinute(t *testing.T) {
+	slowtest.Mark(t)
 	publishers := 2_000
 	if soak() {
 		publishers = 10_000

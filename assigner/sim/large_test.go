@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // planTimes returns the median and maximum time that it took to compute a plan. It considers only the plans in w.planning[from:].
@@ -17,6 +18,7 @@ func (w *World) planTimes(from int) (median, longest time.Duration) {
 // TestLargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes. In each phase,
 // every publisher must get an owner, and the median planning time must not exceed the poll interval.
 func TestLargePoolIsPlannedWithinAPoll(t *testing.T) {
+	slowtest.Mark(t)
 	nodes, publishers := 100, 1_000
 	if soak() {
 		nodes, publishers = 1_000, 100_000

@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // fixedResults is an index with fixed results, keyed by multihash. It lists no providers.
@@ -152,6 +153,7 @@ func TestCompareReadsTheWholeManifestUnlessAskedToSample(t *testing.T) {
 // TestCompareHandlesAnswersThatOverflowABatch checks that compare succeeds if the results of two multihashes are together too large for one
 // batch response.
 func TestCompareHandlesAnswersThatOverflowABatch(t *testing.T) {
+	slowtest.Mark(t)
 	keys, manifest := writeManifest(t, 2)
 	var many []find.ProviderResult
 	for n := range 900 {

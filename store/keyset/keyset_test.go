@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func randoms(seed uint64, n int) []uint64 {
@@ -106,7 +108,7 @@ func TestSetForgetsNothing(t *testing.T) {
 	for g := range 2 {
 		wg.Go(func() {
 			rng := rand.New(rand.NewPCG(uint64(g), 1))
-			for range 200_000 {
+			for range slowtest.Size(40_000, 200_000) {
 				n := rng.IntN(len(keys))
 				if _, ok := added.Load(n / 1000); (ok || n < 100_000) && !s.Has(keys[n]) {
 					t.Errorf("key %d was added and is not in", n)

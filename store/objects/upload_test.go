@@ -18,6 +18,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/signpost-index/signpost/internal/testutil/s3test"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func TestMain(m *testing.M) {
@@ -74,6 +75,7 @@ func wantStored(t *testing.T, b *bucket, name string, want []byte) {
 }
 
 func TestUploadsOfAnySizeReachAStrictBucket(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	for _, size := range []int{1, 16 << 20, 16<<20 + 1, 32 << 20} {
 		b, data := strictBucket(t, nil), randomData(size)

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // loadDense flushes postings that all have the prefix 7, as densely as a very large index has them. Some have the same hash.
@@ -41,6 +43,7 @@ func openDense(t *testing.T, onPosting func()) *Index {
 }
 
 func TestScanOfADensePrefixReadsSmallGroupsOnce(t *testing.T) {
+	slowtest.Mark(t)
 	var read atomic.Int64
 	x := openDense(t, func() { read.Add(1) })
 	want := loadDense(t, x, 1, 10*groupEntries)

@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/internal/testutil/s3test"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func TestSnapshotWithALargeFileInABucketWithObjectLock(t *testing.T) {
+	slowtest.Mark(t)
 	url := "s3://backup/node?endpoint=" + s3Server(t, s3test.Strict).URL
 	files := checkpoint("a")
 	files["pages/000001"] = strings.Repeat(content("p"), 12)

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // journalCase is a journal in its own directory, which a test can reopen.
@@ -147,6 +148,7 @@ func TestJournalOfFormat1IsReadCompletely(t *testing.T) {
 }
 
 func TestJournalTornAtAnyByteKeepsCompleteRecords(t *testing.T) {
+	slowtest.Mark(t)
 	c := newJournalCase(t)
 	c.open()
 	var ends []int // end offset of each record

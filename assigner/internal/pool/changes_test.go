@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // deltaIndexer is a fake indexer that supports incremental updates. It reports only the publishers whose state has changed since the
@@ -111,7 +112,8 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 	var compared []Seen
 	var mapped uint64
 	undo, skipped, patched := func() {}, 0, 0
-	for step := range 1000 {
+	steps := slowtest.Size(250, 1000)
+	for step := range steps {
 		if step%4 == 0 {
 			undo()
 			undo = disturb(rng, indexers, rng.IntN(publishers))
@@ -173,8 +175,8 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 			}
 		}
 	}
-	if skipped < 100 || patched < 100 {
-		t.Errorf("the pool skipped %d plans and %d complete maps, want at least 100 of each", skipped, patched)
+	if skipped < steps/10 || patched < steps/10 {
+		t.Errorf("the pool skipped %d plans and %d complete maps, want at least %d of each", skipped, patched, steps/10)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestBlocksAreBatchedIfSmall checks that small blocks are fetched in batches. Every block must be correct, even if large blocks are
@@ -44,9 +45,10 @@ func TestBlocksAreBatchedIfSmall(t *testing.T) {
 		"cut off":    {0, instead(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte{0, 200}) }), false},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			m := newMemory(t)
 			var cids []cid.Cid
-			for n := range 2000 {
+			for n := range slowtest.Size(500, 2000) {
 				block := fmt.Appendf(nil, `{"block":%d}`, n)
 				if n%100 < tc.large {
 					block = append(block, bytes.Repeat([]byte(" "), maxBatched)...)
@@ -83,7 +85,7 @@ func TestBlocksAreBatchedIfSmall(t *testing.T) {
 					}
 				}
 			}
-			if few := requests.Load() < 500; few != tc.few {
+			if few := requests.Load() < int64(len(cids)/4); few != tc.few {
 				t.Errorf("%d requests for %d blocks", requests.Load(), len(cids))
 			}
 		})

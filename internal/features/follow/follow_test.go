@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -351,7 +352,7 @@ func TestFollowHundredThousandProviders(t *testing.T) {
 // local index, and must not delay a new publisher.
 func TestDeadPublishersDoNotReachTheSiteOrDelayNewContent(t *testing.T) {
 	t.Parallel()
-	const publishers = 3000
+	publishers := slowtest.Size(1500, 3000)
 	w := newWorld()
 	hang, timeOut := context.WithCancel(t.Context())
 	defer timeOut()

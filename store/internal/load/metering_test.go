@@ -7,12 +7,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // If an index is too large to read completely, metering reads a sample. The sample must correct the count of a provider that repeats
 // its multihashes. The count of a provider without repetitions must stay exact.
 func TestMeteringFromASample(t *testing.T) {
+	slowtest.Mark(t)
 	const contexts, size = 2000, 50
 	s := storetest.Open(t, vfs.NewMem())
 	plain, repeating := storetest.NewChain("plain", "plain"), storetest.NewChain("repeating", "repeating")

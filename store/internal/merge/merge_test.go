@@ -7,16 +7,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
 // TestMergeOfRandomReplicas lets two stores read and apply random parts of a chain, and merges them in both directions. Some merges
 // are abandoned. Finally both stores sync with the publisher, and must then have exactly the chain's content.
 func TestMergeOfRandomReplicas(t *testing.T) {
-	seeds, decided := uint64(150), 0
-	if testing.Short() {
-		seeds = 30
-	}
+	seeds, decided := slowtest.Size[uint64](8, 150), 0
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
@@ -191,7 +189,7 @@ func TestMergeLeavesDifferentBranchesAlone(t *testing.T) {
 // The chain forks after an ad that nobody can read. The source has both branches, and the target has read only the new one.
 func TestMergeInsertsAnAbandonedBranch(t *testing.T) {
 	const lost = 1
-	for seed := range uint64(40) {
+	for seed := range slowtest.Size[uint64](5, 40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 1))
 			shared, abandoned, added := lost+1+rng.IntN(4), 1+rng.IntN(4), 1+rng.IntN(6)
@@ -251,7 +249,7 @@ func TestMergeRespectsThePolicy(t *testing.T) {
 // TestMergeAfterASkipLoadsNothingThatTheTargetHas gives two stores the same ads on both sides of a gap. One skips the gap, and the other
 // merges from it.
 func TestMergeAfterASkipLoadsNothingThatTheTargetHas(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range slowtest.Size[uint64](4, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			chain := randomChain(rng, 25)

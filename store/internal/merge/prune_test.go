@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
@@ -105,11 +106,7 @@ func (r *replica) copyOffChain(indexes ...int) {
 
 // Three stores merge from each other, while they ingest and freeze between the steps of each merge.
 func TestMergeDuringIngestDeletesOnlyRemovedContent(t *testing.T) {
-	seeds := uint64(100)
-	if testing.Short() {
-		seeds = 15
-	}
-	for seed := range seeds {
+	for seed := range slowtest.Size[uint64](8, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 2))
 			chain := randomChain(rng, 8+rng.IntN(16))

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -334,7 +335,7 @@ func TestFindBatchIsConsistent(t *testing.T) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for range 50 {
+		for range slowtest.Size(8, 50) {
 			found, err := records.On(s).FindBatch(mhs)
 			if err != nil {
 				t.Error(err)

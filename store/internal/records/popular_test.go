@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -96,7 +97,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 	// The publishers "pub" and "pub2" write the same records. Such a record has several generations: separate sets of postings, each with
 	// its own record ID.
 	chains := []*storetest.Chain{storetest.NewChain("pub", "prov"), storetest.NewChain("pub2", "prov"), storetest.NewChain("pub3", "prov3")}
-	for range 400 {
+	for range slowtest.Size(150, 400) {
 		select {
 		case step <- struct{}{}:
 		default:

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -28,6 +29,7 @@ func (c *onePage) Err() error {
 }
 
 func TestCheckOfALargeProviderResumesAndStaysTrue(t *testing.T) {
+	slowtest.Mark(t)
 	s := storetest.Open(t, vfs.NewMem())
 	own := storetest.NewChain("own", "provider")
 	for n := range uint64(2500) {

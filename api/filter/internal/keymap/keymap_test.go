@@ -10,6 +10,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -131,7 +132,7 @@ func TestMapMatchesModel(t *testing.T) {
 				}
 				return keys
 			}
-			for round := range uint16(8) {
+			for round := range slowtest.Size[uint16](4, 8) {
 				x.load(round, random(20_000))
 				for range 10 {
 					x.add(uint16(rng.IntN(20)), random(1000))

@@ -26,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/internal/base/webui"
 	"github.com/signpost-index/signpost/internal/features/metering"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // index is a fake index in which provider n has n multihashes, and was updated n minutes ago.
@@ -112,6 +113,7 @@ func TestPagesListEveryProviderInOrder(t *testing.T) {
 }
 
 func TestLargeIndexIsListedOnceAndRenderedInPart(t *testing.T) {
+	slowtest.Mark(t)
 	synctest.Test(t, func(t *testing.T) {
 		ix := newIndex(100_000)
 		get := ix.page(nil)

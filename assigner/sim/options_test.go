@@ -3,22 +3,11 @@ package sim
 import (
 	"bytes"
 	"flag"
-	"fmt"
 	"os"
 	"testing"
 )
 
 var plots = flag.String("plots", "", "directory to write the plots of doc/reference/scale.md to")
-
-// TestMain skips all simulations with -short, because each takes seconds of CPU time.
-func TestMain(m *testing.M) {
-	flag.Parse()
-	if testing.Short() {
-		fmt.Println("pools in virtual time are not run with -short")
-		return
-	}
-	os.Exit(m.Run())
-}
 
 // soak reports whether the simulations should run at full size.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }
