@@ -50,13 +50,13 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator simulator-long histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/signpost
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/signpost ./cmd/signpost
+	$(GO) build $(FAST_TOOLS) -ldflags '$(LDFLAGS)' -o bin/signpost ./cmd/signpost
 
 RELEASE_BUILD = GOTOOLCHAIN=$(TOOLCHAIN) CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)'
 
@@ -106,49 +106,61 @@ chart: ## check and render the Helm chart with Helm; building Helm first takes a
 demo: build ## start a pool, publish the directory doc, find and fetch it, and keep running
 	bin/signpost dev --demo doc
 
-PLAIN = -gcflags=all=-dwarf=false
-CPUS  = $(shell getconf _NPROCESSORS_ONLN)
+CPUS = $(shell getconf _NPROCESSORS_ONLN)
+
+# These targets use the same build flags, so the binary, the checks, the tests and the processes that tests start share one build cache.
+#   - cgo is off, as in releases. Only the race detector needs it.
+#   - Omitting debug information saves a sixth of the compile time.
+#   - With -trimpath, the cache also serves other clones.
+#   - Version control stamps are off because git refuses to read another user's checkout.
+SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
+  growth-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal rollback upgrade operations
+$(SAME_FLAGS): export CGO_ENABLED := 0
+$(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
+race: export CGO_ENABLED := 1
+# By default, every process that the race detector watches sleeps for a second before it exits.
+race: export GORACE ?= atexit_sleep_ms=0
+
+# The compiler and the linker are faster if they collect garbage only at a memory limit. The tests do not inherit these variables.
+FAST_TOOLS = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB'
 
 # Test binaries are stripped because they are not debugged, and vet is off because lint runs it.
-TEST = $(GO) test -ldflags '-s -w' -vet=off
-# Unit tests spend about half of their time waiting, so two packages run per CPU.
-UNIT = $(TEST) -p $$((2 * $(CPUS)))
+TEST = $(GO) test $(FAST_TOOLS) -ldflags '-s -w' -vet=off
+# Unit tests spend about half of their time waiting, so two packages run per CPU. The higher GOGC avoids most garbage collections.
+UNIT = GOGC=400 $(TEST) -p $$((2 * $(CPUS)))
 # All packages of the root module. Those whose tests take longest start first.
-PACKAGES = ./cmd/signpost ./indexer ./ingest ./store/... ./assigner ./...
+PACKAGES = ./indexer ./cmd/signpost ./assigner ./ingest ./store/... ./...
+
+# tests-in returns a regular expression for the names of the tests in some files.
+tests-in = ^($(shell grep -ho '^func Test\w*' $(1) | cut -c 6- | paste -s -d '|' -))$$
 
 # Unit tests with these name suffixes check a wall-clock limit, so they run one at a time, after the others.
 TIMED = (IsQuick|InTime)
 TIMED_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir=e2e --exclude-dir=bin '^func Test\w*$(TIMED)\b' ./*)))
-UNTIMED = -skip '$(TIMED)$$' $(PACKAGES)
+UNTIMED = -skip '$(TIMED)$$'
 SERIAL  = -p 1 -parallel 1 -run '$(TIMED)$$' $(TIMED_PACKAGES)
 
-# The most expensive tests of the simulator. They are part of make test-all, but not of make test.
-LONG_SIMULATIONS = (Histories|LongScripts)$$
+# The simulations of make test. The target simulator-long runs all others.
+BASIC_SCENARIOS   = assignment freeze lookup
+BASIC_SIMULATIONS = ^TestBasicScripts$$|$(call tests-in,$(BASIC_SCENARIOS:%=e2e/sim/scenario_%_test.go))
 
 # The process tests of make test. They need no other programs and no privileges. The target e2e runs all others.
-PROCESS_FILES = $(wildcard $(patsubst %,e2e/%_test.go,operate_* publish_* serve compat_released faults_crash faults_sigterm security_secrets))
-PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- | paste -s -d '|' -))$$
+PROCESS_FILES = serve operate_dev operate_commands operate_config publish_restart faults_crash faults_sigterm security_secrets
+PROCESS_TESTS = $(call tests-in,$(PROCESS_FILES:%=e2e/%_test.go))
 
-# These targets use the same build flags, so checks, tests and the processes that tests start share
-# one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
-# compile time. Version control stamps are off because git refuses to read another user's checkout.
-SAME_FLAGS = std quick lint unit checks simulator simulator-long single-fault-histories overlapping-histories growth-histories processes e2e kubernetes debian interop golden scale
-$(SAME_FLAGS): export CGO_ENABLED := 0
-$(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
-
-# The steps run sequentially. Each of them keeps two CPUs busy, so overlapping them would save no time,
-# and would make timing-sensitive tests fail.
+# The process tests mostly wait, so the checks and simulations run beside them.
 test: ## run the tests that need only Go: unit tests, simulated pools, basic process tests
 	@$(MAKE) -j 2 modules std
 	@$(MAKE) unit
-	@$(MAKE) checks
-	@$(MAKE) simulator
-	@$(MAKE) processes
+	@$(MAKE) -j 2 processes checks simulator
 
-# With a cold cache, lint analyzes every dependency twice, which takes almost as long as all of test.
-test-all: test ## run test, and then lint, the long simulations, the race detector, the remaining process tests and interop
+# The tests on the real clock leave the CPUs idle for a third of the time. The long simulations use that time.
+test-all: test ## run test, and then lint, the long forms of the tests, the race detector, the remaining process tests and interop
 	@$(MAKE) -j 3 lint tools helia
-	@$(MAKE) simulator-long
+	@$(MAKE) -j 2 simulator-long real-time
+
+real-time: # run the remaining tests on the real clock, one stage at a time, so that each finds the CPUs available
+	@$(MAKE) unit-long
 	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
@@ -158,34 +170,36 @@ modules: # download all modules up front, which takes a third of the time of fet
 	@cd e2e && $(GO) mod download
 
 std: # build the standard library while the CPUs are idle during the module download
-	@$(GO) build std
+	@$(GO) build $(FAST_TOOLS) std
 
-# Linking takes about half of the time, so more packages run concurrently than in other targets.
-# The higher GOGC avoids most garbage collections.
-quick: ## run before a commit: gofmt, vet, and the short unit tests
+quick: ## run before a commit: gofmt, vet, the unit tests and the checks
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
 	cd e2e && $(GO) vet ./...
-	GOGC=400 $(TEST) -p $$((3 * $(CPUS))) -parallel 8 -short $(UNTIMED)
-	@GOGC=400 $(MAKE) checks
+	@$(MAKE) unit
+	@$(MAKE) checks
 
-unit: ## run all unit tests in full, without the race detector
-	GOGC=400 $(UNIT) -timeout 10m $(UNTIMED)
+unit: ## run the unit tests of all packages with -short
+	$(UNIT) -parallel 8 -timeout 10m -short $(UNTIMED) $(PACKAGES)
+
+unit-long: ## run the unit tests that -short skips or makes smaller, and then those with time limits
+	@long=$$($(GO) run -C e2e ./internal/longtests ..) && $(UNIT) -timeout 20m $(UNTIMED) $$long
 	$(TEST) $(SERIAL)
 
 race: ## run the unit tests with -short under the race detector
-	$(UNIT) $(PLAIN) -race -short -timeout 20m $(UNTIMED)
-	$(TEST) $(PLAIN) -race -short $(SERIAL)
+	$(UNIT) -race -timeout 20m -short $(UNTIMED) $(PACKAGES)
+	$(TEST) -race -short $(SERIAL)
 
 # Their results are not cached, because the go command ignores changes to files outside their module.
 checks: ## run the tests in the subpackages of e2e: the docs, the promised interfaces, the OpenAPI document, the benchmark's tools
 	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim|/bench)?$$')
 
-simulator: ## test whole pools in virtual time: the scenarios and the short regression scripts
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m -skip '$(LONG_SIMULATIONS)' ./sim
+simulator: ## test whole pools in virtual time: the basic scenarios and scripts
+	@cd e2e && GOGC=400 $(TEST) -count 1 -timeout 10m -run '$(BASIC_SIMULATIONS)' ./sim
 
-simulator-long: ## run the simulations that the target simulator omits: the long scripts, and histories with fixed seeds
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m -run '$(LONG_SIMULATIONS)' ./sim
+# Virtual time does not depend on the load, so these run at the lowest priority. They can then go without a CPU for minutes.
+simulator-long: ## run the simulations that the target simulator omits: the other scenarios and scripts, and histories with fixed seeds
+	@cd e2e && GOGC=400 nice -n 19 $(TEST) -count 1 -timeout 80m -skip '$(BASIC_SIMULATIONS)' ./sim -stall 20m
 
 histories: single-fault-histories overlapping-histories ## test both kinds of histories of simulated pools
 
@@ -225,17 +239,16 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	SIGNPOST_BENCH=1 $(GO) test -C e2e/bench -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot|Restart)$$' -v
 	@$(MAKE) side-by-side
 
-side-by-side: export CGO_ENABLED := 0
 side-by-side: ## compare serve on one and on three machines with storetheindex; FLAGS=-h lists the options
-	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
-	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./sidebyside/...
+	$(GO) build -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
+	cd e2e && $(GO) build -ldflags '-s -w' -o ../bin/bench/ ./sidebyside/...
 ifneq ($(findstring reference,$(SYSTEMS)),)
-	cd e2e/interop && $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/bench/ github.com/ipni/storetheindex github.com/ipni/indexstar
+	cd e2e/interop && $(GO) build -ldflags '-s -w' -o ../../bin/bench/ github.com/ipni/storetheindex github.com/ipni/indexstar
 endif
 ifneq ($(OTHER),)
 	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow'; exit 1; }
 	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
-	cd bin/other && $(GO) build -trimpath -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
+	cd bin/other && $(GO) build -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
 	rm -rf bin/other
 endif
 	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
@@ -243,10 +256,9 @@ endif
 capacity: ## measure the lookup and ingest capacity of serve on one to six machines
 	@$(MAKE) side-by-side SYSTEMS=serve FLAGS='-capacity 1,2,3,6,6-zones,3-full,3-down $(FLAGS)'
 
-rehearsal: export CGO_ENABLED := 0
 rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a machine; FLAGS=-h lists the options
-	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
-	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./rehearsal
+	$(GO) build -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
+	cd e2e && $(GO) build -ldflags '-s -w' -o ../bin/bench/ ./rehearsal
 	bin/bench/rehearsal $(FLAGS)
 
 growth: ## ingest 1e8 entries on machines that each hold a third of them, then replace two; FLAGS='-entries 1e7' sets the size
@@ -261,7 +273,7 @@ scale: ## model a very large index with a dense slice, sparse page files, and a 
 define build-older
 @git cat-file -e '$(1)^{commit}' || { echo 'this clone lacks commit $(1): run git fetch --unshallow'; exit 1; }
 rm -rf bin/older && mkdir -p bin/older && git archive $(1) | tar -x -C bin/older
-cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
+cd bin/older && $(GO) build -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
 rm -rf bin/older
 endef
 

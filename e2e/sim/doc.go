@@ -35,8 +35,8 @@
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
 // A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to
-// make it a regression test. A script that fills machines or lets hours pass belongs in testdata/long, which make test omits and CI
-// runs. Only make soak runs the scripts in testdata/soak.
+// make it a regression test, which CI runs. Of the scripts, make test runs only those in testdata/basic, and only make soak runs those in
+// testdata/soak.
 //
 // A seed determines the steps, the identities and the latencies, but not the scheduling of goroutines or the daemons' own random
 // numbers, so it may take several runs to reproduce a failure.

@@ -149,9 +149,9 @@ func TestScripts(t *testing.T) {
 	playFiles(t, *scriptFiles, wantNoViolations)
 }
 
-// TestLongScripts is like TestScripts, but runs the expensive scripts: those that fill machines, or let hours pass.
-func TestLongScripts(t *testing.T) {
-	playFiles(t, "testdata/long/*.txt", wantNoViolations)
+// TestBasicScripts is like TestScripts, but runs the scripts of make test, which cover the most common faults and operations.
+func TestBasicScripts(t *testing.T) {
+	playFiles(t, "testdata/basic/*.txt", wantNoViolations)
 }
 
 func wantNoViolations(t *testing.T, _ string, violations []violation) {
