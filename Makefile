@@ -128,6 +128,18 @@ FAST_TOOLS = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB'
 TEST = $(GO) test $(FAST_TOOLS) -ldflags '-s -w' -vet=off
 # Unit tests spend about half of their time waiting, so two packages run per CPU. The higher GOGC avoids most garbage collections.
 UNIT = GOGC=400 $(TEST) -p $$((2 * $(CPUS)))
+
+# On its own, the module e2e sees the root module as a dependency with a version, and would compile all of it a second time. In a workspace,
+# they share the compiled packages. The tests do not inherit the workspace, because some run the go command in other modules.
+WORKSPACE    = bin/go.work
+IN_WORKSPACE = cd e2e && export GOWORK='$(CURDIR)/$(WORKSPACE)' &&
+E2E_FLAGS    = -exec 'env -u GOWORK' -count 1
+quick lint checks simulator simulator-long single-fault-histories overlapping-histories growth-histories processes e2e: $(WORKSPACE)
+
+$(WORKSPACE): go.mod
+	@mkdir -p bin
+	@{ grep -E '^(go|toolchain) ' go.mod; echo 'use ..'; echo 'use ../e2e'; } >$@
+
 # All packages of the root module. Those whose tests take longest start first.
 PACKAGES = ./indexer ./cmd/signpost ./assigner ./ingest ./store/... ./...
 
@@ -175,7 +187,7 @@ std: # build the standard library while the CPUs are idle during the module down
 quick: ## run before a commit: gofmt, vet, the unit tests and the checks
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
-	cd e2e && $(GO) vet ./...
+	$(IN_WORKSPACE) $(GO) vet ./...
 	@$(MAKE) unit
 	@$(MAKE) checks
 
@@ -192,35 +204,35 @@ race: ## run the unit tests with -short under the race detector
 
 # Their results are not cached, because the go command ignores changes to files outside their module.
 checks: ## run the tests in the subpackages of e2e: the docs, the promised interfaces, the OpenAPI document, the benchmark's tools
-	cd e2e && $(UNIT) -count 1 -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim|/bench)?$$')
+	$(IN_WORKSPACE) $(UNIT) $(E2E_FLAGS) -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim|/bench)?$$')
 
 simulator: ## test whole pools in virtual time: the basic scenarios and scripts
-	@cd e2e && GOGC=400 $(TEST) -count 1 -timeout 10m -run '$(BASIC_SIMULATIONS)' ./sim
+	@$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 10m -run '$(BASIC_SIMULATIONS)' ./sim
 
 # Virtual time does not depend on the load, so these run at the lowest priority. They can then go without a CPU for minutes.
 simulator-long: ## run the simulations that the target simulator omits: the other scenarios and scripts, and histories with fixed seeds
-	@cd e2e && GOGC=400 nice -n 19 $(TEST) -count 1 -timeout 80m -skip '$(BASIC_SIMULATIONS)' ./sim -stall 20m
+	@$(IN_WORKSPACE) GOGC=400 nice -n 19 $(TEST) $(E2E_FLAGS) -timeout 80m -skip '$(BASIC_SIMULATIONS)' ./sim -stall 20m
 
 histories: single-fault-histories overlapping-histories ## test both kinds of histories of simulated pools
 
 single-fault-histories: ## test HISTORIES histories with one fault or planned operation at a time, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestSingleFaultHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestSingleFaultHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 overlapping-histories: ## test HISTORIES histories with overlapping faults, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 growth-histories: ## test HISTORIES histories in which a pool outgrows its machines and replaces one, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestGrowthHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestGrowthHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
-	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .
 
 # staticcheck is a tool of the e2e module, so that importers of the root module do not inherit its requirements.
 lint: ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	cd e2e && $(GO) build -o ../bin/ honnef.co/go/tools/cmd/staticcheck
 	$(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
-	cd e2e && $(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
+	$(IN_WORKSPACE) $(GO) vet ./... && '$(CURDIR)/bin/staticcheck' ./...
 
 tidy: ## tidy the root and e2e modules, and give each library that they share the newer of its two versions
 	@e2e/scripts/tidy.sh
@@ -318,7 +330,7 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 	@e2e/scripts/tools.sh
 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
-	@cd e2e && $(TEST) -count 1 -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
+	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
 
 kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
 	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v
