@@ -56,7 +56,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/signpost
-	$(GO) build $(FAST_TOOLS) -ldflags '$(LDFLAGS)' -o bin/signpost ./cmd/signpost
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/signpost ./cmd/signpost
 
 RELEASE_BUILD = GOTOOLCHAIN=$(TOOLCHAIN) CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)'
 
@@ -122,6 +122,7 @@ race: export CGO_ENABLED := 1
 race: export GORACE ?= atexit_sleep_ms=0
 
 # The compiler and the linker are faster if they collect garbage only at a memory limit. The tests do not inherit these variables.
+# The target build does not use this, because it must also work on machines with little memory.
 FAST_TOOLS = -toolexec 'env GOGC=off GOMEMLIMIT=1GiB'
 
 # Test binaries are stripped because they are not debugged, and vet is off because lint runs it.
@@ -166,7 +167,7 @@ test: ## run the tests that need only Go: unit tests, simulated pools, basic pro
 	@$(MAKE) unit
 	@$(MAKE) -j 2 processes checks simulator
 
-# The tests on the real clock leave the CPUs idle for a third of the time. The long simulations use that time.
+# The tests on the real clock often leave the CPUs idle. The long simulations use that time.
 test-all: test ## run test, and then lint, the long forms of the tests, the race detector, the remaining process tests and interop
 	@$(MAKE) -j 3 lint tools helia
 	@$(MAKE) -j 2 simulator-long real-time
