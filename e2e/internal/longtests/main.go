@@ -29,10 +29,10 @@ import (
 const slowtestDir = "internal/testutil/slowtest"
 
 var (
-	// seeds are the identifiers through which code can depend on -short.
-	seeds    = []string{"Short", "slowtest"}
-	usesSeed = regexp.MustCompile(`\btesting\.Short\b|\bslowtest\.`)
-	testName = regexp.MustCompile(`^(Test|Fuzz|Example)`)
+	// shortIdents are the identifiers through which code can depend on -short.
+	shortIdents = []string{"Short", "slowtest"}
+	usesShort   = regexp.MustCompile(`\btesting\.Short\b|\bslowtest\.`)
+	testName    = regexp.MustCompile(`^(Test|Fuzz|Example)`)
 )
 
 func main() {
@@ -85,7 +85,7 @@ func readPackages(module fs.FS) (map[string]references, error) {
 			return err
 		}
 		if !strings.HasSuffix(name, "_test.go") {
-			if usesSeed.Match(text) {
+			if usesShort.Match(text) {
 				return fmt.Errorf("%s depends on -short, but is not a test file; let its callers pass the size", name)
 			}
 			return nil
@@ -144,7 +144,7 @@ func (r references) addNode(name string, node ast.Node) {
 // longTests returns the names of the tests that can depend on -short.
 func (r references) longTests() (tests []string) {
 	affected := make(map[string]bool)
-	for queue := slices.Clone(seeds); len(queue) > 0; queue = queue[1:] {
+	for queue := slices.Clone(shortIdents); len(queue) > 0; queue = queue[1:] {
 		for name, mentioned := range r {
 			if !affected[name] && slices.Contains(mentioned, queue[0]) {
 				affected[name] = true
