@@ -90,6 +90,15 @@ func (m *machine) hasOpenStore() bool {
 	return m.proc != nil && m.proc.indexer != nil && !m.proc.closed && m.exit == nil
 }
 
+// isFrozenBy reports whether the machine runs an indexer that is frozen for one of the causes. The caller must hold world.mu.
+func (m *machine) isFrozenBy(causes ...admin.FrozenBy) bool {
+	if !m.hasOpenStore() {
+		return false
+	}
+	node, err := m.proc.indexer.Node().Node(context.Background())
+	return err == nil && node.Frozen && slices.Contains(causes, node.FrozenBy)
+}
+
 // contentKiB returns the part of the quota that the indexer's content uses.
 func (u usage) contentKiB() float64 {
 	return float64(u.machine.sizeKiB)*u.node.Usage/100 - emptyUsageKiB

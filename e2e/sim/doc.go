@@ -21,6 +21,8 @@
 //  10. One empty machine of the same size replaces any machine, and the pool writes at most 1.2 times that machine's entries for it.
 //  11. An indexer does not freeze during a copy unless ingest has used its room, and then gives up that copy and frees its space. A
 //     drain does not stop ingest, and its response says so if the other machines have no room.
+//  12. The pool hides and then forgets a publisher that stays dead while others respond. Its content is not found again unless it
+//     returns, or a machine gets an older disk (departure_test.go).
 //
 // situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
@@ -79,6 +81,7 @@
 //	reuse P K              add multihashes to a context that was removed
 //	share P OTHER          advertise a new context for another publisher's provider; the pool then runs with --any-publisher
 //	withdraw P K           remove a context
+//	turnover P N [E]       N times, remove the oldest context and advertise a new one, by default of the same size
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another
 //	die P, revive P        stop or resume serving
@@ -95,6 +98,7 @@
 //	cut M TARGET           drop its connections to a machine or to "publishers", or "all" in both directions
 //	mend M                 restore its links
 //	disk I STATE           healthy, nearly-full, full, read-only or stalled
+//	fill I D [full]        another program nearly or completely fills its disk for D; "settle" then does not unfreeze it
 //	flip I DIR             flip a bit in a table of "postings" or "rows"
 //	unreadable I DIR       make the reads of such a table fail, until the next crash
 //	snapshot I             save its disk
@@ -166,6 +170,18 @@
 // the drain a minute before adding the machine). With zones, "grow" adds the machines to the zones that health names.
 //
 // Use -recover 10m to end a failing script sooner.
+//
+// # Publishers that expire
+//
+// With "timers=short" in the first line, the indexers poll a publisher after 90 seconds and then every minute, hide it after another 6
+// minutes, and remove it after 9. "timers=2m,1m,10m,20m" sets these four durations. Lookups may miss the content of any publisher that
+// has been dead for longer than the third.
+//
+//	leave P                heal, stop serving, and wait until no member has its content or a role for it (property 12)
+//	leave P hidden         the same, but wait only until no member returns its content
+//	revive P               return; after 30 seconds without a fault, and in "settle", its content must be found again
+//
+// "leave" does not wait if P is blocked, or if the pool has no content of a publisher that responds.
 //
 // # Scenarios
 //

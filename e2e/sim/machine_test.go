@@ -89,6 +89,7 @@ type machine struct {
 	hung     bool
 	damaged  bool      // a bit of its disk was flipped
 	exit     error     // the error with which the daemon has failed since its last start, or nil
+	filled   bool      // another program has filled its disk, and no operator has frozen it since
 	unlisted bool      // its line was deleted from the pool file
 	impaired time.Time // when it was last seen unable to apply changes
 
@@ -323,6 +324,7 @@ func (m *machine) indexerConfig(p *process, log *slog.Logger) indexer.Config {
 		Zone:           m.zone(),
 		StoreMemory:    16 << 20,
 		DiskQuotaBytes: int64(m.sizeKiB) << 10,
+		Polling:        m.w.shape.timers,
 		// Allow enough CPUs that a flush never has to wait for one. If it waited while a writer holds a mutex, the virtual clock would
 		// stop.
 		Processors: 64,
@@ -498,7 +500,12 @@ func (m *machine) setHung(hung bool) {
 func (m *machine) replaceDisk(image simdisk.Image) {
 	m.crash()
 	m.image = image
-	m.w.locked(func() { m.disksLost = append(m.disksLost, time.Now()) })
+	m.w.locked(func() {
+		m.disksLost = append(m.disksLost, time.Now())
+		if image != nil {
+			m.w.reviveExpired()
+		}
+	})
 	if m.runs(indexerKind) {
 		m.w.locked(func() { m.w.excuseOnlyCopies(m) })
 	}

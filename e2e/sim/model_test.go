@@ -14,7 +14,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
-	"github.com/signpost-index/signpost/indexer"
 )
 
 // This file is the model against which the pool's answers are checked. It tracks what publishers have advertised and what the pool has
@@ -35,6 +34,7 @@ const (
 	spaceIsCapacity
 	oneReplacesOne
 	copiesFit
+	expiredIsGone
 )
 
 // ad is an advertisement.
@@ -167,7 +167,7 @@ func (a *ad) reportedBefore(t time.Time) bool {
 }
 
 // visible reports whether lookups must return the record if the pool has it. Indexers hide the records of publishers that are blocked,
-// or that have been dead for a week. If a provider has several publishers, each indexer goes by the one that it has last heard from.
+// or that have been dead for too long. If a provider has several publishers, each indexer goes by the one that it has last heard from.
 func (r *record) visible() bool {
 	p := r.provider()
 	inactive := p.isInactive() || slices.ContainsFunc(p.agents, (*publisher).isInactive)
@@ -175,7 +175,7 @@ func (r *record) visible() bool {
 }
 
 func (p *publisher) isInactive() bool {
-	return p.returning || p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
+	return p.returning || p.host == nil && time.Since(p.died) > p.w.shape.timers.DeactivateAfter
 }
 
 // judge checks the outcome of a lookup that was sent to a frontend at the given time.
@@ -186,6 +186,9 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 	case got == found && w.mustHide(f, r.provider(), sent):
 		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.provider().block.since), w.holders(r))
 		w.report(violation{property: blockedIsHidden, record: r, machine: f, text: text})
+	case got == found && r.hasExpired(sent):
+		text := fmt.Sprintf("is found, but its publisher expired %v ago; it is on %v", sent.Sub(r.publisher.expired), w.holders(r))
+		w.report(violation{property: expiredIsGone, record: r, machine: f, text: text})
 	case got == notFound && r.visible() && r.added.reportedBefore(sent):
 		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
 			r.added.reportedBy, sent.Sub(r.added.reported), w.holders(r))

@@ -129,6 +129,7 @@ func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bo
 			m.crash()
 		}
 	case "freeze":
+		m.filled = false
 		w.logResult(c.Freeze(w.ctx, url, wish))
 	case "unfreeze":
 		w.logResult(c.Unfreeze(w.ctx, url, wish))

@@ -52,12 +52,15 @@ type publisher struct {
 	delay time.Duration
 	// The keys of this map are the blocks that the publisher withholds. Each value is the address of the one indexer that can still
 	// fetch the block, or the zero address if none can.
-	only      map[cid.Cid]netip.Addr
-	died      time.Time
-	revived   time.Time
-	returning bool // it has just come back after it was dead for a week
-	blocked   bool // an operator has blocked or denied it
-	muted     bool // its announces are lost
+	only    map[cid.Cid]netip.Addr
+	died    time.Time
+	revived time.Time
+	expiry  expiry
+	expired time.Time // when it was first seen to be hidden
+	// returning is set if it has just come back after the pool may have hidden it, and mayBeForgotten if the pool may also have removed it.
+	returning, mayBeForgotten bool
+	blocked                   bool // an operator has blocked or denied it
+	muted                     bool // its announces are lost
 	// blockRequested and deleted are set if the pool may have blocked or deleted it. block is set if the pool has acknowledged that.
 	blockRequested, deleted bool
 	block                   *poolBlock
@@ -250,6 +253,14 @@ func (p *publisher) stream(interval time.Duration) {
 			p.announce()
 		}
 	})
+}
+
+// turnOver replaces the oldest context with a new one of the given size, or of the same size if that is 0.
+func (p *publisher) turnOver(multihashes int) {
+	if live := p.live(); len(live) > 0 {
+		p.withdraw(live[0])
+		p.add(cmp.Or(multihashes, len(live[0].multihashes)))
+	}
 }
 
 // withdraw advertises the removal of a context.

@@ -46,8 +46,8 @@ func (w *world) heal() {
 	})
 }
 
-// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones. Machines with sizes
-// stay frozen.
+// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones. A machine with a size, or
+// one whose disk another program has filled, must unfreeze automatically.
 func (w *world) undoRestrictions() {
 	primary := w.primary().operator()
 	for _, m := range w.machines {
@@ -60,7 +60,7 @@ func (w *world) undoRestrictions() {
 		if m.cloneOf != nil {
 			m.replaceDisk(nil)
 			w.locked(func() { m.member = false })
-		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen && !w.shape.hasCapacity() {
+		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen && !w.shape.hasCapacity() && !m.filled {
 			w.logResult(primary.Unfreeze(w.ctx, m.url(adminPort), assigner.Wish{}))
 		}
 	}
@@ -131,6 +131,7 @@ func (w *world) settle() {
 			w.unblock(p)
 		}
 	}
+	w.awaitReturns()
 	start := time.Now()
 	nextRemedy, lastAction := start.Add(operatorPatience), start
 	for {
@@ -198,6 +199,13 @@ func (w *world) defects() (defects []violation) {
 			defects = append(defects, violation{property: recovers, machine: m, text: "the damage is not repaired: " + damage})
 		}
 	}
+	w.locked(func() {
+		for _, m := range w.members() {
+			if m.filled && m.isFrozenBy(admin.FrozenByPercent, admin.FrozenByFree) {
+				defects = append(defects, violation{property: recovers, machine: m, text: "stays frozen, although its disk has room"})
+			}
+		}
+	})
 	for _, m := range w.listedClones() {
 		defects = append(defects, violation{property: recovers, machine: m, text: "the clone cannot be removed"})
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/indexer"
 )
 
 // shape describes the initial pool of a simulation.
@@ -35,6 +37,8 @@ type shape struct {
 	sizesKiB []int
 	// bandwidthKiB limits each connection between two indexers that have sizes, in KiB per second. 0 means no limit.
 	bandwidthKiB int
+	// timers says when the indexers poll, hide and remove a dead publisher. simulate replaces the zero value with the defaults.
+	timers indexer.PollConfig
 }
 
 // parseShape parses words such as "indexers=3".
@@ -62,6 +66,10 @@ func parseShape(words []string) (shape, error) {
 			s.poolFile = true
 		case name == "sizes":
 			if s.sizesKiB, err = parseSizes(value); err != nil {
+				return s, err
+			}
+		case name == "timers":
+			if s.timers, err = parseTimers(value); err != nil {
 				return s, err
 			}
 		case err == nil && name == "seed":
@@ -117,6 +125,9 @@ func (s script) String() string {
 	}
 	if s.shape.bandwidthKiB > 0 {
 		pool += fmt.Sprint(" bandwidth=", s.shape.bandwidthKiB)
+	}
+	if s.shape.timers != (indexer.PollConfig{}) {
+		pool += " timers=" + formatTimers(s.shape.timers)
 	}
 	if s.shape.sameSettings {
 		pool += " same-settings"

@@ -69,7 +69,10 @@ func (w *world) restorePool(interval time.Duration) {
 	if len(w.backup.snapshots) != len(members) {
 		return
 	}
-	w.locked(func() { w.faultlessSince = time.Time{} })
+	w.locked(func() {
+		w.faultlessSince = time.Time{}
+		w.reviveExpired()
+	})
 	for i, m := range members {
 		m.crash()
 		m.renumber()

@@ -19,7 +19,6 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
-	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -135,7 +134,7 @@ func fromEnd[T any](list []*T, n int) *T {
 }
 
 func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
-	if p.host == nil && !slices.Contains([]string{"revive", "block", "skip"}, verb) {
+	if p.host == nil && !slices.Contains([]string{"revive", "leave", "block", "skip"}, verb) {
 		return true
 	}
 	switch verb {
@@ -164,6 +163,11 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 			p.withdraw(r)
 			p.announce()
 		}
+	case "turnover":
+		for range w.number(args[0]) {
+			p.turnOver(w.number(cmp.Or(args[1], "0")))
+		}
+		p.announce()
 	case "update":
 		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
 			p.update(r)
@@ -177,10 +181,13 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 	case "die":
 		p.stop()
 	case "revive":
-		if time.Since(p.died) < indexer.DefaultDeactivateAfter {
-			p.start()
-			p.announce()
+		p.revive()
+	case "leave":
+		goal, ok := map[string]expiry{"": forgotten, "hidden": hidden}[args[0]]
+		if !ok {
+			return false
 		}
+		w.leave(p, goal)
 	case "move":
 		p.stop()
 		w.locked(func() { p.addr = p.addr.Next() })
@@ -321,6 +328,8 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 		w.net.Mend(func(l simnet.Link) bool { return l.From == m.addr || l.To == m.addr })
 	case "disk":
 		m.setDisk(simdisk.State(args[0]))
+	case "fill":
+		m.fill(w.duration(args[0]), simdisk.State(cmp.Or(args[1], string(simdisk.NearlyFull))))
 	case "flip":
 		m.damageTable(args[0], (*simdisk.Disk).FlipBit)
 	case "unreadable":
@@ -391,6 +400,15 @@ func (m *machine) setDisk(state simdisk.State) {
 			m.w.volatile = time.Now().Add(time.Minute)
 		})
 	}
+}
+
+// fill lets another program use up the space on the disk for a while.
+func (m *machine) fill(d time.Duration, state simdisk.State) {
+	m.filled = true
+	m.setDisk(state)
+	m.w.locked(m.w.noteFaults)
+	time.Sleep(d)
+	m.setDisk(simdisk.Healthy)
 }
 
 // revert starts the indexer from its snapshot. The indexer is told that it was restored only if declared is true.

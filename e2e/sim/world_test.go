@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -74,6 +75,7 @@ func simulate(t *testing.T, s shape, body func(w *world)) *world {
 	}
 	defer os.RemoveAll(dir)
 
+	s.timers = cmp.Or(s.timers, defaultTimers)
 	w := &world{shape: s, dir: dir, rng: rand.New(rand.NewPCG(s.seed, 1))}
 	w.contacts, w.excuses, w.probes = make(map[route][]contact), make(map[excuse]bool), make(map[probeResult]int)
 	w.remedies = make(map[health.Code]int)
