@@ -8,7 +8,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -27,7 +26,7 @@ const (
 
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
-	checks := append(ix.disk.Checks(func() bool { return ix.isRelieved() || ix.isFullAsPlanned() }), []health.Check{
+	checks := append(ix.disk.Checks(ix.isRelieved, ix.isFullAsPlanned), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
@@ -96,11 +95,11 @@ func (ix *Indexer) isRelieved() bool {
 	return ix.cfg.AssignedOnly && !slices.ContainsFunc(ix.store.Assignments(), isOwner)
 }
 
-// isFullAsPlanned reports whether a standalone indexer has used up its quota, and leaves only content of a followed index to a working
-// fallback.
+// isFullAsPlanned reports whether a standalone indexer is at its quota, and leaves only content of a followed index to a working
+// fallback. Such an indexer freezes and resumes repeatedly as content turns over.
 func (ix *Indexer) isFullAsPlanned() bool {
 	followsAll := len(ix.cfg.Follow) > 0 && len(ix.cfg.FollowOnly) == 0
-	if ix.fallback == nil || !followsAll || ix.disk.Frozen().By != admin.FrozenByQuota || ix.fallback.Failure(time.Now()) != "" {
+	if ix.fallback == nil || !followsAll || !ix.disk.IsAtQuota() || ix.fallback.Failure(time.Now()) != "" {
 		return false
 	}
 	return !slices.ContainsFunc(ix.store.Publishers(), func(id peer.ID) bool { return !ix.follower.Admission(id).Listed })

@@ -137,7 +137,7 @@ type Indexer struct {
 	closers []func() error // close the open components; called in reverse order
 	close   func() error   // calls closeComponents once
 
-	unfreezeFailures wait.Streak // failures to unfreeze after a restart
+	unfreezeFailures wait.Streak // failures to unfreeze automatically
 	catchingUp       atomic.Bool // the indexer has just started, and may be behind the other replicas
 	stopping         atomic.Bool // it is preparing for a restart
 }
@@ -231,6 +231,7 @@ func (ix *Indexer) open() error {
 		QuotaBytes:    ix.cfg.DiskQuotaBytes,
 		FreezePercent: ix.cfg.FreezePercent,
 		RestartHold:   ix.cfg.AwayFor,
+		Unfreezing:    func() { ix.replica.Unfreezing() },
 		Log:           ix.log,
 		Registerer:    ix.registry,
 	})
@@ -374,7 +375,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if interval := cmp.Or(ix.cfg.ScrubInterval, DefaultScrubInterval); interval > 0 {
 		g.Go(func() error { return ix.damage.Scrub(ctx, interval) })
 	}
-	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, ix.resumeAfterRestart) }))
+	g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error { return runPeriodically(ctx, minPause, ix.resume) }))
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitCaches) })
 	g.Go(func() error {
 		ix.catchUp(ctx)
@@ -407,8 +408,8 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// SetFreezePercent replaces Config.FreezePercent. The change takes effect within ten seconds, and does not unfreeze a
-// frozen indexer. percent must not be 0.
+// SetFreezePercent replaces Config.FreezePercent. The change takes effect within ten seconds. A full indexer unfreezes if
+// the new limit leaves it ample room. percent must not be 0.
 func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.SetLimit(percent) }
 
 // Close closes the store and the other components. It is idempotent, and may be called without Run.

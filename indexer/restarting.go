@@ -145,15 +145,15 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	return publishers
 }
 
-// resumeAfterRestart unfreezes the indexer once its maintenance hold has expired, or if it was restarted with a larger quota.
-func (ix *Indexer) resumeAfterRestart() {
+// resume unfreezes the indexer once its maintenance hold has expired, or it has room again.
+func (ix *Indexer) resume() {
 	resumed, err := ix.disk.Resume()
 	if resumed {
 		ix.unfreezeFailures.End()
 		err = ix.liveness.SyncRevisits()
 	}
 	if err != nil {
-		ix.log.Log(context.Background(), ix.unfreezeFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
+		ix.log.Log(context.Background(), ix.unfreezeFailures.Fail(slog.LevelWarn), "cannot end the freeze automatically", "err", err)
 	}
 }
 

@@ -94,7 +94,7 @@ func (ctl *Controller) findDuplicates(ctx context.Context, dry bool) (_ []plan.R
 	return found.Relocations, note
 }
 
-// reuseAdvice says how to make the space usable that a cleanup frees on some indexers. Only a frozen one needs an operator for that.
+// reuseAdvice says how to make the space usable that a cleanup frees on some indexers. Only a frozen one may need an operator.
 func (ctl *Controller) reuseAdvice(freed []peer.ID) string {
 	var commands []string
 	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
@@ -105,6 +105,6 @@ func (ctl *Controller) reuseAdvice(freed []peer.ID) string {
 	if len(commands) == 0 {
 		return ""
 	}
-	return "frozen indexers stay frozen: once a dry run shows that the cleanup has ended, run " + strings.Join(commands, ", then ") +
+	return "frozen indexers may stay frozen: once a dry run shows that the cleanup has ended, run " + strings.Join(commands, ", then ") +
 		" to use their space again"
 }

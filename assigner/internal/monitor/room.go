@@ -52,12 +52,11 @@ func (mon *Monitor) rateFilling(c *health.Condition, room roomStatus) {
 
 // rateFrozen returns the severity and the remedy of a member's condition health.Frozen, to which conditionOf has given these texts.
 func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) (health.Severity, string) {
-	unfreeze := advice.PoolUnfreeze.With(k.Host())
-	resume := "resume ingestion with " + unfreeze
+	resume := "resume ingestion with " + advice.PoolUnfreeze.With(k.Host())
 	if texts == frozenFull {
 		resume = advice.MakeRoom(string(k.Facts.Node.FrozenBy))
-		if k.Facts.Node.FrozenBy != admin.FrozenByQuota { // with a larger quota, the indexer resumes automatically
-			resume += ", and then run " + unfreeze
+		if k.Facts.Node.FrozenBy != admin.FrozenByQuota { // any larger quota ends the freeze
+			resume += advice.ResumesWithRoom
 		}
 	}
 	switch {

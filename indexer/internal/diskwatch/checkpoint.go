@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// The checkpoint of a running snapshot keeps the files that compactions replace. A freeze is permanent, so that temporary space must not
-// cause one. Nor may it fill the volume: the Watch then ends the snapshot.
+// The checkpoint of a running snapshot keeps the files that compactions replace. A freeze moves publishers, so that temporary space must
+// not cause one. Nor may it fill the volume: the Watch then ends the snapshot.
 
 const (
 	// pinnedLinger is how long the space of a deleted checkpoint may stay in use, because the snapshot still has files open.

@@ -2,12 +2,12 @@ package diskwatch
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // State describes why and since when the indexer is frozen. It is zero if the indexer is not frozen.
@@ -20,9 +20,7 @@ type State struct {
 	Held   time.Duration // time left in the maintenance hold, which prevents unfreezing
 }
 
-func (s State) bySpace() bool {
-	return s.By == admin.FrozenByPercent || s.By == admin.FrozenByFree || s.By == admin.FrozenByQuota
-}
+func (s State) bySpace() bool { return judge.IsOutOfSpace(s.By) }
 
 // decision is the state between two changes. It is immutable.
 type decision struct {
@@ -129,36 +127,13 @@ func (w *Watch) unfreeze() error {
 		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s; to reclaim the space of removed content, run %s",
 			admin.ErrDiskFull, why.description, advice.MakeRoom(string(why.by)), advice.StoreCompact)
 	}
+	if w.unfreezing != nil && w.storedReason().by != admin.FrozenByMaintenance {
+		w.unfreezing()
+	}
 	if err := w.store.Unfreeze(); err != nil {
 		return err
 	}
-	w.quotaRaised = false
+	w.quotaRaised, w.ampleSince = false, time.Time{}
 	w.log.Warn("unfrozen: ingesting new content again")
 	return nil
-}
-
-// Resume ends a freeze that was temporary, and reports whether it did. A freeze is temporary if it was for a maintenance hold that has
-// expired, or for a quota that has been raised since.
-func (w *Watch) Resume() (bool, error) {
-	temporary := func() bool {
-		return w.hold.remaining(time.Now()) == 0 && (w.quotaRaised || w.storedReason().by == admin.FrozenByMaintenance)
-	}
-	w.mu.Lock()
-	due := temporary()
-	w.mu.Unlock()
-	if !due {
-		return false, nil
-	}
-	w.measure()
-	w.mu.Lock()
-	defer w.unlock()
-	if !temporary() {
-		return false, nil
-	}
-	err := w.unfreeze()
-	if why := w.freezeReason(); why.by == admin.FrozenByQuota {
-		// The restart is over, and only a larger quota can end this freeze.
-		err = errors.Join(err, w.replaceReason(why))
-	}
-	return err == nil, err
 }

@@ -126,8 +126,7 @@ func (w *Watch) CacheLimit() int64 {
 	return math.MaxInt64
 }
 
-// quotaWasRaised reports whether an earlier process froze at a quota that no longer applies. v is the current quota, or nil. With an
-// unchanged quota it requires ample room, because a compaction after the freeze usually frees a little.
+// quotaWasRaised reports whether an earlier process froze at a quota that no longer applies. v is the current quota, or nil.
 func (w *Watch) quotaWasRaised(v *volume) bool {
 	stored := w.storedReason()
 	if stored.by != admin.FrozenByQuota {
@@ -136,6 +135,5 @@ func (w *Watch) quotaWasRaised(v *volume) bool {
 	if v == nil {
 		return true
 	}
-	room := v.bytesUntilLimit(w.limit)
-	return room > 0 && stored.quota != quotaSizeOf(v.usage.Total) || room >= nearPart*v.size()
+	return v.bytesUntilLimit(w.limit) > 0 && stored.quota != quotaSizeOf(v.usage.Total)
 }

@@ -108,11 +108,12 @@ func (w *Watch) Describe(status *admin.NodeStatus) {
 }
 
 // Checks returns the health checks for a disk that is filling up or cannot be measured, and for a frozen indexer. relieved reports
-// whether other indexers ingest what this one would, so that its freeze needs no action.
-func (w *Watch) Checks(relieved func() bool) []health.Check {
+// whether other indexers ingest what this one would, so that its freeze needs no action. fullAsPlanned reports whether it is meant to
+// fill its quota.
+func (w *Watch) Checks(relieved, fullAsPlanned func() bool) []health.Check {
 	return []health.Check{
-		{Code: health.DiskFilling, Look: w.checkFilling},
-		{Code: health.Frozen, Look: w.checkFrozen, Harmless: relieved},
+		{Code: health.DiskFilling, Look: w.checkFilling, Harmless: fullAsPlanned},
+		{Code: health.Frozen, Look: w.checkFrozen, Harmless: func() bool { return relieved() || fullAsPlanned() }},
 		{Code: health.DiskUnmeasured, Look: w.checkMeasured},
 	}
 }
@@ -145,11 +146,11 @@ func (w *Watch) FrozenRemedy() string {
 	if w.storedReason().by == admin.FrozenByQuota && cmp.Or(r.reachedLimit(), r.nearestBy) == admin.FrozenByQuota {
 		return advice.MakeRoom(string(admin.FrozenByQuota)) + "; it then resumes automatically"
 	}
+	if w.IsFull() && r.near {
+		return advice.MakeRoom(string(cmp.Or(r.reachedLimit(), r.nearestBy))) + advice.ResumesWithRoom
+	}
 	if by := r.reachedLimit(); by != "" {
 		return advice.MakeRoom(string(by)) + ", and then run " + advice.Unfreeze.With()
-	}
-	if w.Frozen().bySpace() && r.near {
-		return advice.MakeRoom(string(r.nearestBy)) + ", and then run " + advice.Unfreeze.With()
 	}
 	return "to resume ingestion, run " + advice.Unfreeze.With()
 }

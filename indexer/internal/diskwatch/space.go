@@ -1,6 +1,9 @@
 package diskwatch
 
-import "github.com/signpost-index/signpost/internal/storeapi"
+import (
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/storeapi"
+)
 
 // Space describes the store in bytes of data, without the reserve that a quota keeps for compactions. Those are comparable between
 // indexers.
@@ -33,3 +36,11 @@ func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
 
 // IsFull reports whether the indexer is frozen for lack of space.
 func (w *Watch) IsFull() bool { return w.Frozen().bySpace() }
+
+// IsAtQuota reports whether the quota has frozen the indexer, or will soon.
+func (w *Watch) IsAtQuota() bool {
+	if s := w.Frozen(); s.Frozen {
+		return s.By == admin.FrozenByQuota
+	}
+	return w.last.Load().nearestBy == admin.FrozenByQuota
+}

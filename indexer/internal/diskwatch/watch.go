@@ -3,7 +3,7 @@
 // The store persists the frozen state, and a [Watch] is the only component that changes this state. The Watch freezes
 // the indexer when a volume is full, on an operator's request, or for a maintenance hold. A hold is a durable promise
 // to frontends that the indexer stays frozen until a given time. All APIs and health conditions take their description
-// of that state from the Watch.
+// of that state from the Watch. A freeze for lack of space ends automatically (resume.go).
 //
 // statfs on a network file system can block indefinitely and cannot be canceled. Each volume is therefore measured by
 // its own goroutine, without holding a lock, so a hung volume delays neither health checks, nor the other volumes, nor
@@ -58,6 +58,9 @@ type Config struct {
 	RestartHold   time.Duration // the length of a hold with RestartReason
 	Log           *slog.Logger
 	Registerer    prometheus.Registerer
+
+	// Unfreezing is called just before a freeze ends, unless frontends expect that because it was for a maintenance hold. It may be nil.
+	Unfreezing func()
 }
 
 // Watch measures disk usage, and freezes and unfreezes the indexer. It is safe for concurrent use.
@@ -69,12 +72,15 @@ type Watch struct {
 	stat      func(dir string) (*disk.UsageStat, error)
 	metrics   *watchMetrics
 
+	unfreezing func() // see Config.Unfreezing
+
 	mu      wait.Mutex // serializes decisions; never held during a measurement
 	limit   float64    // in percent; negative for no limit
 	volumes []*volume
 	hold    hold
 	// quotaRaised is set while the indexer is frozen for a quota that only an earlier process had.
 	quotaRaised bool
+	ampleSince  time.Time // since when the frozen indexer has had ample room; zero if it has not
 
 	decided atomic.Pointer[decision]
 	last    atomic.Pointer[report] // before the first check, its percent is -1
@@ -107,6 +113,8 @@ func Open(cfg Config) (*Watch, error) {
 		metrics:   newMetrics(cfg.Registerer),
 		limit:     cfg.FreezePercent,
 		volumes:   volumes,
+
+		unfreezing: cfg.Unfreezing,
 	}
 	var quota *volume
 	if cfg.QuotaBytes > 0 {
@@ -134,8 +142,7 @@ func (w *Watch) SetStat(stat func(dir string) (*disk.UsageStat, error)) {
 	w.stat = stat
 }
 
-// SetLimit changes the disk usage at which the indexer freezes, starting with the next check. It does not unfreeze the
-// indexer.
+// SetLimit changes the disk usage at which the indexer freezes, starting with the next check.
 func (w *Watch) SetLimit(percent float64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,6 +170,7 @@ func (w *Watch) check() {
 			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
 		}
 	}
+	w.trackRoom()
 	w.publish(err)
 }
 

@@ -53,9 +53,6 @@ func (o *Operator) Hold(_ context.Context, d time.Duration, reason string) error
 
 // Unfreeze unfreezes the indexer, and starts fetching the content that it skipped while frozen.
 func (o *Operator) Unfreeze(context.Context) error {
-	if o.cfg.Store.Frozen() {
-		o.cfg.Replica.Unfreezing()
-	}
 	if err := o.cfg.Disk.Unfreeze(); err != nil {
 		return err
 	}

@@ -108,6 +108,9 @@ func MakeRoom(limit string) string {
 	return "free disk space, or restart the indexer with a higher --freeze-at"
 }
 
+// ResumesWithRoom follows MakeRoom in the remedy of an indexer that has frozen for lack of space.
+const ResumesWithRoom = "; it resumes automatically once a tenth of its space is left before the limit"
+
 // Shape returns a remedy without the arguments of its commands. Remedies of the same shape give the same advice about different objects.
 func Shape(remedy string) string {
 	return mapCommands(remedy, func(call *invocation) {
