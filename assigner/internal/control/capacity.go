@@ -93,25 +93,30 @@ func unplacedRanges(unfilled plan.Unfilled, members []capacity.Indexer) (ranges 
 	return ranges
 }
 
-// missingRoom returns how many bytes of an indexer's content the other members have no room for.
+// missingRoom returns how many bytes of an indexer's content the other members have no room for. The drains that are in progress use that
+// room first.
 func missingRoom(members []pool.Seen, leaving pool.Seen) int64 {
 	own, ok := fullness.Tightest(leaving.Facts.Node)
 	if !ok {
 		return 0
 	}
-	missing := own.IndexBytes
+	var room int64
 	for _, m := range members {
-		isLeaving := m.ID() == leaving.ID() || m.State == pool.StateLost || m.State == pool.StateDraining
-		if m.Facts == nil || isLeaving || m.Facts.Frozen && !m.Resting {
+		if m.Facts == nil || m.ID() == leaving.ID() || m.State == pool.StateLost || m.State == pool.StateDrained {
 			continue
 		}
 		v, ok := fullness.Tightest(m.Facts.Node)
-		if !ok {
+		switch {
+		case m.State == pool.StateDraining:
+			room -= v.IndexBytes
+		case m.Facts.Frozen && !m.Resting:
+		case !ok:
 			return 0
+		default:
+			room += v.Room
 		}
-		missing -= v.Room
 	}
-	return max(missing, 0)
+	return max(own.IndexBytes-max(room, 0), 0)
 }
 
 // AddIndexers says how to add the given machines to this pool. If needed is nil, it says how to add one.
