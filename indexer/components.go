@@ -77,9 +77,10 @@ func (ix *Indexer) newLagWatch() *lag.Watch {
 			publishers, _ := storeapi.Of(ix.store).Inventory.Counts()
 			return publishers
 		},
-		Progress:   ix.store.ProgressSummary,
-		Awaited:    ix.ingester.Awaited,
-		Registerer: ix.registry,
+		Progress:     ix.store.ProgressSummary,
+		Awaited:      ix.ingester.Awaited,
+		Reprocessing: storeapi.Of(ix.store).Reprocessing.Gap,
+		Registerer:   ix.registry,
 	})
 }
 

@@ -81,7 +81,8 @@ type Config struct {
 	// MayGiveUp reports whether an ad that has been failing since the given time may be rejected now. If it is nil, every ad may.
 	MayGiveUp func(failingSince time.Time) bool
 	// Shared reports whether other indexers may have content of a publisher. The search for ads that were skipped during a freeze or
-	// after a handoff is then never given up, because the pool would conclude that this indexer has their content. It may be nil.
+	// after a handoff then cannot be ended with Ingester.Skip, because the pool would conclude that this indexer has their content. It may
+	// be nil.
 	Shared func(publisher peer.ID) bool
 	// Allowance is the quota of each publisher.
 	Allowance Allowance

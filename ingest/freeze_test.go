@@ -191,9 +191,10 @@ func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
 	n.until("the skipped content is found", func() bool { return len(n.found(older[1])) > 0 && len(n.found(newer[1])) > 0 })
 }
 
-// TestUnfreezeKeepsSeekingContentThatOthersMayHave makes the publisher lose an ad that the node has skipped. If the node gave up, it
-// would report the checkpoint that it reached while it was frozen, and a drain could then delete the only copy of that content.
-func TestUnfreezeKeepsSeekingContentThatOthersMayHave(t *testing.T) {
+// TestUnfreezeKeepsSeekingSkippedContent makes the publisher lose an ad that the node has skipped. If the node gave up, it would report
+// the checkpoint that it reached while it was frozen, and a drain could then delete the only copy of that content. An operator can end the
+// search only if no other indexer may have the content.
+func TestUnfreezeKeepsSeekingSkippedContent(t *testing.T) {
 	for _, shared := range []bool{false, true} {
 		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) {
 			c := newTestChain(t)
@@ -226,8 +227,18 @@ func TestUnfreezeKeepsSeekingContentThatOthersMayHave(t *testing.T) {
 				return err == nil && st.Ad == ad
 			}
 			n.until("the node gives up or keeps retrying", func() bool { return reports(newest) || attempts.Load() > 8 })
-			if got := reports(before); got != shared {
-				t.Errorf("reports the checkpoint before the freeze: %v, want %v", got, shared)
+			if !reports(before) {
+				t.Fatal("the node does not report the checkpoint before the freeze")
+			}
+			err := n.i.Skip(c.id(), lost, "it is lost")
+			if refused := err != nil; refused != shared {
+				t.Fatalf("Skip: got error %v, want a refusal: %v", err, shared)
+			}
+			if !shared {
+				n.until("the node reports the newest checkpoint", func() bool { return reports(newest) })
+				if st := n.verdict(lost); st.Verdict != store.Rejected {
+					t.Errorf("got the outcome %v after Skip, want a rejection", st.Verdict)
+				}
 			}
 		})
 	}

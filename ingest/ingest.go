@@ -122,7 +122,9 @@ type Ingester struct {
 	mirrorReads wait.Streak // streak of failures, so that an outage is not logged for every ad
 	syncShortly func()      // Store.SyncShortly; replaced in tests
 
-	cursorEvery, maxLanes, maxWalk, maxUnverified       int // copies of constants, so that tests can lower them
+	// These are copies of constants, so that tests can lower them.
+	cursorEvery, maxLanes, maxWalk, maxUnverified       int
+	maxScans, maxHiddenAds, maxRemovedInMemory          int
 	tryUnverifiedFor, headLagTimeout, handoffLagTimeout time.Duration
 
 	ctx    context.Context
@@ -192,6 +194,7 @@ func Open(cfg Config) (*Ingester, error) {
 		status: newStatusBook(storeapi.Of(cfg.Store).Changes),
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
+		maxScans: maxScans, maxHiddenAds: maxHiddenAds, maxRemovedInMemory: maxRemovedInMemory,
 		tryUnverifiedFor: tryUnverifiedFor, headLagTimeout: headLagTimeout, handoffLagTimeout: handoffLagTimeout,
 	}, nil
 }

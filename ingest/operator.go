@@ -8,6 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,27 +42,65 @@ func busyIfFull(err error) error {
 // Skip rejects an ad for the given reason. The ad must be pending, or be a gap: an ad that interrupts its chain because
 // it is missing or cannot be decoded. For any other ad, Skip returns ErrNotPending.
 //
-// Skipping a gap also treats all older ads as done, except for those that the indexer has already found.
+// Skipping a gap also treats all older ads as done, except for those that the indexer has already found. If the gap blocks the
+// reprocessing of the chain, the older ads are not reprocessed.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	ref, gap, err := i.findSkippable(publisher, ad)
+	if blocked := i.reprocessing().Gap(publisher); errors.Is(err, ErrNotPending) && ad.Defined() && blocked.Ad == ad {
+		return i.skipReprocessing(publisher, blocked, reason)
+	}
 	if err != nil {
 		return err
 	}
-	st := i.cfg.Store
-	w, err := st.Begin(store.Ad{AdRef: ref, Publisher: publisher, Provider: publisher})
-	if err != nil {
-		return err
-	}
-	defer w.Abort()
-	if _, err := w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected,
-		Reason: rejected.Skipped + reason}); err != nil {
+	if err := i.rejectUnloaded(publisher, ref, rejected.Skipped+reason); err != nil {
 		return err
 	}
 	i.log.Warn("ad skipped on request", "publisher", publisher, "ad", ad, "gap", gap, "reason", reason)
 	if gap {
-		return st.DropScan(publisher, ref.Pos)
+		return i.cfg.Store.DropScan(publisher, ref.Pos)
 	}
 	return nil
+}
+
+// skipReprocessing gives up a reprocessing walk at its gap. It rejects that ad if a freeze or a handoff has skipped its content.
+func (i *Ingester) skipReprocessing(publisher peer.ID, gap storeapi.ReprocessingGap, reason string) error {
+	st := i.cfg.Store
+	request, _, err := st.Revisit(publisher)
+	if err != nil {
+		return err
+	}
+	if request.Skipped && i.cfg.Shared != nil && i.cfg.Shared(publisher) {
+		return fmt.Errorf("skip %s of %s: another indexer may have the content that this one lacks: %w", gap.Ad, publisher, ErrNotPending)
+	}
+	state, known, err := st.AdState(gap.Ad)
+	if err == nil && known && state.Publisher == publisher && state.Verdict == store.SkippedFrozen {
+		err = i.rejectUnloaded(publisher, gapRef(gap.Ad, state.Pos), rejected.Skipped+reason)
+	}
+	if err != nil {
+		return err
+	}
+	if err := st.RevisitGivenUp(publisher, gap.Request); err != nil {
+		return err
+	}
+	i.reprocessing().SetGap(publisher, storeapi.ReprocessingGap{})
+	i.log.Warn("reprocessing ended on request", "publisher", publisher, "ad", gap.Ad, "reason", reason)
+	return i.enqueue(publisher, syncRequest{})
+}
+
+// gapRef returns the reference of an ad whose predecessor is unknown.
+func gapRef(ad cid.Cid, pos store.Position) store.AdRef {
+	return store.AdRef{Ad: ad, Prev: ad, Pos: pos}
+}
+
+// rejectUnloaded commits the rejection of an ad without loading it.
+func (i *Ingester) rejectUnloaded(publisher peer.ID, ref store.AdRef, reason string) error {
+	w, err := i.cfg.Store.Begin(store.Ad{AdRef: ref, Publisher: publisher, Provider: publisher})
+	if err != nil {
+		return err
+	}
+	defer w.Abort()
+	_, err = w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: reason})
+	return err
 }
 
 // findSkippable returns the reference of an ad that is pending or causes a gap, and reports whether it causes a gap.
@@ -72,7 +111,7 @@ func (i *Ingester) findSkippable(publisher peer.ID, ad cid.Cid) (ref store.AdRef
 	}
 	for _, sc := range scans {
 		if sc.Next == ad {
-			return store.AdRef{Ad: ad, Prev: ad, Pos: sc.Pos}, true, nil
+			return gapRef(ad, sc.Pos), true, nil
 		}
 	}
 	st, ok, err := i.cfg.Store.AdState(ad)

@@ -99,7 +99,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	}
 	depth := t.depth
 	if o.StopAt.Defined() {
-		depth = cmp.Or(depth, maxRevisitAds) // without a depth, the store would assume that the entire chain is reprocessed
+		depth = cmp.Or(depth, allAds) // without a depth, the store would assume that the entire chain is reprocessed
 	}
 	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: depth}); err != nil {
 		return busyIfFull(err)

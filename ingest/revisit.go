@@ -2,9 +2,9 @@ package ingest
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -16,32 +16,17 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// maxRevisitAds limits the number of ads that one reprocessing walk (a revisit) examines.
-const maxRevisitAds = 10_000_000
+// allAds exceeds the length of any chain.
+const allAds = math.MaxInt32
 
-// maxRevisitRemoved limits the number of removals that one reprocessing walk keeps in memory, at about 50 bytes each.
-const maxRevisitRemoved = 500_000
-
-// errTooLong ends a reprocessing walk that exceeds a limit. The walk is not retried, because it would fail in the same
-// way.
-var errTooLong = errors.New("too many advertisements to reprocess; give a depth")
+// errNoPositions stops a reprocessing walk that has reached the lowest position, although the chain continues.
+var errNoPositions = errors.New("no sequence numbers are left for older advertisements")
 
 // errOlder ends a reprocessing walk that has reached ads which another indexer ingested before a handoff. Those ads
 // cannot be reprocessed here. The error is reported only if the index is damaged, because their multihashes may then be
 // lost.
 var errOlder = errors.New("older advertisements cannot be reprocessed, because they precede a part of the chain that another " +
 	"indexer ingested")
-
-// contextOf returns a hash of the ad's provider and context ID.
-func contextOf(ad *schema.Advertisement) (key [16]byte) {
-	provider, err := ad.ProviderID()
-	if err != nil {
-		provider = peer.ID(ad.Provider)
-	}
-	sum := sha256.Sum256(append([]byte(provider+"\x00"), ad.ContextID...))
-	copy(key[:], sum[:])
-	return key
-}
 
 // revisit is a reprocessing walk, which carries out a request to apply ads again. It follows the publisher's chain
 // backward from the newest ad that this indexer knows. It queues the requested ads (see revisit.selects), which keep
@@ -51,7 +36,7 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 // be applied in any order.
 //
 // The request and the queued ads are stored on disk, but the progress of the walk is not. After a restart, the walk
-// starts again from the newest ad.
+// starts again from the newest ad. Its memory is bounded, however long the chain is.
 //
 // Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
@@ -63,18 +48,33 @@ type revisit struct {
 	above       store.Position // position of the ad examined last
 	n           int            // number of ads examined
 	wanted      map[cid.Cid]bool
-	readmit     int               // upper bound of the older ads that the policy had rejected and now allows
-	removed     map[[16]byte]bool // contexts that newer ads have removed
-	again       []store.AdRef     // ads to reprocess that are not yet on disk
-	trouble     store.Trouble     // retry state of the ad to examine next
-	began       cid.Cid           // the ad at which the walk started
-	missing     cid.Cid           // the ad that could not be loaded, if that made the walk restart
-	jumped      bool              // the walk has left out a section of the chain; see jumpOverUnread
-	gap         *openedGap        // set while the walk is behind a gap; see revisitgap.go
-	fill        *fetchedRange     // set if the request is for one range; see revisitfill.go
+	readmit     int           // upper bound of the older ads that the policy had rejected and now allows
+	removed     removedSet    // contexts that newer ads have removed
+	again       []store.AdRef // ads to reprocess that are not yet on disk
+	trouble     store.Trouble // retry state of the ad to examine next
+	blocked     bool          // that ad is reported as a gap; see mustComplete
+	began       cid.Cid       // the ad at which the walk started
+	missing     cid.Cid       // the ad that could not be loaded, if that made the walk restart
+	jumped      bool          // the walk has left out a section of the chain; see jumpOverUnread
+	gap         *openedGap    // set while the walk is behind a gap; see revisitgap.go
+	fill        *fetchedRange // set if the request is for one range; see revisitfill.go
 	// hasFilled is true if the store has filled a range. It can then have content that is older than ads which it has skipped.
 	hasFilled bool
 	sameAd    func(a, b cid.Cid) bool // see storeapi.Spans
+	// recovered is closed if the store may have lost the ads and removals that the walk has written.
+	recovered <-chan struct{}
+}
+
+// dropRevisit discards the progress of the worker's reprocessing walk, if there is one.
+func (w *worker) dropRevisit() {
+	if w.revisit == nil {
+		return
+	}
+	if w.revisit.removed.spilled {
+		_ = w.i.reprocessing().ClearRemoved(w.publisher) // after an error, the next walk or restart deletes the rows
+	}
+	w.i.reprocessing().SetGap(w.publisher, storeapi.ReprocessingGap{})
+	w.revisit = nil
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -93,15 +93,16 @@ func (s *session) dueRevisit() (*revisit, error) {
 	fillsRange = fillsRange && wish.Fill
 	needsContent := wish.Skipped || wish.Fill && !fillsRange || wish.All && !wish.Follow
 	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || fillsRange && st.Frozen() || s.i.diskQuota.Full() {
-		s.w.revisit = nil
+		s.w.dropRevisit()
 		return nil, nil
 	}
 	rv := s.w.revisit
-	if rv == nil || rv.request.Number != wish.Number {
+	if rv == nil || rv.isOutdated(s, wish) {
 		missing := cid.Undef
 		if rv != nil {
 			missing = rv.missing
 		}
+		s.w.dropRevisit()
 		newest, ok, err := st.Newest(s.publisher)
 		if err != nil {
 			return nil, err
@@ -112,7 +113,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow,
 			entireChain: wish.Fill && !fillsRange || wish.All && wish.Depth == 0,
 			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
-			removed: make(map[[16]byte]bool), sameAd: spans.SameAd}
+			sameAd: spans.SameAd, recovered: s.recovered}
 		if fillsRange {
 			rv.fill = &fetchedRange{stops: fill.Stops}
 		}
@@ -138,12 +139,19 @@ func (s *session) dueRevisit() (*revisit, error) {
 	return rv, nil
 }
 
+// isOutdated reports whether the walk must start again for the current request. After Ingester.Skip has ended a request, the next one may
+// get the same number.
+func (rv *revisit) isOutdated(s *session, current store.Revisit) bool {
+	wasSkipped := rv.blocked && !s.i.reprocessing().Gap(s.publisher).Ad.Defined()
+	return rv.request.Number != current.Number || rv.recovered != s.recovered || wasSkipped
+}
+
 // countReadmitted returns an upper bound of the publisher's ads that the policy had rejected and now allows.
 func (s *session) countReadmitted() int {
 	if ads, exact := storeapi.Of(s.i.cfg.Store).Rejections.Lifted(s.publisher, s.i.cfg.MayPublish); exact {
 		return ads
 	}
-	return maxRevisitAds
+	return allAds
 }
 
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
@@ -155,13 +163,27 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 		done, err := rv.step(ctx, s)
 		switch {
 		case err == nil && !done:
-			rv.trouble = store.Trouble{}
-		case err == nil, errors.Is(err, errTooLong), errors.Is(err, errOlder):
+			if rv.blocked {
+				s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{})
+			}
+			rv.trouble, rv.blocked = store.Trouble{}, false
+		case errors.Is(err, errNextPass):
+			return rv.restart(s)
+		case err == nil, errors.Is(err, errOlder):
 			return rv.end(s, err)
 		default:
 			return rv.handleLoadError(ctx, s, err)
 		}
 	}
+}
+
+// restart makes the walk start again from the newest ad.
+func (rv *revisit) restart(s *session) error {
+	if err := rv.flushQueued(s); err != nil {
+		return err
+	}
+	s.w.dropRevisit()
+	return nil
 }
 
 // step examines the next ad. It returns true if no ad was left to examine.
@@ -180,9 +202,6 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}
-	if rv.n == maxRevisitAds || len(rv.removed) > maxRevisitRemoved {
-		return false, fmt.Errorf("%w: more than %d ads or %d removals", errTooLong, maxRevisitAds, maxRevisitRemoved)
-	}
 	st, ok, err := s.i.cfg.Store.AdState(rv.next)
 	if err != nil {
 		return false, err
@@ -199,7 +218,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	}
 	at.pos = rv.position(at, s.publisher)
 	if at.pos == 0 {
-		return false, fmt.Errorf("%w: no sequence numbers are left for older advertisements", errTooLong)
+		return false, errNoPositions
 	}
 	if ad == nil {
 		if ad, _, err = s.prefetcher.loadAd(ctx, rv.next, nil); err != nil {
@@ -239,13 +258,17 @@ func (rv *revisit) loadUnrecorded(ctx context.Context, s *session) (*schema.Adve
 	if err != nil {
 		return nil, err
 	}
-	if len(rv.removed) > 0 && len(role.Ranges) > 0 && !role.Ranges[0].From.Defined() {
+	if !rv.removed.isEmpty() && len(role.Ranges) > 0 && !role.Ranges[0].From.Defined() {
 		ad, _, err := s.prefetcher.loadAd(ctx, rv.next, nil)
-		if err == nil && !ad.IsRm && rv.removed[contextOf(ad)] {
-			return ad, nil
+		superseded := false
+		if err == nil {
+			superseded, err = rv.removed.supersedes(s, ad)
 		}
-		if err != nil && (ctx.Err() != nil || kindOf(err) == kindLocal || kindOf(err) == kindTransport) {
+		if err != nil && (ctx.Err() != nil || kindOf(err) != kindBlock) {
 			return nil, err
+		}
+		if superseded {
+			return ad, nil
 		}
 	}
 	if rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
@@ -316,8 +339,10 @@ func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
 // a valid removal, examine adds the ad's provider and context ID to rv.removed.
 func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) error {
 	ref := store.AdRef{Ad: at.ad, Prev: ad.PreviousID, Pos: at.pos}
-	key := contextOf(ad)
-	superseded := rv.removed[key] && !ad.IsRm
+	superseded, err := rv.removed.supersedes(s, ad)
+	if err != nil {
+		return err
+	}
 	readmitted := rv.readmit > 0 && at.state.Verdict == store.Rejected && at.state.Publisher == s.publisher &&
 		rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
 	if readmitted {
@@ -327,7 +352,6 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	skipped := at.state.Verdict == store.SkippedFrozen && at.state.Publisher == s.publisher && rv.selects(at, s.publisher)
 	opened := false
 	if rv.wanted[ref.Ad] && rv.gap == nil {
-		var err error
 		if opened, err = rv.openGap(s, at, openedGap{ref: ref, ad: ad, superseded: superseded}); err != nil {
 			return err
 		}
@@ -336,7 +360,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	case opened:
 	case rv.gap != nil:
 		if !superseded {
-			rv.gap.hidden = append(rv.gap.hidden, ref)
+			rv.gap.add(ref, s.i.maxHiddenAds)
 		}
 	case rv.wanted[ref.Ad], superseded && (readmitted || skipped):
 		if err := rv.requeue(s, ref, ad, superseded); err != nil {
@@ -361,7 +385,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	if ad.IsRm {
 		// A removal that was applied stays in effect, even if the current policy would reject it.
 		if _, err := s.validateAd(ad); err == nil || at.state.Verdict == store.Applied {
-			rv.removed[key] = true
+			return rv.removed.add(s, ad)
 		}
 	}
 	return nil
@@ -393,7 +417,7 @@ func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement
 // end finishes the reprocessing request. If err is not nil or a requested ad was not found, it stores the problem as
 // the publisher's last error.
 func (rv *revisit) end(s *session, err error) error {
-	if nerr := rv.flushQueued(s); nerr != nil {
+	if nerr := errors.Join(rv.flushQueued(s), s.checkNotRecovered()); nerr != nil {
 		return nerr
 	}
 	givenUp := err != nil
@@ -407,7 +431,7 @@ func (rv *revisit) end(s *session, err error) error {
 	if derr := ended(s.publisher, rv.request.Number); derr != nil {
 		return derr
 	}
-	s.w.revisit = nil
+	s.w.dropRevisit()
 	if err == nil {
 		s.i.log.Info("ads reprocessed", "publisher", s.publisher, "ads", rv.n)
 		return nil
@@ -431,16 +455,22 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) e
 		return unreachableError{err}
 	case rv.next != rv.missing && s.hasOtherBranch(rv):
 		return nil
-	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.seeksSharedContent(s):
+	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.mustComplete(s):
 		return rv.end(s, fmt.Errorf("given up at %s: %w", rv.next, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
+	if rv.mustComplete(s) {
+		rv.blocked = true
+		s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{Ad: rv.next, Reason: rv.trouble.Reason, Request: rv.request.Number})
+	}
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }
 
-// seeksSharedContent reports whether the walk looks for skipped ads whose content another indexer may have; see Config.Shared.
-func (rv *revisit) seeksSharedContent(s *session) bool {
-	return rv.request.Skipped && s.i.cfg.Shared != nil && s.i.cfg.Shared(s.publisher)
+// mustComplete reports whether the walk treats an ad that it cannot load as a gap, which it reports and retries indefinitely. That is
+// necessary if nothing else would show that content is missing. In the other cases, a requeued ad stays rejected, a range stays missing
+// from the pool, and a damaged store stays damaged.
+func (rv *revisit) mustComplete(s *session) bool {
+	return rv.request.Skipped || rv.request.All && s.i.cfg.Store.Condition().LostShare == 0
 }
 
 // hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest
@@ -451,6 +481,7 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 	if err != nil || newest.Ad == rv.began {
 		return false
 	}
+	s.w.dropRevisit()
 	s.w.revisit = &revisit{missing: rv.next}
 	return true
 }

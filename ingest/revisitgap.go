@@ -1,7 +1,7 @@
 package ingest
 
 import (
-	"fmt"
+	"errors"
 	"slices"
 
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -13,8 +13,12 @@ import (
 // records that they are missing. A reprocessing walk that requeues such an ad therefore continues through the unknown ads, and
 // requeues the ad only together with them. If the walk fails before that, the replica still counts as incomplete.
 
-// maxHiddenAds limits the number of ads behind one gap that a reprocessing walk keeps in memory.
+// maxHiddenAds limits the number of ads behind one gap that a reprocessing walk keeps in memory. If there are more, the walk queues only
+// the oldest ones. Those are then known, so each further pass ends earlier.
 const maxHiddenAds = 1 << 20
+
+// errNextPass means that a reprocessing walk must start again, to find the ads behind a gap that it has not kept.
+var errNextPass = errors.New("the advertisements behind a gap need another pass")
 
 // openedGap is a requested ad that was given up at a gap, with the older ads that the walk has found behind it.
 type openedGap struct {
@@ -22,7 +26,17 @@ type openedGap struct {
 	ad         *schema.Advertisement
 	superseded bool
 	hidden     []store.AdRef // newest first
+	incomplete bool          // hidden lacks the newest ads
 	stops      []store.Range // the indexer's ranges; ads before their starts belong to other indexers
+}
+
+// add appends an older ad to gap.hidden. If that has reached the limit, add first discards its newer half.
+func (gap *openedGap) add(ref store.AdRef, limit int) {
+	if len(gap.hidden) >= limit {
+		gap.hidden = slices.Delete(gap.hidden, 0, limit/2)
+		gap.incomplete = true
+	}
+	gap.hidden = append(gap.hidden, ref)
 }
 
 // openGap sets rv.gap if a requested ad was given up and its predecessor is unknown, and reports whether it has done so.
@@ -48,13 +62,8 @@ func (rv *revisit) closeGap(s *session) error {
 	gap := rv.gap
 	if rv.next.Defined() && !slices.ContainsFunc(gap.stops, func(r store.Range) bool { return r.From == rv.next }) {
 		_, known, err := s.i.cfg.Store.AdState(rv.next)
-		switch {
-		case err != nil:
+		if err != nil || !known {
 			return err
-		case !known && len(gap.hidden) == maxHiddenAds:
-			return fmt.Errorf("%w: more than %d ads behind %s", errTooLong, maxHiddenAds, gap.ref.Ad)
-		case !known:
-			return nil
 		}
 	}
 	// Queue the oldest ads first, so that a walk that is repeated after a crash finds the rest.
@@ -64,6 +73,9 @@ func (rv *revisit) closeGap(s *session) error {
 			return err
 		}
 		gap.hidden = gap.hidden[:newer]
+	}
+	if gap.incomplete {
+		return errNextPass
 	}
 	if err := rv.requeue(s, gap.ref, gap.ad, gap.superseded); err != nil {
 		return err

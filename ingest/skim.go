@@ -71,9 +71,9 @@ type section struct {
 	passed   []cid.Cid      // the ends of the store's spans among them
 	trouble  store.Trouble
 
-	overtaken bool              // a newer section has started, so this one applies only removals
-	contexts  map[[16]byte]bool // the records whose metadata a newer ad has set
-	providers map[peer.ID]bool  // the providers whose addresses a newer ad has set
+	overtaken bool                          // a newer section has started, so this one applies only removals
+	contexts  map[storeapi.ContextHash]bool // the records whose metadata a newer ad has set
+	providers map[peer.ID]bool              // the providers whose addresses a newer ad has set
 }
 
 // startSkim returns the worker's skim. It starts from scratch if there is none, or if the store has recovered from a failure.
@@ -136,7 +136,7 @@ func (s *session) addSection(sec *section) error {
 	if _, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, sec.pos); err != nil || !ok && !assigned {
 		return err
 	}
-	sec.contexts, sec.providers = make(map[[16]byte]bool), make(map[peer.ID]bool)
+	sec.contexts, sec.providers = make(map[storeapi.ContextHash]bool), make(map[peer.ID]bool)
 	k := s.w.skim
 	if len(k.sections) > maxScans {
 		k.sections = slices.Delete(k.sections, 0, 1)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -21,7 +22,7 @@ const (
 	// progress even under a constant stream of announces.
 	minWalkAds = 16
 	// maxScans limits the number of unfinished walks that are stored for one chain. Each missing or undecodable ad
-	// leaves one unfinished walk.
+	// leaves one unfinished walk. Beyond the limit, the oldest is given up.
 	maxScans = 1000
 	// A walk is stalled if an ad takes longer than stallDelay plus stallFactor times as long as the previous ad.
 	stallDelay  = 2 * time.Second
@@ -259,8 +260,8 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	if err := s.i.cfg.Store.SetScanTrouble(s.publisher, w.at.Pos, trouble); err != nil {
 		return err
 	}
-	if len(scans) > maxScans {
-		if err := s.i.cfg.Store.DropScan(s.publisher, scans[len(scans)-1].Pos); err != nil {
+	if len(scans) > s.i.maxScans {
+		if err := s.giveUpGap(scans[len(scans)-1]); err != nil {
 			return err
 		}
 	}
@@ -273,4 +274,15 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	s.i.log.Log(ctx, level, "chain has a gap", "publisher", s.publisher, "ad", w.at.Next,
 		"in", time.Until(trouble.Next), "attempts", trouble.Attempts, "err", err)
 	return s.i.cfg.Store.SetError(s.publisher, "chain has a gap: "+err.Error(), time.Now())
+}
+
+// giveUpGap ends an unfinished walk because the chain has too many. It rejects the ad at the gap, so that the loss appears in the
+// publisher's status. A repair or a requeue of that ad then also fetches the ads behind it; see revisitgap.go.
+func (s *session) giveUpGap(gap store.Scan) error {
+	reason := fmt.Sprintf(rejected.GivenUp+"%d newer gaps in the chain: %s", s.i.maxScans, gap.Trouble.Reason)
+	s.i.log.Warn("ad rejected", "publisher", s.publisher, "ad", gap.Next, "err", reason)
+	if err := s.i.rejectUnloaded(s.publisher, gapRef(gap.Next, gap.Pos), reason); err != nil {
+		return err
+	}
+	return s.i.cfg.Store.DropScan(s.publisher, gap.Pos)
 }

@@ -127,6 +127,9 @@ func (w *worker) run() {
 			continue
 		}
 		at, ok := w.due()
+		if !ok {
+			w.dropRevisit()
+		}
 		switch d := time.Until(at); {
 		case !ok && w.exitIfIdle():
 			return
@@ -136,6 +139,7 @@ func (w *worker) run() {
 			w.work()
 		}
 	}
+	w.dropRevisit() // before another worker can start a walk
 	w.stopped()
 }
 

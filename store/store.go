@@ -41,7 +41,7 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := roles.FetchLacking(s); err != nil && !errors.Is(err, ErrFailed) {
+	if err := errors.Join(roles.FetchLacking(s), chains.DropPassedRemovals(s)); err != nil && !errors.Is(err, ErrFailed) {
 		return nil, errors.Join(err, s.Close())
 	}
 	return &Store{
@@ -56,15 +56,16 @@ func Open(cfg Config) (*Store, error) {
 
 func newHandle(s *state.State) *storeapi.Handle {
 	return &storeapi.Handle{
-		Lookups:    records.NewLookups(s),
-		Inventory:  inventory.On(s),
-		Walks:      apply.WalksOn(s),
-		Bulk:       load.On(s),
-		Merger:     merge.On(s),
-		Damage:     integrity.On(s),
-		Changes:    &s.ChangeLog,
-		Rejections: &s.Rejections,
-		Skimmed:    skimmed.NewTracker(s.ChangeLog.Note),
+		Lookups:      records.NewLookups(s),
+		Inventory:    inventory.On(s),
+		Walks:        apply.WalksOn(s),
+		Reprocessing: chains.ReprocessingOn(s),
+		Bulk:         load.On(s),
+		Merger:       merge.On(s),
+		Damage:       integrity.On(s),
+		Changes:      &s.ChangeLog,
+		Rejections:   &s.Rejections,
+		Skimmed:      skimmed.NewTracker(s.ChangeLog.Note),
 	}
 }
 

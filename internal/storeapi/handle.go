@@ -16,15 +16,16 @@ import (
 // Handle is the internal API of one open store. store.Open sets all fields, which stay valid when the store recovers from a disk
 // failure. It is safe for concurrent use.
 type Handle struct {
-	Lookups    Lookups
-	Inventory  Inventory
-	Walks      Walks
-	Bulk       Bulk
-	Merger     Merger
-	Damage     Damage
-	Changes    *changetrack.Log
-	Rejections *rejected.Tally
-	Skimmed    *skimmed.Tracker
+	Lookups      Lookups
+	Inventory    Inventory
+	Walks        Walks
+	Reprocessing Reprocessing
+	Bulk         Bulk
+	Merger       Merger
+	Damage       Damage
+	Changes      *changetrack.Log
+	Rejections   *rejected.Tally
+	Skimmed      *skimmed.Tracker
 }
 
 // Wrapper holds a Handle. It has no exported fields or methods, so a type that embeds it does not offer the Handle to other modules.

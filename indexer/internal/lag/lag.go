@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -46,8 +47,13 @@ type publisherLag struct {
 	cursor    store.Position // of the oldest unfinished walk, or 0
 	walked    time.Duration  // the lag when that walk last advanced
 	pending   int            // number of pending ads
-	gap       cid.Cid        // the missing or undecodable ad that stops the sync, if any
-	why       string         // the error for that ad
+}
+
+// gap is a missing or undecodable ad that stops the sync or the reprocessing of a chain.
+type gap struct {
+	publisher peer.ID
+	ad        cid.Cid
+	why       string
 }
 
 // lagReport is an immutable snapshot of the lag of all publishers.
@@ -56,17 +62,18 @@ type lagReport struct {
 	publishers  int
 	behind      []publisherLag // the longest lag first
 	pending     int            // total number of pending ads
-	gaps        int            // number of publishers with a gap
+	gaps        []gap          // one for each publisher that has any, ordered by publisher
 }
 
 // Config configures a Watch.
 type Config struct {
-	Changes    *changetrack.Log // Measure also notes the changes of the lag in it
-	Publishers func() []peer.ID
-	Count      func() int // returns the length of Publishers
-	Progress   func(peer.ID) store.Progress
-	Awaited    func(peer.ID) bool // reports whether an announced ad has not reached the store yet
-	Registerer prometheus.Registerer
+	Changes      *changetrack.Log // Measure also notes the changes of the lag in it
+	Publishers   func() []peer.ID
+	Count        func() int // returns the length of Publishers
+	Progress     func(peer.ID) store.Progress
+	Awaited      func(peer.ID) bool // reports whether an announced ad has not reached the store yet
+	Reprocessing func(peer.ID) storeapi.ReprocessingGap
+	Registerer   prometheus.Registerer
 }
 
 // Watch keeps the latest measurement of the lag of all publishers.
@@ -82,7 +89,7 @@ type Watch struct {
 func New(cfg Config) *Watch {
 	waiting := changetrack.NewSubset(cfg.Changes, cfg.Publishers, func(id peer.ID) bool {
 		p := cfg.Progress(id)
-		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id)
+		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id) || cfg.Reprocessing(id).Ad.Defined()
 	})
 	return &Watch{cfg: cfg, metrics: newMetrics(cfg.Registerer), now: time.Now, waiting: waiting}
 }
@@ -108,18 +115,12 @@ func (w *Watch) Measure(ctx context.Context) {
 		if w.cfg.Awaited(id) {
 			b.pending++
 		}
-		for _, sc := range p.Scans {
-			if sc.Trouble.Attempts > 0 {
-				b.gap, b.why = sc.Next, sc.Trouble.Reason
-				break
-			}
-		}
 		if len(p.Scans) > 0 {
 			b.cursor = slices.MinFunc(p.Scans, func(x, y store.Scan) int { return cmp.Compare(x.Pos, y.Pos) }).Pos
 		}
 		v.pending += p.Pending
-		if b.gap.Defined() {
-			v.gaps++
+		if g := w.gapOf(id, p); g.ad.Defined() {
+			v.gaps = append(v.gaps, g)
 		}
 		if b.pending == 0 && len(p.Scans) == 0 {
 			continue
@@ -138,11 +139,23 @@ func (w *Watch) Measure(ctx context.Context) {
 	slices.SortFunc(v.behind, func(x, y publisherLag) int {
 		return cmp.Or(cmp.Compare(y.lag, x.lag), cmp.Compare(x.publisher, y.publisher))
 	})
+	slices.SortFunc(v.gaps, func(x, y gap) int { return cmp.Compare(x.publisher, y.publisher) })
 	w.metrics.show(v)
 	w.last.Store(&v)
 	for _, b := range slices.Concat(before.behind, v.behind) {
 		w.cfg.Changes.Note(b.publisher)
 	}
+}
+
+// gapOf returns the newest gap in a publisher's chain. Its ad is undefined if there is none.
+func (w *Watch) gapOf(publisher peer.ID, p store.Progress) gap {
+	for _, sc := range p.Scans {
+		if sc.Trouble.Attempts > 0 {
+			return gap{publisher, sc.Next, sc.Trouble.Reason}
+		}
+	}
+	blocked := w.cfg.Reprocessing(publisher)
+	return gap{publisher, blocked.Ad, "cannot reprocess the chain: " + blocked.Reason}
 }
 
 // result returns the latest report.
@@ -170,22 +183,20 @@ func (v lagReport) describeLagging() string {
 
 // describeGaps describes the publishers whose chains have a gap. It returns "" if there are none.
 func (v lagReport) describeGaps() string {
-	for _, b := range v.behind {
-		if b.gap.Defined() {
-			return fmt.Sprintf("%s; such as %s at %s: %s", text.Count(v.gaps, "publisher"), b.publisher, b.gap, b.why)
-		}
+	if len(v.gaps) == 0 {
+		return ""
 	}
-	return ""
+	g := v.gaps[0]
+	return fmt.Sprintf("%s; such as %s at %s: %s", text.Count(len(v.gaps), "publisher"), g.publisher, g.ad, g.why)
 }
 
 // GapRemedy returns the remedy for the gap that the health condition names, or "" if there is none.
 func (w *Watch) GapRemedy() string {
-	for _, b := range w.result().behind {
-		if b.gap.Defined() {
-			return "ask the publisher to serve the advertisement, or skip it with " + advice.AdSkip.With(b.publisher, b.gap)
-		}
+	gaps := w.result().gaps
+	if len(gaps) == 0 {
+		return ""
 	}
-	return ""
+	return "ask the publisher to serve the advertisement, or skip it with " + advice.AdSkip.With(gaps[0].publisher, gaps[0].ad)
 }
 
 // LaggingRemedy returns the remedy for the publisher that the health condition names, or "" if there is none.

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -23,11 +24,12 @@ type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *Watch {
 	w := New(Config{
-		Changes:    new(changetrack.Log),
-		Count:      func() int { return len(l) },
-		Publishers: func() []peer.ID { return slices.Collect(maps.Keys(l)) },
-		Progress:   func(id peer.ID) store.Progress { return l[id] },
-		Awaited:    func(id peer.ID) bool { return id == "awaited" },
+		Changes:      new(changetrack.Log),
+		Count:        func() int { return len(l) },
+		Publishers:   func() []peer.ID { return slices.Collect(maps.Keys(l)) },
+		Progress:     func(id peer.ID) store.Progress { return l[id] },
+		Awaited:      func(id peer.ID) bool { return id == "awaited" },
+		Reprocessing: func(peer.ID) storeapi.ReprocessingGap { return storeapi.ReprocessingGap{} },
 	})
 	w.now = func() time.Time { return *now }
 	return w
@@ -129,7 +131,7 @@ func TestGapConditionNamesPublisher(t *testing.T) {
 			t.Errorf("%q does not say %q", said, part)
 		}
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(v.behind), func(b publisherLag) bool { return !b.gap.Defined() })); n != 1 {
+	if n := len(v.gaps); n != 1 {
 		t.Errorf("%d gaps, want 1: a walk under way is none", n)
 	}
 }

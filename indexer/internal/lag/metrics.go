@@ -53,5 +53,5 @@ func (m *lagMetrics) show(v lagReport) {
 		all.Observe(lag)
 	}
 	m.pending.Set(float64(v.pending))
-	m.gaps.Set(float64(v.gaps))
+	m.gaps.Set(float64(len(v.gaps)))
 }

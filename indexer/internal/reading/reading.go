@@ -163,7 +163,10 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 	_, assigned := r.Store.Assignment(st.Publisher)
 	_, _, estimated := storeapi.Of(r.Store).Inventory.EstimatedHeight(st.Publisher)
+	gap := storeapi.Of(r.Store).Reprocessing.Gap(st.Publisher)
 	switch {
+	case gap.Ad.Defined():
+		return "an indexer cannot reprocess the chain, because the publisher does not serve advertisement " + gap.Ad.String()
 	case orphaned:
 		return "its providers were deleted by the operator, or have moved to another publisher"
 	case r.Store.Condition().LostShare > 0:

@@ -29,8 +29,7 @@ func FetchLacking(s *state.State) error {
 					}
 				}
 			}
-			// These rows only repeat the information in Assignment.Lacks.
-			return errors.Join(result, t.DeletePrefix([]byte{rows.PrefixElsewhere}))
+			return result
 		})
 		return err
 	})

@@ -363,7 +363,7 @@ func TestContentThatCommit50c7eecLeftOutIsFetched(t *testing.T) {
 	_, err := s.Update(func(tx *state.Tx) error {
 		a := tx.Publisher("pub").Assignment
 		a.Lacks = []rows.Lack{{From: "source", Ads: []cid.Cid{passed.Ad, waiting.Ad}}}
-		return errors.Join(tx.Assign(a), tx.Set(append(rows.PeerKey(rows.PrefixElsewhere, "pub"), make([]byte, 12)...), nil))
+		return tx.Assign(a)
 	})
 	storetest.Must(t, err)
 	storetest.Must(t, chains.On(s).SetMark("pub", passed.AdRef), chains.On(s).AddPending("pub", []rows.AdRef{waiting.AdRef}), storetest.Sound(s), s.Close())

@@ -26,7 +26,6 @@ const (
 	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context ID)
 	PrefixLedger     = 'l' // l hash12              outcome of an ad, by CID
 	PrefixProgress   = 'm' // m peer                publisher's progress mark and counters
-	PrefixElsewhere  = 'E' // E peer hash12         obsolete: ad whose content is on another indexer
 	PrefixAgain      = 'o' // o peer pos8           publisher's ad that is queued for reprocessing
 	PrefixNumber     = 'p' // p peer                peer ID to peer number
 	PrefixPeer       = 'q' // q num4                peer number to peer ID
@@ -42,6 +41,9 @@ const (
 	PrefixState      = 'S' // S peer                publisher's liveness and polling state
 	PrefixPlaces     = 'H' // H peer                mapping from a publisher's positions to chain heights
 	PrefixRegistered = 'R' // R peer                sequence number of a provider's last register request
+
+	// These rows are temporary, and are deleted when the store opens. Earlier releases ignore them.
+	PrefixPassedRemoval = 'E' // E peer hash16      context whose removal the publisher's reprocessing walk has passed
 
 	KeyFrozen = "f" // present while the store is frozen
 	KeyWhy    = "W" // reason for the freeze, if one was given

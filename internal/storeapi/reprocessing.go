@@ -1,0 +1,33 @@
+package storeapi
+
+import (
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Reprocessing keeps the temporary state of reprocessing walks, of which each publisher has at most one. None of that state survives a
+// restart, because the walk then starts again.
+type Reprocessing interface {
+	// AddRemoved adds contexts to the set of removals that a publisher's walk has passed. The set is stored on disk, and may lose
+	// elements when the store recovers from a failure.
+	AddRemoved(publisher peer.ID, contexts []ContextHash) error
+	// HasRemoved reports whether that set contains a context.
+	HasRemoved(publisher peer.ID, context ContextHash) (bool, error)
+	// ClearRemoved empties that set.
+	ClearRemoved(publisher peer.ID) error
+
+	// SetGap records why a publisher's walk cannot continue. The zero value means that it can.
+	SetGap(publisher peer.ID, gap ReprocessingGap)
+	// Gap returns the last argument of SetGap. It returns the zero value if that walk's request has since ended or changed.
+	Gap(publisher peer.ID) ReprocessingGap
+}
+
+// ContextHash identifies a provider and a context ID.
+type ContextHash [16]byte
+
+// ReprocessingGap is an advertisement that a reprocessing walk needs, but cannot load.
+type ReprocessingGap struct {
+	Ad      cid.Cid
+	Reason  string
+	Request uint64 // the Revisit.Number of the walk
+}

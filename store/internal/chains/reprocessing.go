@@ -1,0 +1,91 @@
+package chains
+
+import (
+	"sync"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// reprocessing implements storeapi.Reprocessing.
+type reprocessing struct {
+	s    *state.State
+	gaps sync.Map // storeapi.ReprocessingGap by peer.ID
+}
+
+// ReprocessingOn returns the keeper of the temporary state of a store's reprocessing walks.
+func ReprocessingOn(s *state.State) storeapi.Reprocessing { return &reprocessing{s: s} }
+
+func passedRemovalKey(publisher peer.ID, context storeapi.ContextHash) []byte {
+	return append(rows.PeerKey(rows.PrefixPassedRemoval, publisher), context[:]...)
+}
+
+// AddRemoved implements storeapi.Reprocessing.
+func (r *reprocessing) AddRemoved(publisher peer.ID, contexts []storeapi.ContextHash) error {
+	return r.s.Change("save the passed removals of", publisher, func(t *state.Tx) error {
+		for _, context := range contexts {
+			if err := t.Set(passedRemovalKey(publisher, context), nil); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// HasRemoved implements storeapi.Reprocessing.
+func (r *reprocessing) HasRemoved(publisher peer.ID, context storeapi.ContextHash) (has bool, err error) {
+	err = r.s.ReadSnapshot("read the passed removals of", publisher, func(snapshot engine.Reader) error {
+		has, err = engine.Has(snapshot, passedRemovalKey(publisher, context))
+		return err
+	})
+	return has, err
+}
+
+// ClearRemoved implements storeapi.Reprocessing.
+func (r *reprocessing) ClearRemoved(publisher peer.ID) error {
+	return r.s.Change("delete the passed removals of", publisher, func(t *state.Tx) error {
+		return t.DeletePrefix(rows.PeerKey(rows.PrefixPassedRemoval, publisher))
+	})
+}
+
+// DropPassedRemovals deletes the rows that interrupted reprocessing walks have left behind. No walk may be running.
+func DropPassedRemovals(s *state.State) error {
+	prefix := []byte{rows.PrefixPassedRemoval}
+	return s.ChangeNow("delete the state of interrupted reprocessing", func(t *state.Tx) error {
+		some, err := engine.HasPrefix(t.Batch, prefix)
+		if err != nil {
+			return err
+		}
+		if !some {
+			return engine.ErrStop
+		}
+		return t.DeletePrefix(prefix)
+	})
+}
+
+// SetGap implements storeapi.Reprocessing.
+func (r *reprocessing) SetGap(publisher peer.ID, gap storeapi.ReprocessingGap) {
+	if gap.Ad.Defined() {
+		r.gaps.Store(publisher, gap)
+	} else if _, had := r.gaps.LoadAndDelete(publisher); !had {
+		return
+	}
+	r.s.ChangeLog.Note(publisher)
+}
+
+// Gap implements storeapi.Reprocessing.
+func (r *reprocessing) Gap(publisher peer.ID) storeapi.ReprocessingGap {
+	stored, ok := r.gaps.Load(publisher)
+	if !ok {
+		return storeapi.ReprocessingGap{}
+	}
+	gap, request := stored.(storeapi.ReprocessingGap), r.s.Known(publisher).Revisit
+	if rows.EmptyRevisit(request) || request.Walked || request.Number != gap.Request {
+		return storeapi.ReprocessingGap{}
+	}
+	return gap
+}
