@@ -2,6 +2,7 @@ package engine
 
 import (
 	"cmp"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 
@@ -15,7 +16,7 @@ import (
 //
 // An ID is added only after its removal is durable. Otherwise a power loss could undo the removal after its
 // postings had been dropped. An ID leaves the set when the index has dropped its last posting (see
-// records.reclaim). IDs are never reused.
+// Drain). IDs are never reused.
 type deadSet struct {
 	mu    sync.Mutex                  // serializes modifications
 	pages atomic.Pointer[[]*deadPage] // copy-on-write
@@ -23,9 +24,12 @@ type deadSet struct {
 
 	// additions is write-locked to add IDs. A lookup read-locks it to keep IDs from being added while the lookup runs.
 	additions sync.RWMutex
-	// Keep disables the Forget method, so that IDs stay in the set. It is set when a bulk load starts, because the load
-	// may still add postings for records that have since been removed.
-	Keep atomic.Bool
+
+	// loads holds the names of the running bulk loads, and is guarded by mu. No ID leaves the set while there are any, because a
+	// load may still add postings for records that have since been removed.
+	loads map[string]bool
+	// Loaded is the number of rows under PrefixDead when the databases were opened.
+	Loaded uint64
 }
 
 // deadPageIDs is the number of record IDs that one page of the bitmap covers. For a billion IDs, the slice of page
@@ -116,34 +120,79 @@ func (d *deadSet) setPage(i uint64, p *deadPage) {
 	d.pages.Store(&pages)
 }
 
-// Forget removes IDs from the set after the index has dropped all of their postings.
-func (d *deadSet) Forget(ids []uint64) {
-	if d.Keep.Load() {
-		return
-	}
+// SetLoading records whether the bulk load with the given name is running.
+func (d *deadSet) SetLoading(name string, running bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, id := range ids {
-		p := d.page(id / deadPageIDs)
+	if d.loads == nil {
+		d.loads = make(map[string]bool)
+	}
+	if running {
+		d.loads[name] = true
+	} else {
+		delete(d.loads, name)
+	}
+}
+
+// deadBits is a copy of the bits of a deadPage.
+type deadBits [deadPageIDs / 64]uint64
+
+// Drain calls dropPostings, unless the set is empty. That function must drop the postings of all IDs that the set has when it is
+// called. If it succeeds, these IDs leave the set. A bulk load that starts in the meantime never obtains one of them.
+// Calls must not overlap.
+func (d *deadSet) Drain(dropPostings func() error) error {
+	before, loading := d.copyPages()
+	if len(before) == 0 {
+		return nil
+	}
+	if err := dropPostings(); err != nil || loading {
+		return err
+	}
+	for i, dropped := range before {
+		d.forget(i, dropped)
+	}
+	return nil
+}
+
+// copyPages returns a copy of the set, by page number, and reports whether a bulk load is running.
+func (d *deadSet) copyPages() (pages map[uint64]*deadBits, loading bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	pages = make(map[uint64]*deadBits)
+	for i, p := range *cmp.Or(d.pages.Load(), new([]*deadPage)) {
 		if p == nil {
 			continue
 		}
-		w := &p.bits[id%deadPageIDs/64]
-		if old := w.And(^uint64(1 << (id % 64))); old&(1<<(id%64)) != 0 {
-			p.n--
-			if p.n == 0 {
-				d.setPage(id/deadPageIDs, nil)
-			}
+		copied := new(deadBits)
+		for w := range copied {
+			copied[w] = p.bits[w].Load()
 		}
+		pages[uint64(i)] = copied
+	}
+	return pages, len(d.loads) > 0
+}
+
+// forget removes IDs from page i, and frees the page if it is then empty.
+func (d *deadSet) forget(i uint64, ids *deadBits) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.page(i)
+	for w, mask := range ids {
+		p.n -= bits.OnesCount64(p.bits[w].And(^mask) & mask)
+	}
+	if p.n == 0 {
+		d.setPage(i, nil)
 	}
 }
 
 // load adds the IDs that the row database lists as removed but not yet reclaimed.
 func (d *deadSet) load(r pebble.Reader) error {
+	d.Loaded = 0
 	return ScanPrefix(r, []byte{rows.PrefixDead}, func(k, _ []byte) error {
 		id, err := rows.ParseIDKey(rows.PrefixDead, k)
 		if err == nil {
 			d.add([]uint64{id})
+			d.Loaded++
 		}
 		return err
 	})

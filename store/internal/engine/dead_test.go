@@ -1,8 +1,8 @@
 package engine
 
 import (
+	"context"
 	"math/rand/v2"
-	"slices"
 	"testing"
 
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
@@ -13,31 +13,46 @@ func TestDeadSet(t *testing.T) {
 	rng := seeded(t)
 	want := make(map[uint64]bool)
 	id := func() uint64 { return uint64(rng.IntN(5))*deadPageIDs*uint64(rng.IntN(3))/2 + uint64(rng.IntN(200)) }
-	for range 4000 {
-		n := id()
-		if rng.IntN(3) > 0 {
-			epoch := d.epoch.Load()
-			d.add([]uint64{n})
-			if d.epoch.Load() == epoch {
-				t.Fatal("an ID became dead in the same epoch")
-			}
-			want[n] = true
-		} else {
-			d.Forget([]uint64{n})
-			delete(want, n)
+	add := func() uint64 {
+		n, epoch := id(), d.epoch.Load()
+		d.add([]uint64{n})
+		if d.epoch.Load() == epoch {
+			t.Fatal("an ID became dead in the same epoch")
 		}
-		probe := id()
-		if d.has(probe) != want[probe] || d.alive(probe) == want[probe] {
-			t.Fatalf("ID %d: dead %v, want %v", probe, d.has(probe), want[probe])
+		return n
+	}
+	for range 20 {
+		for range 100 {
+			want[add()] = true
+		}
+		loading, fails := rng.IntN(4) == 0, rng.IntN(4) == 0
+		d.SetLoading("copy", loading)
+		var late uint64 // becomes dead while the postings are being dropped
+		err := d.Drain(func() error {
+			late = add()
+			if fails {
+				return context.Canceled
+			}
+			return nil
+		})
+		if (err != nil) != fails {
+			t.Fatalf("got error %v, want one: %v", err, fails)
+		}
+		keepsLate := !want[late] || loading || fails
+		if !loading && !fails {
+			clear(want)
+		}
+		want[late] = keepsLate
+		for range 200 {
+			if probe := id(); d.has(probe) != want[probe] || d.alive(probe) == want[probe] || d.has(late) != keepsLate {
+				t.Fatalf("IDs %d and %d: dead %v and %v, want %v and %v", probe, late, d.has(probe), d.has(late), want[probe], keepsLate)
+			}
 		}
 	}
-	d.Forget(slices.Collect(func(yield func(uint64) bool) {
-		for n := range want {
-			if !yield(n) {
-				return
-			}
-		}
-	}))
+	d.SetLoading("copy", false)
+	if err := d.Drain(func() error { return nil }); err != nil {
+		t.Fatal(err)
+	}
 	for i := range *d.pages.Load() {
 		if d.page(uint64(i)) != nil {
 			t.Errorf("page %d is kept although it is empty", i)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/store/internal/database"
 )
 
 // This file keeps the store within a disk quota. Polling the size would not suffice: ingest can write many megabytes between two
@@ -115,6 +114,15 @@ func (q *quota) DataWithin(usage int64) int64 {
 	return low
 }
 
+// Headroom returns the fraction of the limit for content that is unused, from 0 to 1. It is 1 if there is no quota.
+func (q *quota) Headroom() float64 {
+	limits, f := q.limits.Load(), q.last.Load()
+	if limits == nil || f == nil {
+		return 1
+	}
+	return max(1-float64(f.usage())/float64(max(limits.Content, 1)), 0)
+}
+
 // Full implements storeapi.Quota.
 func (q *quota) Full() bool { return q.full.Load() }
 
@@ -192,7 +200,7 @@ func (q *quota) renew(ctx context.Context) (err error) {
 		q.compacted = f.tables
 	}
 	if f.budget(limits) < step && f.unflushed >= step/2 && s.Disk.Err() == nil {
-		err = errors.Join(s.Log.Rotate(), s.TruncateLog(ctx, true))
+		err = s.EmptyLog(ctx)
 		f, written = q.measure()
 	}
 	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
@@ -242,6 +250,6 @@ func (q *quota) measure() (f footprint, written int64) {
 	_ = q.s.Log.Flush() // Size omits buffered frames; the next write reports an error
 	memtables := OffHeapBytes(q.s.Config.MemoryBytes)
 	f.unflushed = q.s.Log.Size() + min(q.loaded.Load(), memtables)
-	f.tables = database.LiveBytes(q.s.Rows.Metrics()) + q.s.Index.LiveBytes()
+	f.tables = q.s.RowsBytes() + q.s.Index.LiveBytes()
 	return f, written
 }

@@ -48,7 +48,7 @@ func (c Store) Loader(name string) (storeapi.Loader, error) {
 	}
 	l := &loader{s: c.s, name: name}
 	begin := func(t *state.Tx) error {
-		c.s.Dead.Keep.Store(true)
+		c.s.Dead.SetLoading(name, true)
 		l.incarnation = c.s.Incarnation
 		row, known, err := engine.GetRow(t.Batch, l.key(0), rows.Decode[rows.Cursor])
 		l.cursor = row.Cursor
@@ -245,6 +245,7 @@ func (l *loader) End() error {
 		return err
 	}
 	return l.runWrite("end", func() error {
+		l.s.Dead.SetLoading(l.name, false)
 		if err := l.countPostings(); err != nil {
 			return err
 		}

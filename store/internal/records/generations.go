@@ -105,6 +105,7 @@ func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 	t.Totals.Postings -= min(gen.Postings, t.Totals.Postings)
 	t.Totals.Dead += gen.Postings
 	t.Dead = append(t.Dead, gen.ID)
+	t.CountRemoved()
 	if err := t.Set(rows.IDKey(rows.PrefixDead, gen.ID), binary.AppendUvarint(nil, gen.Postings)); err != nil {
 		return err
 	}

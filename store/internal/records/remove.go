@@ -102,6 +102,9 @@ func sweepRecord(t *state.Tx, id uint64) error {
 	if err != nil || !ok {
 		return err
 	}
+	if rec.Own.ID == 0 {
+		t.CountRemoved() // otherwise endGeneration counts the record's row
+	}
 	if err := Generations(t.Batch, id, rec, func(g rows.Generation) error { return endGeneration(t, id, &rec, g) }); err != nil {
 		return err
 	}

@@ -51,6 +51,10 @@ const (
 	KeyNextID = "n" // first record ID that has not been reserved
 	KeyTotals = "u" // totals reported by Stats
 	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
+
+	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. It has the form of the row
+	// under PrefixDead for record ID 0, which is never allocated, so releases that do not know it delete it in their next pass.
+	KeyUncompacted = "y\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 
 const (

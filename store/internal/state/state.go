@@ -42,6 +42,7 @@ type State struct {
 	admin      wait.Mutex
 	admission  sync.RWMutex
 	reclaiming wait.Mutex
+	garbage    *Garbage
 
 	// These fields are written with both the transaction lock and the view lock held, so either lock suffices for
 	// reading.
@@ -116,12 +117,14 @@ func (s *State) load() error {
 	next := &State{publishers: make(map[peer.ID]*Publisher), announced: make(map[peer.ID]bool)}
 	latch, frozen, err := engine.GetRow(s.Rows, []byte(rows.KeyFrozen), rows.Decode[rows.Latch])
 	why, _, whyErr := engine.GetRow(s.Rows, []byte(rows.KeyWhy), rows.Decode[rows.Why])
-	if err := errors.Join(err, whyErr, s.Peers.load(s.Rows), next.loadPublishers(s.Rows)); err != nil {
+	garbage, garbageErr := loadGarbage(s.DB)
+	if err := errors.Join(err, whyErr, garbageErr, s.Peers.load(s.Rows), next.loadPublishers(s.Rows)); err != nil {
 		return err
 	}
 	s.publishers, s.unfinished, s.known = make(map[peer.ID]*Publisher, len(next.publishers)), make(map[peer.ID]*Publisher), 0
 	s.setPublishers(next.publishers)
 	s.announced, s.cursors = next.announced, next.cursors
+	s.garbage = garbage
 	s.authors = make(map[uint32]*Authors) // a recovery can bring back records that a scan has not seen
 	s.freezeCommitted, s.freezeTime, s.freezeReason = frozen, latch.Time, why.Text
 	s.Frozen.Store(frozen)

@@ -8,8 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// This file contains the state of the two background tasks. State.Moves advances progress marks, and State.Reclaims
-// frees the space of removed records.
+// This file contains the state of the background task State.Moves, which advances progress marks.
 
 // ScheduleMove asks the background task (State.Moves) to advance a publisher's progress mark after the transaction
 // commits.
@@ -54,11 +53,4 @@ func (s *State) ResetMoves(canMove func(*Tx, peer.ID) (bool, error)) error {
 		}
 		return errs
 	})
-}
-
-// SerializeReclaim runs a reclaim pass, after waiting for any other pass to finish.
-func (s *State) SerializeReclaim(pass func() error) error {
-	s.reclaiming.Lock()
-	defer s.reclaiming.Unlock()
-	return pass()
 }

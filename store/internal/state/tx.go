@@ -237,10 +237,11 @@ func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub)
 //
 // The result is normally the position of the progress mark, including this transaction's changes. It is 0 while ads are
 // being reprocessed, because a reprocessed ad must be checked against all newer removals.
-func (t *Tx) Passed(p peer.ID) rows.Position {
-	w := t.Publisher(p)
-	if w.Progress.Again > 0 || rows.BearsOnMark(w.Revisit) {
+func (t *Tx) Passed(p peer.ID) rows.Position { return t.Publisher(p).passed() }
+
+func (p *Publisher) passed() rows.Position {
+	if p.Progress.Again > 0 || rows.BearsOnMark(p.Revisit) {
 		return 0
 	}
-	return w.Progress.Mark.Pos
+	return max(p.Progress.Mark.Pos, p.Progress.Epoch) // ads from before a reset of the progress are never applied
 }

@@ -39,6 +39,9 @@ func (v View) Unfinished() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.
 // NumKnown returns the number of publishers for which Publisher.Known is true.
 func (v View) NumKnown() int { return v.s.known }
 
+// Passed is like Tx.Passed.
+func (v View) Passed(id peer.ID) rows.Position { return v.s.publisher(id).passed() }
+
 // Frozen reports whether a freeze is committed. Unlike State.Frozen, it does not imply that the freeze is durable.
 func (v View) Frozen() bool { return v.s.freezeCommitted }
 
