@@ -228,6 +228,8 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		},
 		Announced:     func() []peer.ID { return a.announces.Publishers() },
 		OnAssigned:    func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },
+		OnForgotten:   func(publisher peer.ID) { a.announces.DropDelivered(publisher) },
+		OnReturned:    func(an message.Announce) { a.announces.Returned(an) },
 		SendAnnounces: func(ctx context.Context, m *pool.Member) { a.announces.RunIndexer(ctx, m) },
 		Metrics:       pool.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	})

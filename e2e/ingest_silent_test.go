@@ -211,27 +211,20 @@ func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	}
 }
 
-// TestDowntimeIsIgnoredWhileMostPublishersAreDown takes two of three publishers offline. The indexer must neither hide nor remove their
+// TestDowntimeIsIgnoredWhileNoPublisherResponds takes both publishers offline. The indexer must neither hide nor remove their
 // content, because its own network may be at fault. Once one of the two returns, the indexer must remove the other.
-func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
+func TestDowntimeIsIgnoredWhileNoPublisherResponds(t *testing.T) {
 	t.Parallel()
 	const interval, expire = time.Second, 2 * time.Second
-	ix, all, want := startLeavers(t, 3, "--deactivate-after", expire.String(), "--remove-after", expire.String())
+	ix, all, want := startLeavers(t, 2, "--deactivate-after", expire.String(), "--remove-after", expire.String())
 	gone, back := all[0], all[1]
 	gone.leave()
 	back.leave()
-	// Make the indexer contact both offline publishers at the same time. If it noticed one failure first, that publisher would
-	// accumulate downtime, because the other would still count as reachable.
-	for _, l := range []*leaver{gone, back} {
-		hint := l.Announced()
-		hint.Head = harness.Raw(harness.Multihashes("not there", 1)[0])
-		harness.Send(t, ix.Ingest, hint)
-	}
 	harness.Eventually(t, "both are tried in vain for longer than any would be kept", func() error {
 		for _, l := range []*leaver{gone, back} {
 			p := publisherAt(ix, l)
 			if p.State != "active" && p.State != "polled" {
-				t.Fatalf("two of three are out, and one is %+v", p)
+				t.Fatalf("both are offline, and one is %+v", p)
 			}
 			if p.LastFailure.Sub(p.LastContact) < interval+expire+time.Second {
 				return fmt.Errorf("%+v", p)
@@ -239,7 +232,7 @@ func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 		}
 		return nil
 	})
-	want.MustFind(t, ix.Find, "while two of three are out")
+	want.MustFind(t, ix.Find, "while both are offline")
 
 	back.comeBack()
 	untilState(ix, back, "active")

@@ -17,8 +17,10 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/maintenance"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolapi"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
@@ -69,6 +71,35 @@ func (ix *Indexer) openReconciler() *reconcile.Reconciler {
 	})
 }
 
+func (ix *Indexer) openLiveness() (*liveness.Tracker, error) {
+	cfg := liveness.Config{
+		Store:      ix.store,
+		Admit:      ix.policy.Admit,
+		Head:       follow.HeadsFrom(ix.client),
+		Removed:    ix.reconciler.SweepSoon,
+		Polling:    ix.cfg.Polling,
+		Log:        ix.log,
+		Registerer: ix.registry,
+	}
+	if ix.cfg.AssignedOnly {
+		cfg.Pool = livenessPool{ix.policy, ix.poolMap}
+	}
+	if ix.cfg.AllowPrivate && !ix.cfg.ExplicitPrivateOnly {
+		cfg.Resolver = ix.cfg.host.Network()
+	}
+	return liveness.Open(cfg)
+}
+
+// livenessPool implements liveness.Pool.
+type livenessPool struct {
+	policy  *policy.Keeper
+	poolMap *poolmap.Keeper
+}
+
+func (p livenessPool) Fetches(publisher peer.ID) bool { return p.policy.Fetches(publisher) }
+
+func (p livenessPool) PublisherAddrs() map[peer.ID]string { return p.poolMap.View().PublisherAddrs() }
+
 func (ix *Indexer) newLagWatch() *lag.Watch {
 	return lag.New(lag.Config{
 		Changes:    storeapi.Of(ix.store).Changes,
@@ -86,6 +117,7 @@ func (ix *Indexer) newLagWatch() *lag.Watch {
 
 func (ix *Indexer) newHandover() *handover.Handover {
 	return handover.New(handover.Config{
+		Self:       ix.id,
 		Store:      ix.store,
 		Policy:     ix.policy,
 		Liveness:   ix.liveness,

@@ -205,14 +205,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.reconciler = ix.openReconciler()
-	ix.liveness, err = liveness.Open(liveness.Config{
-		Store:      st,
-		Admit:      ix.policy.Admit,
-		Polling:    ix.cfg.Polling,
-		Log:        ix.log,
-		Registerer: ix.registry,
-	})
-	if err != nil {
+	if ix.liveness, err = ix.openLiveness(); err != nil {
 		return err
 	}
 	ix.catalog = ix.newCatalog()
@@ -357,9 +350,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(func() error { return ix.followOnly.awaitDecisions(ctx) })
 	}
 	g.Go(func() error { return ix.disk.Run(ctx) })
+	g.Go(func() error { return ix.reconciler.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.followPoolPolicy(ctx) })
-		g.Go(func() error { return ix.reconciler.Run(ctx) })
 		g.Go(func() error {
 			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
 		})

@@ -95,7 +95,8 @@ func TestRemovedPublisherIsIndexedAgain(t *testing.T) {
 	if err := n.announce(info); err != nil {
 		t.Fatal(err)
 	}
-	n.eventually("indexed again", func() bool { return state() == store.PhaseActive })
+	n.eventually("active again", func() bool { return state() == store.PhaseActive })
+	n.waitIndexed(vectorHead)
 	if n.finds(client) == 0 || n.providers() != 1 {
 		t.Error("not found after it returned")
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 )
@@ -172,6 +173,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
 		if f, ok := k.(rangeFiller); ok {
 			mux.HandleFunc(fill.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[fill.Request], f.Fill)}))
+		}
+		if f, ok := k.(forgetter); ok {
+			mux.HandleFunc(expiry.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[expiry.Request], f.Forget)}))
 		}
 		if m, ok := k.(measurer); ok {
 			mux.HandleFunc(measure.Path, h.serve(methods{http.MethodPost: measureEndpoint(m)}))

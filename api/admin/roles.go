@@ -7,6 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 )
 
@@ -169,6 +170,9 @@ type PublisherRole struct {
 	// IndexSeconds is the indexing latency of the newest announced ad. If pending ads have been waiting for longer than
 	// that latency, IndexSeconds is their waiting time instead. It is zero if unknown.
 	IndexSeconds float64 `json:",omitzero"`
+	// Expiry is the indexer's vote on forgetting the publisher: "due" if the publisher has been unresponsive for long enough, "empty" if
+	// the indexer has no content of it and cannot reach it, and otherwise empty. Pool maps omit it.
+	Expiry string `json:",omitempty"`
 	// Obstacles is reported only by the indexer itself, and is not stored in pool maps.
 	Obstacles Obstacles `json:",omitzero"`
 }
@@ -183,6 +187,8 @@ type Roles struct {
 	// Unassigned describes stored content that does not belong to any of the indexer's roles. It is nil if there is no
 	// such content.
 	Unassigned *Unassigned `json:",omitempty"`
+	// Returned lists forgotten publishers that have recently responded to a poll. Each entry has only an address, and the head as Mark.
+	Returned []Offer `json:",omitempty"`
 	// Cursor, Since, Removed and More are the same as in Coverage.
 	Cursor  string    `json:",omitempty"`
 	Since   string    `json:",omitempty"`
@@ -224,6 +230,8 @@ type Offer struct {
 	ChainHeight uint64 `json:",omitzero"`
 	// Spans lists ranges after Mark that this indexer or an earlier owner stores. The next owner borrows them, and fetches the rest.
 	Spans []Range `json:",omitempty"`
+	// SilentSeconds is how long the publisher has been unresponsive. The next owner continues to count from there.
+	SilentSeconds float64 `json:",omitzero"`
 	// Applied is always empty, and is ignored in offers from older indexers.
 	Applied []string `json:",omitempty"`
 	// Providers lists the publisher's providers, in the format of GET /providers.
@@ -289,6 +297,11 @@ type RoleKeeper interface {
 // rangeFiller is a RoleKeeper that can store single ranges of a chain. The work runs in the background.
 type rangeFiller interface {
 	Fill(ctx context.Context, requests []fill.Request) ([]Outcome, error)
+}
+
+// forgetter is a RoleKeeper that can forget expired publishers; see package expiry.
+type forgetter interface {
+	Forget(ctx context.Context, requests []expiry.Request) ([]Outcome, error)
 }
 
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.

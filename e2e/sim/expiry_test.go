@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer"
 )
 
@@ -17,21 +16,13 @@ const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter
 // expire keeps a publisher offline for over a week. It checks that the publisher's content is hidden, and that it is found again when
 // the publisher returns.
 //
-// An indexer hides nothing while most of its publishers are dead, because it then suspects its own network. expire therefore first
-// adds publishers until the live ones are the majority.
+// Silence counts only while another publisher responds, so expire first adds one.
 func (w *world) expire(p *publisher) {
+	alive := w.publisher("p-alive")
+	alive.add(3)
+	alive.announce()
 	w.settle()
 	p.stop()
-	for n := 1; slices.ContainsFunc(w.running(indexerKind), w.mostlyDead); n++ {
-		if n > 50 {
-			w.log.printf("", "an indexer gets no new publishers, so %s may never be hidden", p.name)
-			return
-		}
-		alive := w.publisher(fmt.Sprint("p-alive", n))
-		alive.add(3)
-		alive.announce()
-		time.Sleep(5 * time.Second)
-	}
 	var stored []*record
 	w.locked(func() {
 		stored = slices.DeleteFunc(p.live(), func(r *record) bool {
@@ -49,17 +40,6 @@ func (w *world) expire(p *publisher) {
 	w.checkAnswers(stored, found, "after its inactive publisher has returned")
 	w.locked(func() { p.returning = false })
 	w.log.printf("", "%d records of %s were hidden, and have returned", len(stored), p.name)
-}
-
-// mostlyDead reports whether more than half of an indexer's publishers are dead.
-func (w *world) mostlyDead(m *machine) bool {
-	roles, dead := m.roles(), 0
-	for _, p := range w.publishers {
-		if p.host == nil && slices.ContainsFunc(roles, func(r admin.PublisherRole) bool { return r.Publisher == p.id }) {
-			dead++
-		}
-	}
-	return 2*dead > len(roles)
 }
 
 // checkAnswers reports a violation of the recovery property unless every frontend returns the wanted outcome for the records.

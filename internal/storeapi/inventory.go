@@ -24,7 +24,15 @@ type Inventory interface {
 	// SweepReleased deletes the records that Store.Release leaves behind when it removes a publisher. Release keeps a
 	// provider's records if another publisher also publishes for that provider. If leftover records may exist,
 	// SweepReleased reads all records. Otherwise it returns immediately.
-	SweepReleased(ctx context.Context) error
+	// pooled is false for a standalone indexer, whose publishers normally have no role.
+	SweepReleased(ctx context.Context, pooled bool) error
+
+	// Departed lists, in order, the publishers that the store has released or removed, and of which it has no content left.
+	Departed() []peer.ID
+
+	// Purge deletes all remaining rows of the given departed publishers, and lists, in order, those that are then unknown. It keeps the
+	// progress of a publisher to which the rows of a shared provider still refer. It reads all rows.
+	Purge(ctx context.Context, publishers []peer.ID) (purged []peer.ID, err error)
 
 	// Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed
 	// rejects, because lookups do not return their content. It reads a few records of each provider.
@@ -34,8 +42,9 @@ type Inventory interface {
 	// records, and returns true if there are more.
 	HasContent(provider peer.ID) (bool, error)
 
-	// WasDeleted reports whether Store.RemoveProvider has ever deleted content of a provider.
-	WasDeleted(provider peer.ID) (bool, error)
+	// WasDeleted reports whether Store.RemoveProvider has deleted content of a provider since the store last started the publisher's
+	// chain from scratch.
+	WasDeleted(publisher, provider peer.ID) (bool, error)
 
 	// Counts returns the length of Store.Publishers, and the sum of their Progress.Pending.
 	Counts() (publishers, pendingAds int)

@@ -200,6 +200,15 @@ func (t *Table) Hear(_ context.Context, an message.Announce) error {
 	return err
 }
 
+// Returned handles the head of a forgotten publisher that an indexer has reached again. It has no effect if the pool has the publisher.
+func (t *Table) Returned(an message.Announce) {
+	if !t.cfg.Standby.Active() || !t.cfg.Allowed(an.Publisher.ID) || len(t.cfg.Having(an.Publisher.ID)) > 0 {
+		return
+	}
+	_, _, err := t.storeAndQueue(an)
+	t.log.Info("a forgotten publisher responds again", "publisher", an.Publisher.ID, "err", err)
+}
+
 // receive stores an announce and queues it for all receivers. It returns the announce's sequence number. For a
 // duplicate, which is ignored, it returns the sequence number of the publisher's stored announce.
 func (t *Table) receive(an message.Announce) (seq uint64, err error) {

@@ -232,6 +232,15 @@ func (t *Table) drop(e *entry) {
 	delete(t.by, e.Publisher.ID)
 }
 
+// DropDelivered removes a publisher's announce if an owner has accepted it, so that the publisher is no longer wanted.
+func (t *Table) DropDelivered(publisher peer.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.by[publisher]; e != nil && e.partition == &t.delivered {
+		t.drop(e)
+	}
+}
+
 // setDelivered records that an owner has accepted the publisher's announce with sequence number seq. The caller holds
 // mu.
 func (t *Table) setDelivered(publisher peer.ID, seq uint64) {

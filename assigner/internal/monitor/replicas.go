@@ -58,6 +58,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		hasContent bool
 		hidden     bool // some indexer hides the content
 		deleted    bool // the pool has deleted the content
+		unexpired  bool // some indexer has not found the publisher to have expired
 		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
@@ -72,6 +73,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				all[role.Publisher] = r
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
+			r.unexpired = r.unexpired || !pool.HasExpired(role)
 			if m.Missing && !m.Resting {
 				continue
 			}
@@ -94,7 +96,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	for id, r := range all {
 		wanted := wantedFor(id)
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
-		if r.deleted || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
+		if r.deleted || !r.unexpired || s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
 			s.owners = wanted
 			counts[id] = s
 			continue

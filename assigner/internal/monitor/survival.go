@@ -128,6 +128,7 @@ func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]ho
 	}
 	replicas := make(map[peer.ID][]holdings.Replica)
 	hidden := make(map[peer.ID]bool)
+	unexpired := make(map[peer.ID]bool)
 	for _, m := range members {
 		for i := range m.Publishers() {
 			role := m.Facts.Roles[i]
@@ -138,9 +139,11 @@ func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]ho
 			if pool.HidesContent(role) {
 				hidden[role.Publisher] = true
 			}
+			unexpired[role.Publisher] = unexpired[role.Publisher] || !pool.HasExpired(role)
 			replicas[role.Publisher] = append(replicas[role.Publisher], r)
 		}
 	}
+	maps.DeleteFunc(replicas, func(id peer.ID, _ []holdings.Replica) bool { return !unexpired[id] })
 	for id := range hidden {
 		for i := range replicas[id] {
 			replicas[id][i].OffChain = false // hidden content is not replicated

@@ -23,7 +23,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Loose: r.Mark == "" && (r.Multihashes > 0 || len(r.Borrowed) > 0), Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, stranded: r.Stranded,
+		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, stranded: r.Stranded, expiry: r.Expiry,
 		Stalled: r.Obstacles.Unreachable || r.Obstacles.Denied,
 		blocked: r.Obstacles.Blocked, denied: r.Obstacles.Denied, deleted: r.Obstacles.Deleted,
 		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,

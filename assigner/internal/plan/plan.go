@@ -30,8 +30,8 @@
 //
 //   - The package is pure: it calls no indexer, reads no clock, and does not modify the View.
 //   - The result does not depend on the order of the lists in the View.
-//   - Content is deleted only if other indexers have reported that they have it. A planned step is not enough. A drain does not wait
-//     for a copy of a chain whose content the pool's policy has deleted.
+//   - Content is deleted only if other indexers have reported that they have it, or all of its indexers report that it has expired. A
+//     planned step is not enough. A drain does not wait for a copy of a chain whose content the pool's policy has deleted.
 //   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
 //
 // [Plan] lists the properties of the resulting steps.
@@ -205,6 +205,7 @@ type Held struct {
 	beyondGap   string
 	aboveHeight uint64
 	stranded    bool
+	expiry      string
 
 	spans, borrowed []admin.Range
 	layout          *admin.Layout
@@ -271,6 +272,7 @@ const (
 
 	ReasonOffChain Reason = "content that the publisher no longer serves is on too few indexers"
 	ReasonZone     Reason = "its replicas depend on the same zone"
+	ReasonExpired  Reason = "the publisher has been unresponsive for too long"
 )
 
 // IsMove reports whether a step with the given reason counts toward View.Moves.
@@ -309,8 +311,8 @@ type Step struct {
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room fills a missing
 //     range (fill.go). In a pool with older members, an owner that is missing the start of the chain backfills all of it instead.
 //     If they have too few replicas of content that the publisher no longer serves, an owner that is missing this content copies it.
-//  6. A Release step is planned in only two cases: for a draining indexer, once the other indexers have enough complete
-//     replicas in different zones, and for a publisher that never had an advertisement.
+//  6. A Release step is planned in only three cases: for a draining indexer, once the other indexers have enough complete
+//     replicas in different zones; for a publisher that never had an advertisement; and for one that has expired (expiry.go).
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
 //     share. See balance. Before that, moves spread replicas over the zones, and no balancing move undoes that.
 //  8. Plans converge. If every step succeeds, the next plan contains only Release steps for draining indexers. Later
@@ -352,6 +354,7 @@ func Decide(v View) Decision {
 	t := newTally(v)
 	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int)}
 	var closes, fills, releases, spreading []Step
+	expired := t.forgetExpired()
 	short := t.shortages()
 	for i := range short {
 		closes = t.closeSurplus(&short[i], closes)
@@ -374,7 +377,7 @@ func Decide(v View) Decision {
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
 	d.Waits = t.drainWaits(short, releases)
-	d.Steps = slices.Concat(d.Steps, closes, fills, releases, spreading)
+	d.Steps = slices.Concat(d.Steps, closes, fills, releases, expired, spreading)
 	d.Steps = t.balance(t.spreadMoves(d.Steps))
 	d.Unfilled = t.unfilled
 	d.TakenZones = t.allTakenZones()

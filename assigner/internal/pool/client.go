@@ -6,6 +6,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
@@ -69,11 +70,18 @@ var (
 	_ branch.Witness = httpClient{}
 	_ rangeFiller    = httpClient{}
 	_ measurer       = httpClient{}
+	_ forgetter      = httpClient{}
 )
 
 // Fill implements rangeFiller.
 func (c httpClient) Fill(ctx context.Context, requests []fill.Request) (done []admin.Outcome, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: fill.Path, Body: requests, Limit: 1 << 20}, &done)
+	return done, err
+}
+
+// Forget implements forgetter.
+func (c httpClient) Forget(ctx context.Context, requests []expiry.Request) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: expiry.Path, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
 }
 

@@ -44,12 +44,16 @@ type Config struct {
 	//   - SendAnnounces delivers a member's announces until ctx is canceled.
 	//   - Announced returns the publishers that have a stored announce.
 	//   - OnAssigned is called when a member becomes an owner of a publisher, or is found to keep older content of it.
+	//   - OnForgotten is called when a member gives up an unresponsive publisher, whose last announce must not assign it again.
+	//   - OnReturned is called when a member has reached a publisher that the pool had forgotten.
 	//
-	// Announce and SendAnnounces are called without the pool's lock.
+	// Announce, SendAnnounces and OnReturned are called without the pool's lock.
 	Announce      func(ctx context.Context, ingest string, an message.Announce) error
 	SendAnnounces func(ctx context.Context, m *Member)
 	Announced     func() []peer.ID
 	OnAssigned    func(m *Member, publisher peer.ID)
+	OnForgotten   func(publisher peer.ID)
+	OnReturned    func(an message.Announce)
 
 	Metrics *Metrics
 	Logger  *slog.Logger

@@ -44,6 +44,7 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 		kind     plan.Kind
 		on, from peer.ID
 		fills    bool
+		forgets  bool
 	}
 	open := make(map[group]*call)
 	var calls []*call
@@ -59,7 +60,7 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			continue
 		}
 		single := n.facts.Plain || s.Kind == plan.Handoff && from.facts.Plain
-		g := group{s.Kind, s.Indexer, s.From, plan.FillOf(s) != nil}
+		g := group{s.Kind, s.Indexer, s.From, plan.FillOf(s) != nil, s.Why == plan.ReasonExpired}
 		t := open[g]
 		if t == nil || single || len(t.Steps) == admin.MaxBatch {
 			if n.steps.queued >= maxCalls {

@@ -45,6 +45,7 @@ type Facts struct {
 	cursor         string            // for the next request for changes; empty if the indexer does not report changes
 	Preferred      []peer.ID         // publishers with content here, but not assigned here; sorted
 	Unassigned     *admin.Unassigned // content that belongs to no publisher assigned to the indexer; may be nil
+	returned       []admin.Offer     // admin.Roles.Returned
 	rolesReadAt    time.Time         // when Roles was read
 	preferredStale bool              // the last attempt to read Preferred failed
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the

@@ -20,7 +20,8 @@ var (
 	errNotPlanned  = fmt.Errorf("%w: the other indexers have not confirmed that they still have the content", admin.ErrRefused)
 )
 
-// Guard is the only component that tells an indexer to delete a replica, whether for a drain, a cleanup or a discard. It guarantees:
+// Guard is the only component that tells an indexer to delete a replica, whether for a drain, a cleanup, a discard or an expiry. It
+// guarantees:
 //
 //  1. The decision is repeated with fresh evidence. An indexer that keeps the publisher counts only if it has answered a poll that
 //     started after the deletion was requested. One that hangs therefore does not count, although no poll of it has failed yet.
@@ -44,6 +45,30 @@ type DeletionCheck func(members []Seen, publishers []peer.ID) []error
 func (g *Guard) Delete(
 	ctx context.Context, indexer peer.ID, publishers []peer.ID, check DeletionCheck, timeout time.Duration,
 ) ([]error, error) {
+	return g.delete(ctx, indexer, publishers, check, timeout, requestRelease)
+}
+
+// Forget is like Delete, for publishers that have expired; see package expiry.
+func (g *Guard) Forget(
+	ctx context.Context, indexer peer.ID, publishers []peer.ID, check DeletionCheck, timeout time.Duration,
+) ([]error, error) {
+	return g.delete(ctx, indexer, publishers, check, timeout, requestForget)
+}
+
+// A deletionRequest makes the call that deletes a member's replicas. Its results are those of call.Do.
+type deletionRequest func(ctx context.Context, m Seen, publishers []peer.ID) ([]error, error)
+
+func requestRelease(ctx context.Context, m Seen, publishers []peer.ID) ([]error, error) {
+	release := call{Kind: plan.Release}
+	for _, id := range publishers {
+		release.Steps = append(release.Steps, plan.Step{Kind: plan.Release, Publisher: id, Indexer: m.ID()})
+	}
+	return release.Do(ctx, m.Client)
+}
+
+func (g *Guard) delete(
+	ctx context.Context, indexer peer.ID, publishers []peer.ID, check DeletionCheck, timeout time.Duration, request deletionRequest,
+) ([]error, error) {
 	claimed := g.claim(publishers)
 	defer g.unclaim(claimed)
 	refusals := make(map[peer.ID]error)
@@ -53,7 +78,7 @@ func (g *Guard) Delete(
 	members := g.gatherEvidence(ctx, claimed)
 	target := slices.IndexFunc(members, func(m Seen) bool { return m.ID() == indexer && m.Up })
 	active, _ := g.cfg.Active()
-	release := call{Kind: plan.Release}
+	var approved []peer.ID
 	for i, err := range check(members, claimed) {
 		switch {
 		case !active:
@@ -61,18 +86,18 @@ func (g *Guard) Delete(
 		case target < 0:
 			err = errNotReported
 		case err == nil:
-			release.Steps = append(release.Steps, plan.Step{Kind: plan.Release, Publisher: claimed[i], Indexer: indexer})
+			approved = append(approved, claimed[i])
 		}
 		refusals[claimed[i]] = err
 	}
 	var callErr error
-	if len(release.Steps) > 0 {
+	if len(approved) > 0 {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		var outcomes []error
-		outcomes, callErr = release.Do(ctx, members[target].Client)
+		outcomes, callErr = request(ctx, members[target], approved)
 		for i, err := range outcomes {
-			refusals[release.Steps[i].Publisher] = err
+			refusals[approved[i]] = err
 		}
 	}
 	results := make([]error, len(publishers))

@@ -241,7 +241,7 @@ func (l *LostMembers) missingRoles(members []Seen, departed *Facts, requireSameB
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	sufficient := l.isLastReportSufficient(others, departed)
 	for _, r := range departed.Roles {
-		if departed.wasEmpty(r) || r.Obstacles.Deleted {
+		if departed.wasEmpty(r) || r.Obstacles.Deleted || HasExpired(r) {
 			continue
 		}
 		needed := r

@@ -131,6 +131,11 @@ func (p *Poller) Poll(ctx context.Context, n *Member) time.Duration {
 	if err == nil && !f.Plain && f.Node.Replicas > 1 {
 		p.executor.announceReleases(ctx, ix, f.ID)
 	}
+	if err == nil {
+		for _, announce := range newlyReturned(old, f) {
+			p.cfg.OnReturned(announce)
+		}
+	}
 	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
 		p.readBranches(ctx, w, old, f)
 	}
@@ -241,6 +246,9 @@ func (p *Poller) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) boo
 			// Send n the publisher's stored announce. Do this even if the pool map already showed that n has the
 			// publisher, because an announce that arrived before the map was read has not been sent to n.
 			p.registry.notifyAssigned(n, id)
+		}
+		if f.Role(id) == nil && known.Role(id).Obstacles.Inactive {
+			p.cfg.OnForgotten(id)
 		}
 	}
 	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)

@@ -22,8 +22,8 @@ func newPool() *Pool {
 	return New(Config{
 		Replication: 1, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
 		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil },
-		OnAssigned: func(*Member, peer.ID) {},
-		Pending:    func() bool { return false }, Shared: func() bool { return false },
+		OnAssigned: func(*Member, peer.ID) {}, OnForgotten: func(peer.ID) {},
+		Pending: func() bool { return false }, Shared: func() bool { return false },
 		Metrics: NewMetrics(nil), Logger: log,
 	})
 }

@@ -100,6 +100,7 @@ func (rd *factsReader) readRoles(ctx context.Context, ix Client, old, f *Facts) 
 		f.roleSet = old.with(roles.Publishers, roles.Removed)
 	}
 	f.version, f.cursor, f.Unassigned, f.rolesReadAt = roles.Version, roles.Cursor, roles.Unassigned, time.Now()
+	f.returned = roles.Returned
 	if roles.Since != "" && f.version == old.version && f.Frozen == old.Frozen && !old.preferredStale {
 		f.Preferred = old.Preferred
 	} else {

@@ -19,7 +19,7 @@ import (
 func (ex *Executor) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step {
 	since := make(map[plan.Step]time.Time)
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s plan.Step) bool {
-		if s.Kind != plan.Release || s.Why == plan.ReasonStale {
+		if s.Kind != plan.Release || s.Why == plan.ReasonStale || s.Why == plan.ReasonExpired { // no lookup finds their content
 			return false
 		}
 		first, planned := ex.releases[s]
@@ -46,7 +46,11 @@ func (ex *Executor) execute(ctx context.Context, c call, ix Client) ([]error, er
 	for i, s := range c.Steps {
 		publishers[i] = s.Publisher
 	}
-	outcomes, err := ex.guard.Delete(ctx, indexer, publishers, ex.recheck(indexer), ex.cfg.CallTimeout)
+	deleteReplicas := ex.guard.Delete
+	if c.Steps[0].Why == plan.ReasonExpired {
+		deleteReplicas = ex.guard.Forget
+	}
+	outcomes, err := deleteReplicas(ctx, indexer, publishers, ex.recheck(indexer), ex.cfg.CallTimeout)
 	for i, refusal := range outcomes {
 		if refusal != nil {
 			outcomes[i] = outcomeError(refusal.Error())

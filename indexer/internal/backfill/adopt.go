@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -36,7 +37,7 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	c.adopting.Add(1)
 	defer c.adopting.Add(-1)
 	var batch []store.Takeover
-	var infos []peer.AddrInfo
+	var infos []handover.Contact
 	handedOff := make(map[peer.ID]bool)
 	for _, o := range c.bestOffers(ctx, timeout, wanted) {
 		own, _ := c.cfg.Store.Assignment(o.Publisher)

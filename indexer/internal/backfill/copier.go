@@ -122,7 +122,7 @@ func New(cfg Config) *Copier {
 	c.served = &copies.Handler{
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
 		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
-		Bytes: func() int64 { return cfg.Space().Used },
+		Bytes: func() int64 { return cfg.Space().Used }, Silence: c.cfg.Liveness.Silence,
 	}
 	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)

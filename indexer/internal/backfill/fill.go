@@ -91,7 +91,7 @@ func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) m
 		for _, p := range source.ReadPoints {
 			best := furthest[p.Publisher]
 			if cmp.Or(cmp.Compare(p.Height, best.Height), cmp.Compare(p.ChainHeight, best.ChainHeight)) > 0 {
-				best.ReadPoint, best.Addrs = p.ReadPoint, p.Addrs
+				best.ReadPoint, best.Addrs, best.Silent = p.ReadPoint, p.Addrs, p.Silent
 			}
 			best.Order.Older = append(best.Order.Older, p.Order.Older...)
 			best.Order.Newer = append(best.Order.Newer, p.Order.Newer...)
@@ -120,6 +120,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		if err := bulk.Hold(r.Publisher, from.ReadPoint, text.All(addrs), time.Now()); err != nil {
 			return err
 		}
+		c.cfg.Liveness.Assigned(r.Publisher, from.Silent)
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
 	err = bulk.RequestFill(r.Publisher, request)

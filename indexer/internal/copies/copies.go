@@ -134,6 +134,7 @@ type Answer struct {
 type ReadPoint struct {
 	Publisher peer.ID
 	Addrs     []string
+	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
 	storeapi.ReadPoint
 	Order storeapi.Order // of Part.Landmarks
 }

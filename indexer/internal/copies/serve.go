@@ -42,7 +42,9 @@ type Handler struct {
 	Incomplete func() bool
 	// Bytes returns the value of Answer.Bytes. The function may be nil.
 	Bytes func() int64
-	Log   *slog.Logger
+	// Silence returns the value of ReadPoint.Silent. The function may be nil.
+	Silence func(publisher peer.ID) time.Duration
+	Log     *slog.Logger
 	// Ended is closed when the indexer stops.
 	Ended <-chan struct{}
 
@@ -324,6 +326,9 @@ func (h *Handler) addReadPoint(a *Answer, p Part) error {
 		return err
 	}
 	answer := ReadPoint{Publisher: p.Publisher, Addrs: h.Store.PublisherAddrs(p.Publisher), ReadPoint: point}
+	if h.Silence != nil {
+		answer.Silent = h.Silence(p.Publisher)
+	}
 	if p.Top.Defined() {
 		answer.Order, err = bulk.OrderOf(p.Publisher, p.Top, slices.Insert(p.Landmarks, 0, p.Since.Ad))
 	}

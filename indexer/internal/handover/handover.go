@@ -37,6 +37,7 @@ const MaxImportedAddrs = 4
 
 // Config holds the settings and components that a Handover uses.
 type Config struct {
+	Self       peer.ID
 	Store      *store.Store
 	Policy     *policy.Keeper
 	Liveness   *liveness.Tracker
@@ -61,6 +62,7 @@ func New(cfg Config) *Handover {
 func (h *Handover) Offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 	o := admin.Offer{Publisher: c.Publisher, Addrs: h.cfg.Store.PublisherAddrs(c.Publisher), Mark: apiform.CID(c.Ad), Height: c.Height}
 	o.Spans = apiform.Spans(c.Spans)
+	o.SilentSeconds = h.cfg.Liveness.Silence(c.Publisher).Seconds()
 	if at := h.cfg.Store.PlaceOf(c.Publisher, c.Pos); at.Height > 0 {
 		o.Chain, o.ChainHeight = at.Chain[:], at.Height
 	}
@@ -86,22 +88,48 @@ func (h *Handover) Offer(c store.Closed, providers []peer.ID) (admin.Offer, erro
 	return o, nil
 }
 
+// Contact is what another member knows about reaching a publisher.
+type Contact struct {
+	peer.AddrInfo
+	Silent time.Duration // how long the publisher has been unresponsive
+}
+
+// maxSilence limits the silence that another member reports, so that adding to it cannot overflow.
+const maxSilence = 100 * 365 * 24 * time.Hour
+
+// NewChains returns the set of the given publishers of which the indexer has no advertisements, and so no record of their silence.
+func (h *Handover) NewChains(publishers []peer.ID) map[peer.ID]bool {
+	isNew := make(map[peer.ID]bool, len(publishers))
+	for _, id := range publishers {
+		_, knowsAds, err := h.cfg.Store.Newest(id)
+		isNew[id] = !knowsAds && err == nil
+	}
+	return isNew
+}
+
 // TakeOver makes the indexer the owner of the publishers in batch, and resumes each chain from the given checkpoint.
-func (h *Handover) TakeOver(batch []store.Takeover, infos []peer.AddrInfo) []error {
+func (h *Handover) TakeOver(batch []store.Takeover, contacts []Contact) []error {
+	publishers := make([]peer.ID, len(batch))
+	for n, t := range batch {
+		publishers[n] = t.Publisher
+	}
+	isNew := h.NewChains(publishers)
 	errs := h.cfg.Store.TakeOver(batch)
 	for n, t := range batch {
 		if errs[n] != nil {
 			continue
 		}
 		h.cfg.Log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
-		h.Follow(infos[n])
+		if isNew[t.Publisher] {
+			h.cfg.Liveness.Assigned(t.Publisher, contacts[n].Silent)
+		}
+		h.Follow(contacts[n].AddrInfo)
 	}
 	return errs
 }
 
 // Follow starts to sync a publisher from the checkpoint that the store has just received.
 func (h *Handover) Follow(publisher peer.AddrInfo) {
-	h.cfg.Liveness.Assigned(publisher.ID)
 	// Cancel any sync that started earlier. That sync would give the ads that it finds lower positions than the checkpoint. The ads
 	// would then be skipped as already done.
 	h.cfg.Ingester.Forget(publisher.ID)
@@ -109,9 +137,9 @@ func (h *Handover) Follow(publisher peer.AddrInfo) {
 }
 
 // SkipAhead is like TakeOver for a publisher that the indexer already owns. Its range then starts at the new checkpoint.
-func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, info peer.AddrInfo) error {
+func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, contact Contact) error {
 	h.cfg.Ingester.Forget(t.Publisher)
-	defer h.Follow(info)
+	defer h.Follow(contact.AddrInfo)
 	point := storeapi.ReadPoint{Ad: t.Mark.Ad, Height: t.Height, Chain: t.Place.Chain, ChainHeight: t.Place.Height}
 	if err := storeapi.Of(h.cfg.Store).Bulk.SkipAhead(t.Publisher, point, order, t.Time); err != nil {
 		return err
@@ -120,10 +148,11 @@ func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, info peer.A
 	return nil
 }
 
-// ParseOffer validates an offer, and converts it to a store.Takeover and the publisher's addresses.
-func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info peer.AddrInfo, err error) {
+// ParseOffer validates an offer, and converts it to a store.Takeover and a Contact.
+func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info Contact, err error) {
 	t = store.Takeover{Publisher: o.Publisher, From: from, Time: time.Now(), Height: o.Height}
 	info.ID = o.Publisher
+	info.Silent = time.Duration(min(max(o.SilentSeconds, 0), maxSilence.Seconds()) * float64(time.Second))
 	switch {
 	case o.Error != "":
 		return t, info, fmt.Errorf("%w: the previous indexer's handoff data reports an error: %s", admin.ErrBadRequest, o.Error)

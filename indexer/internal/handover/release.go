@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
@@ -30,6 +31,24 @@ func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[pe
 	h.cfg.Reconciler.SweepSoon()
 	if err := h.cfg.Liveness.SyncRevisits(); err != nil {
 		h.cfg.Log.Warn("cannot start reprocessing the chains that share advertisements with released publishers; will retry", "err", err)
+	}
+	return errs, nil
+}
+
+// ForgetAll removes the expired publishers that the pool has decided to forget. It returns the errors by publisher.
+func (h *Handover) ForgetAll(ctx context.Context, requests []expiry.Request) (map[peer.ID]error, error) {
+	byPublisher, err := h.cfg.Store.ProvidersByPublisher()
+	if err != nil {
+		return nil, err
+	}
+	errs := make(map[peer.ID]error, len(requests))
+	for _, r := range requests {
+		gone := func(p peer.ID) bool { return p == r.Publisher }
+		err := h.awaitCheck(ctx, r.Publisher, byPublisher[r.Publisher], gone)
+		if err == nil {
+			err = h.cfg.Liveness.RemoveExpired(ctx, r, byPublisher)
+		}
+		errs[r.Publisher] = err
 	}
 	return errs, nil
 }

@@ -17,7 +17,7 @@ func (w *world) jump(d time.Duration, restart bool) {
 	if !restart {
 		return
 	}
-	w.tracker.majorityReachableSince = time.Time{}
+	w.tracker.started = w.clock
 	if err := w.tracker.load(); err != nil {
 		w.t.Fatal(err)
 	}

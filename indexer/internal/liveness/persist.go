@@ -22,6 +22,17 @@ func (t *Tracker) load() error {
 	if err != nil {
 		return err
 	}
+	leftover := make(map[peer.ID]bool)
+	for id, st := range states {
+		if isGone(st.Phase) {
+			_, keeps := t.store.Assignment(id)
+			_, knowsAds, err := t.store.Newest(id)
+			if err != nil {
+				return err
+			}
+			leftover[id] = keeps || knowsAds
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := t.now()
@@ -34,7 +45,7 @@ func (t *Tracker) load() error {
 	t.entries, t.phases = make(map[peer.ID]*publisherEntry, len(states)), make(map[store.Phase]int)
 	for id, st := range states {
 		e := t.entry(id, now)
-		e.st = rebaseTimes(st, now)
+		e.st, e.leftover = rebaseTimes(st, now), leftover[id]
 		t.publish(id, e)
 	}
 	for _, a := range announces {
@@ -55,13 +66,7 @@ func (t *Tracker) save() {
 	t.changed = make(map[peer.ID]bool)
 	t.mu.Unlock()
 	for id := range changed {
-		_, err := t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			if e := t.entries[id]; e != nil {
-				*st = e.st
-			}
-		})
+		err := t.saveOne(id)
 		level := t.saveFailures.Level(err, slog.LevelError)
 		if err == nil {
 			delete(changed, id)
@@ -75,4 +80,16 @@ func (t *Tracker) save() {
 		maps.Copy(t.changed, changed)
 		return
 	}
+}
+
+// saveOne writes a publisher's entry to the store.
+func (t *Tracker) saveOne(id peer.ID) error {
+	_, err := t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if e := t.entries[id]; e != nil {
+			*st = e.st
+		}
+	})
+	return err
 }

@@ -29,8 +29,10 @@ type PollConfig struct {
 	RemoveAfter     time.Duration
 
 	// grace is how long the addresses of a removed publisher are kept. During that time, the publisher is polled at the
-	// interval graceRetry.
+	// interval graceRetry, or at Interval if that is shorter.
 	grace, graceRetry time.Duration
+	// pooled is true if the indexer only hides an expired publisher, and leaves its removal to the pool.
+	pooled bool
 }
 
 func (c PollConfig) withDefaults() PollConfig {
@@ -58,6 +60,16 @@ func (c PollConfig) contactWindow() time.Duration {
 	return c.Interval + c.Retry + 3*minPassInterval
 }
 
+// expires reports whether a publisher has been unresponsive for long enough to be removed.
+func (c PollConfig) expires(st store.PublisherState) bool {
+	return c.Interval > 0 && c.RemoveAfter > 0 && st.Silent >= c.Interval+c.RemoveAfter
+}
+
+// hides reports whether a publisher has been unresponsive for long enough to be hidden.
+func (c PollConfig) hides(st store.PublisherState) bool {
+	return c.Interval > 0 && c.DeactivateAfter > 0 && st.Silent >= c.Interval+c.DeactivateAfter || c.expires(st)
+}
+
 // pollAction is the next action for a publisher.
 type pollAction uint8
 
@@ -65,33 +77,26 @@ const (
 	pollWait       pollAction = iota // do nothing
 	pollAsk                          // fetch the publisher's head
 	pollDeactivate                   // hide the publisher's providers
-	pollRemove                       // remove the publisher's content
-	pollReindex                      // index the publisher's chain from the first ad
+	pollRemove                       // remove the publisher's content, progress and role
 	pollForget                       // forget the addresses of a removed publisher
 )
 
 // nextPoll returns the action that is due for a publisher. If the action is pollWait, the returned time is when to
 // check again, and the zero time means never.
 func nextPoll(st store.PublisherState, c PollConfig, now time.Time) (pollAction, time.Time) {
-	if c.Interval <= 0 {
-		if st.Phase == store.PhaseReturning {
-			return pollReindex, now
-		}
-		return pollWait, time.Time{}
-	}
 	switch {
-	case st.Phase == store.PhaseRemoved && len(st.Addrs) == 0:
+	case st.Phase == store.PhaseReturning:
+		return pollRemove, now
+	case c.Interval <= 0, st.Phase == store.PhaseRemoved && len(st.Addrs) == 0:
 		return pollWait, time.Time{}
 	case st.Phase == store.PhaseRemoved && !now.Before(st.Removed.Add(c.grace)):
 		return pollForget, now
 	case st.Phase == store.PhaseRemoved:
-		return askAt(st.Tried.Add(c.graceRetry), now)
-	case c.RemoveAfter > 0 && st.Silent >= c.Interval+c.RemoveAfter:
-		return pollRemove, now
-	case st.Phase == store.PhaseReturning:
-		return pollReindex, now
-	case st.Phase == store.PhaseActive && c.DeactivateAfter > 0 && st.Silent >= c.Interval+c.DeactivateAfter:
+		return askAt(st.Tried.Add(min(c.graceRetry, c.Interval)), now)
+	case st.Phase == store.PhaseActive && c.hides(st):
 		return pollDeactivate, now
+	case c.expires(st) && !c.pooled:
+		return pollRemove, now
 	case Unanswered(st):
 		return askAt(st.Tried.Add(c.Retry), now)
 	}
@@ -122,24 +127,15 @@ func rebaseTimes(st store.PublisherState, now time.Time) store.PublisherState {
 	return st
 }
 
-// afterFailure returns a publisher's state after a failed attempt to reach it. It adds the time since the last attempt
-// or contact to st.Silent, the time for which the publisher has been unresponsive. Two limits apply:
-//   - The period before onlineSince is excluded, because this indexer may have been offline then. If onlineSince is
-//     zero, nothing is added.
-//   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
-func afterFailure(st store.PublisherState, c PollConfig, onlineSince, now time.Time) store.PublisherState {
-	if !onlineSince.IsZero() {
-		for _, t := range []time.Time{st.Contact, st.Tried} {
-			if t.After(onlineSince) {
-				onlineSince = t
-			}
-		}
-		st.Silent += max(0, min(now.Sub(onlineSince), 2*max(c.Interval, c.Retry)))
-	}
-	st.Tried = now
-	return st
+// silenceUntil returns the time that a failed attempt adds to a publisher's silence, which is the time since the last attempt or
+// contact. Two limits apply:
+//   - The period before started is excluded, because this indexer was not running.
+//   - The result is at most twice the polling interval, because a longer pause means that the indexer was not polling.
+func silenceUntil(st store.PublisherState, c PollConfig, started, now time.Time) time.Duration {
+	return max(0, min(now.Sub(started), now.Sub(st.Contact), now.Sub(st.Tried), 2*max(c.Interval, c.Retry)))
 }
 
-// isMajority reports whether failed attempts should count against publishers. If fewer than half of the publishers
-// were reached, or none was tried, the fault may be in this indexer's own network.
-func isMajority(tried, reached int) bool { return tried > 0 && 2*reached >= tried }
+// isGone reports whether a publisher in the given phase has had its content removed.
+func isGone(phase store.Phase) bool {
+	return phase == store.PhaseRemoved || phase == store.PhaseReturning
+}

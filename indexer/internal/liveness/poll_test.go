@@ -1,11 +1,8 @@
 package liveness
 
 import (
-	"fmt"
 	"testing"
 	"time"
-
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store"
 )
@@ -29,6 +26,8 @@ func TestNextPollDecides(t *testing.T) {
 	inactive, removed := active(8*day, at(8*day)), store.PublisherState{Phase: store.PhaseRemoved, Contact: pollStart,
 		Removed: at(15 * day), Tried: at(15 * day), Addrs: []string{"/a"}, Silent: 15 * day}
 	inactive.Phase = store.PhaseInactive
+	expired := active(15*day, at(15*day))
+	expired.Phase = store.PhaseInactive
 	buried, returning := removed, active(0, pollStart)
 	buried.Addrs = nil
 	returning.Phase = store.PhaseReturning
@@ -48,15 +47,16 @@ func TestNextPollDecides(t *testing.T) {
 		{"not silent enough to hide", active(8*day-1, at(8*day)), c, at(8 * day), pollWait, at(8*day + 5*time.Hour)},
 		{"to be hidden", active(8*day, at(8*day)), c, at(8 * day), pollDeactivate, at(8 * day)},
 		{"hidden", inactive, c, at(8 * day), pollWait, at(8*day + 5*time.Hour)},
-		{"to be removed", active(15*day, at(15*day)), c, at(15 * day), pollRemove, at(15 * day)},
+		{"to be removed", expired, c, at(15 * day), pollRemove, at(15 * day)},
+		{"left to the pool", expired, never(func(c *PollConfig) { c.pooled = true }), at(15 * day), pollWait, at(15*day + 5*time.Hour)},
 		{"removed", removed, c, at(15 * day), pollWait, at(16 * day)},
 		{"removed, asked now and then", removed, c, at(16 * day), pollAsk, at(16 * day)},
 		{"grace is over", removed, c, at(45 * day), pollForget, at(45 * day)},
 		{"nothing left to ask", buried, c, at(16 * day), pollWait, time.Time{}},
-		{"returned", returning, c, at(15 * day), pollReindex, at(15 * day)},
+		{"returned", returning, c, at(15 * day), pollRemove, at(15 * day)},
 		{"returned and silent again", store.PublisherState{Phase: store.PhaseReturning, Silent: 15 * day}, c, at(60 * day), pollRemove, at(60 * day)},
 		{"never polled", active(0, time.Time{}), never(func(c *PollConfig) { c.Interval = -1 }), at(100 * day), pollWait, time.Time{}},
-		{"never polled, returned", returning, never(func(c *PollConfig) { c.Interval = -1 }), at(day), pollReindex, at(day)},
+		{"never polled, returned", returning, never(func(c *PollConfig) { c.Interval = -1 }), at(day), pollRemove, at(day)},
 		{"never hidden", active(14*day, at(14*day)), never(func(c *PollConfig) { c.DeactivateAfter = -1 }), at(14 * day), pollWait, at(14*day + 5*time.Hour)},
 		{"never removed", inactive, never(func(c *PollConfig) { c.RemoveAfter = -1 }), at(100 * day), pollAsk, at(100 * day)},
 		{"asked again once an interval", active(day, at(day)), never(func(c *PollConfig) { c.Retry = -1 }), at(day), pollWait, at(2 * day)},
@@ -79,56 +79,25 @@ func TestOverridesArePerPublisher(t *testing.T) {
 	}
 }
 
-// TestDowntimeCountsOnlyFailedAttempts checks that a publisher's downtime excludes the time during which this node was stopped, was
-// cut off from the network, or did not poll the publisher.
+// TestDowntimeCountsOnlyFailedAttempts checks that a publisher's downtime excludes the time during which this node was stopped, or did not
+// poll the publisher.
 func TestDowntimeCountsOnlyFailedAttempts(t *testing.T) {
 	c := PollConfig{}.withDefaults()
 	h := func(n int) time.Time { return pollStart.Add(time.Duration(n) * time.Hour) }
-	st := store.PublisherState{Contact: h(0)}
-	for _, step := range []struct {
-		name      string
-		from, now time.Time
-		silent    time.Duration
+	for _, test := range []struct {
+		name                string
+		started, tried, now time.Time
+		want                time.Duration
 	}{
-		{"the first try counts from the contact", h(-5), h(24), 24 * time.Hour},
-		{"the next from that try", h(-5), h(29), 29 * time.Hour},
-		{"less than half reached", time.Time{}, h(34), 29 * time.Hour},
-		{"reached half again for an hour", h(38), h(39), 30 * time.Hour},
-		{"not asked for a week", h(0), h(39 + 7*24), 78 * time.Hour},
-		{"started anew after it", h(1000), h(999), 78 * time.Hour},
+		{"the first attempt counts from the contact", h(-5), time.Time{}, h(24), 24 * time.Hour},
+		{"the next counts from that attempt", h(-5), h(24), h(29), 5 * time.Hour},
+		{"started an hour ago", h(38), h(29), h(39), time.Hour},
+		{"not polled for a week", h(0), h(39), h(39 + 7*24), 48 * time.Hour},
+		{"the clock went back", h(1000), h(39), h(999), 0},
 	} {
-		st = afterFailure(st, c, step.from, step.now)
-		if st.Silent != step.silent || !st.Tried.Equal(step.now) {
-			t.Errorf("%s: silent %v, want %v", step.name, st.Silent, step.silent)
-		}
-	}
-}
-
-func TestDowntimeCountsOnlyWhileHalfAreReachable(t *testing.T) {
-	o := func(hour int, reached bool) (st store.PublisherState) {
-		at := pollStart.Add(time.Duration(hour) * time.Hour)
-		if st.Tried = at; reached {
-			st.Contact = at
-		}
-		return st
-	}
-	for name, test := range map[string]struct {
-		outcomes []store.PublisherState
-		want     bool
-	}{
-		"none tried":       {nil, false},
-		"one, reached":     {[]store.PublisherState{o(5, true)}, true},
-		"one, not reached": {[]store.PublisherState{o(5, false)}, false},
-		"half":             {[]store.PublisherState{o(5, true), o(5, false)}, true},
-		"less than half":   {[]store.PublisherState{o(5, true), o(5, false), o(6, false)}, false},
-		"long ago":         {[]store.PublisherState{o(0, true), o(0, true), o(5, false)}, false},
-	} {
-		b := Tracker{cfg: PollConfig{Interval: time.Hour}, entries: make(map[peer.ID]*publisherEntry)}
-		for n, o := range test.outcomes {
-			b.entries[peer.ID(fmt.Sprint(n))] = &publisherEntry{st: o}
-		}
-		if got := isMajority(b.countRecent(pollStart.Add(6 * time.Hour))); got != test.want {
-			t.Errorf("%s: %v", name, got)
+		st := store.PublisherState{Contact: h(0), Tried: test.tried}
+		if got := silenceUntil(st, c, test.started, test.now); got != test.want {
+			t.Errorf("%s: got %v, want %v", test.name, got, test.want)
 		}
 	}
 }

@@ -28,11 +28,11 @@ func (t *Tracker) IsReachable(publisher peer.ID) bool {
 	return st.Phase == store.PhaseActive && !Unanswered(st)
 }
 
-// IsGone reports whether a publisher is removed, or has returned and is not indexed again yet.
-func (t *Tracker) IsGone(publisher peer.ID) bool {
-	phase := t.State(publisher).Phase
-	return phase == store.PhaseRemoved || phase == store.PhaseReturning
-}
+// IsGone reports whether a publisher's content has been removed.
+func (t *Tracker) IsGone(publisher peer.ID) bool { return isGone(t.State(publisher).Phase) }
+
+// Silence returns how long a publisher is known to have been unresponsive.
+func (t *Tracker) Silence(publisher peer.ID) time.Duration { return t.State(publisher).Silent }
 
 // State returns a publisher's state. For an unknown publisher it returns the zero value: active, with no failures.
 func (t *Tracker) State(publisher peer.ID) (st store.PublisherState) {

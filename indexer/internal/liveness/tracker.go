@@ -1,14 +1,15 @@
 // Package liveness polls publishers that have stopped announcing, and hides and eventually removes the content of those
 // that stay unresponsive.
 //
-// An unresponsive publisher goes from the active phase to inactive (hidden from lookups), and then to removed. If it
-// responds again, an inactive publisher becomes active immediately, and a removed publisher enters the returning phase,
-// in which it stays until its chain has been reindexed. No publisher is hidden or removed while fewer than half of the
-// recently tried publishers are reachable, because the fault is then probably in the indexer's own network.
+// An unresponsive publisher goes from the active phase to inactive (hidden from lookups), and then to removed. Its silence counts only
+// while other publishers respond, because the fault may otherwise be in the indexer's own network (evidence.go). An inactive publisher
+// that responds is active again immediately.
 //
-// A [Tracker] keeps the state in memory and saves it as the store's publisher states. Only [Tracker.Run] removes
-// publishers and changes their phases. The exception is [Tracker.Reached], which revives a publisher that responds
-// again. The schedule itself is a pure function, nextPoll.
+// A removal deletes the publisher's content together with its progress and role (remove.go), so a publisher that returns is new. A
+// standalone indexer decides on a removal itself. A member of a pool only votes for it; see package expiry. The addresses of a removed
+// publisher are polled for another month (returns.go), and its last rows are then deleted (purge.go).
+//
+// A [Tracker] keeps the state in memory and saves it as the store's publisher states. The schedule is a pure function, nextPoll.
 package liveness
 
 import (
@@ -20,6 +21,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/ingest"
@@ -54,15 +56,29 @@ const (
 // Syncer is the part of ingest.Ingester that Tracker uses.
 type Syncer interface {
 	Notify(info peer.AddrInfo, head cid.Cid) error
-	Sync(publisher peer.ID, o ingest.SyncOptions) error
 	Syncing() []peer.ID
 	Forget(publisher peer.ID)
 }
 
+// Pool is what a Tracker knows about the pool of which its indexer is a member.
+type Pool interface {
+	// Fetches reports whether the policy allows requests to a publisher, regardless of its assignment.
+	Fetches(peer.ID) bool
+	// PublisherAddrs returns an address for publishers of the other members.
+	PublisherAddrs() map[peer.ID]string
+}
+
 // Config configures a Tracker.
 type Config struct {
-	Store      *store.Store
-	Admit      func(peer.ID) error // a publisher that it rejects is neither polled nor removed
+	Store *store.Store
+	Admit func(peer.ID) error // a publisher that it rejects is neither synced nor removed
+	Pool  Pool                // nil for a standalone indexer
+	// Head fetches and verifies a publisher's head, and returns the address that has served it.
+	Head func(context.Context, peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
+	// Resolver is nil unless the indexer connects to names that resolve to private addresses.
+	Resolver Resolver
+	// Removed is called after each removal, which can leave records of shared providers behind.
+	Removed    func()
 	Polling    PollConfig
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
@@ -71,15 +87,23 @@ type Config struct {
 // Tracker tracks the liveness of all publishers of one indexer. It is safe for concurrent use. mu is never held during
 // a call to the store or to the Syncer.
 type Tracker struct {
-	store   *store.Store
-	changes *changetrack.Log
-	syncs   Syncer
-	allow   func(peer.ID) error
-	cfg     PollConfig
-	log     *slog.Logger
-	metrics *pollMetrics
-	now     func() time.Time
-	wake    chan struct{} // capacity 1; triggers another pass
+	store    *store.Store
+	changes  *changetrack.Log
+	syncs    Syncer
+	allow    func(peer.ID) error
+	pool     Pool
+	head     func(context.Context, peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
+	resolver Resolver
+	removed  func()
+	cfg      PollConfig
+	log      *slog.Logger
+	metrics  *pollMetrics
+	now      func() time.Time
+	started  time.Time
+	wake     chan struct{} // capacity 1; triggers another pass
+
+	// background tracks the purges, and the requests that do not go through ingest. Run waits for them.
+	background sync.WaitGroup
 
 	// inactive is the set of publishers whose content is hidden. failing is the set of publishers that did not respond
 	// to the last attempt. Lookups read both sets without locking mu.
@@ -90,47 +114,67 @@ type Tracker struct {
 	changed map[peer.ID]bool    // entries that need to be saved
 	phases  map[store.Phase]int // counts the entries by publisherEntry.counted
 
+	evidence evidenceSchedule
+	returned map[peer.ID]returnedPublisher
+
 	schedule schedule // only Run uses it
 
-	// majorityReachableSince is the time since which at least half of the recently tried publishers have been
-	// reachable. It is zero while fewer than half are reachable.
-	majorityReachableSince time.Time
-
 	// These failure streaks are safe for concurrent use, so mu does not guard them.
-	loadFailures, saveFailures, removeFailures, reindexFailures wait.Streak
+	loadFailures, saveFailures, removeFailures wait.Streak
+	missingWitnesses                           [numNetworks]wait.Streak
 }
 
 // publisherEntry is the in-memory state of one publisher.
 type publisherEntry struct {
-	st        store.PublisherState
-	counted   store.Phase // the phase under which Tracker.phases counts it
-	failures  int         // consecutive failed attempts
-	pollStart time.Time   // start of the poll in progress; zero if there is none
-	notBefore time.Time   // no action is started before this time
-	reindexed bool        // a reindex has been requested
+	st          store.PublisherState
+	counted     store.Phase   // the phase under which Tracker.phases counts it
+	failures    int           // consecutive failed attempts
+	unconfirmed time.Duration // silence that is not part of st.Silent yet; see evidence.go
+	pollStart   time.Time     // start of the poll in progress; zero if there is none
+	notBefore   time.Time     // no action is started before this time
+
+	// leftover is true if an older release has removed the publisher's content, but has kept its progress or role. The removal must be
+	// completed before the publisher can be indexed again. If the publisher responds first, it waits for that in store.PhaseReturning.
+	leftover bool
 
 	// announcedAddrs and announcedAt describe the last announce since the publisher was last reached.
 	announcedAddrs []string
 	announcedAt    time.Time
 }
 
+// responds reports whether the publisher is active, and no attempt has failed since the last contact.
+func (e *publisherEntry) responds() bool { return e.st.Phase == store.PhaseActive && !Unanswered(e.st) }
+
+// hasUntriedAnnounce reports whether the publisher has announced since the last attempt to reach it.
+func (e *publisherEntry) hasUntriedAnnounce() bool { return e.announcedAt.After(e.st.Tried) }
+
 // Open loads the publisher states from the store. The caller must call SetSyncer before Run, Sync or Forget.
 func Open(cfg Config) (*Tracker, error) { return open(cfg, time.Now) }
 
 func open(cfg Config, now func() time.Time) (*Tracker, error) {
 	t := &Tracker{
-		store:   cfg.Store,
-		changes: storeapi.Of(cfg.Store).Changes,
-		allow:   cfg.Admit,
-		cfg:     cfg.Polling.withDefaults(),
-		log:     cfg.Log,
-		metrics: newMetrics(cfg.Registerer),
-		now:     now,
-		wake:    make(chan struct{}, 1),
-		changed: make(map[peer.ID]bool),
+		store:    cfg.Store,
+		changes:  storeapi.Of(cfg.Store).Changes,
+		allow:    cfg.Admit,
+		pool:     cfg.Pool,
+		head:     cfg.Head,
+		resolver: cfg.Resolver,
+		removed:  cfg.Removed,
+		cfg:      cfg.Polling.withDefaults(),
+		log:      cfg.Log,
+		metrics:  newMetrics(cfg.Registerer),
+		now:      now,
+		started:  now(),
+		wake:     make(chan struct{}, 1),
+		changed:  make(map[peer.ID]bool),
+		returned: make(map[peer.ID]returnedPublisher),
 	}
+	t.cfg.pooled = cfg.Pool != nil
 	return t, t.load()
 }
+
+// wakeUp triggers another pass. It does not block, and does not require mu.
+func (t *Tracker) wakeUp() { wait.Wake(t.wake) }
 
 // SetSyncer connects the Tracker to the ingester. That is a separate step because the ingester is opened later, with
 // Reached as its callback.
@@ -156,18 +200,35 @@ func (t *Tracker) Reached(id peer.ID, err error) {
 		return // not the publisher's fault
 	}
 	now := t.now()
+	wasRemoved := false
 	t.mu.Lock()
 	if err == nil {
-		t.recordContact(id, t.entry(id, now), now)
+		e := t.entry(id, now)
+		wasRemoved = e.st.Phase == store.PhaseRemoved
+		t.recordContact(id, e, now)
 	} else if e := t.entries[id]; e != nil {
-		e.pollStart = time.Time{}
-		e.failures++
-		e.st = afterFailure(e.st, t.cfg.withOverrides(e.st), t.majorityReachableSince, now)
-		t.changed[id] = true
-		t.publish(id, e)
+		t.recordFailure(id, e, now)
 	}
 	t.mu.Unlock()
-	wait.Wake(t.wake)
+	if wasRemoved {
+		// The new phase must precede the chain in the store's log, or a crash would make the chain look like a leftover.
+		_ = t.saveOne(id) // the next pass retries, and reports the error
+	}
+	t.wakeUp()
+}
+
+// recordFailure records a failed attempt to reach a publisher. The caller holds mu.
+func (t *Tracker) recordFailure(id peer.ID, e *publisherEntry, now time.Time) {
+	c := t.cfg.withOverrides(e.st)
+	if !isGone(e.st.Phase) && c.Interval > 0 {
+		e.unconfirmed += silenceUntil(e.st, c, t.started, now)
+		// The frequent retries after an announce need no check of their own.
+		t.evidence.wanted = t.evidence.wanted || e.unconfirmed >= min(c.Interval, c.Retry)/2
+	}
+	e.pollStart, e.st.Tried = time.Time{}, now
+	e.failures++
+	t.changed[id] = true
+	t.publish(id, e)
 }
 
 // recordContact records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
@@ -175,15 +236,19 @@ func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 	e.pollStart, e.failures = time.Time{}, 0
 	e.announcedAddrs = nil
 	e.announcedAt = time.Time{}
-	e.st.Contact, e.st.Silent = now, 0
+	e.st.Contact, e.st.Silent, e.unconfirmed = now, 0, 0
 	t.changed[id] = true
-	switch e.st.Phase {
-	case store.PhaseInactive:
-		e.st.Phase = store.PhaseActive
-		t.log.Info("inactive publisher is responding again", "publisher", id)
-	case store.PhaseRemoved:
+	switch {
+	case e.leftover:
 		e.st.Phase = store.PhaseReturning
+	case e.st.Phase == store.PhaseInactive:
+		e.st.Phase, e.st.Addrs = store.PhaseActive, nil
+		t.log.Info("inactive publisher is responding again", "publisher", id)
+	case isGone(e.st.Phase):
+		e.st.Phase, e.st.Addrs = store.PhaseActive, nil
 		t.log.Info("removed publisher has returned; re-indexing its chain", "publisher", id)
+	default:
+		e.st.Addrs = nil
 	}
 	t.publish(id, e)
 }
@@ -221,11 +286,35 @@ func (t *Tracker) Announced(info peer.AddrInfo) {
 	if e := t.entries[info.ID]; e != nil {
 		e.announcedAddrs = addrs
 		e.announcedAt = t.now()
+		t.changes.Note(info.ID) // the announce suspends a vote for the removal
 	}
 }
 
-// Assigned resets the unresponsive time of a newly assigned publisher, because the indexer was not polling it before.
-func (t *Tracker) Assigned(id peer.ID) { t.SetSilence(id, 0) }
+// Assigned starts to track a publisher whose chain is new to the indexer. silent is the silence that the member from which it gets the
+// chain has measured, or 0. The indexer inherits that silence, so copied content is hidden and expires when the original does.
+func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
+	now := t.now()
+	t.mu.Lock()
+	e := t.entry(id, now)
+	before := e.st.Phase
+	e.st.Phase, e.st.Contact, e.st.Silent = store.PhaseActive, now, silent
+	e.unconfirmed, e.leftover, e.notBefore = 0, false, time.Time{}
+	if silent > 0 {
+		e.st.Contact, e.st.Tried = now.Add(-silent), now
+	}
+	delete(t.returned, id)
+	t.changed[id] = true
+	t.publish(id, e)
+	if t.cfg.withOverrides(e.st).hides(e.st) {
+		t.deactivate(id, e)
+	}
+	t.mu.Unlock()
+	if silent > 0 || before != store.PhaseActive {
+		// The state must precede the content in the store's log.
+		_ = t.saveOne(id) // the next pass retries, and reports the error
+	}
+	t.wakeUp()
+}
 
 // SetSilence sets how long a publisher is considered to have been unresponsive. Later failures add only time that
 // passes after this call.
@@ -234,19 +323,17 @@ func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 	defer t.mu.Unlock()
 	now := t.now()
 	e := t.entry(id, now)
-	e.st.Contact = now
-	e.st.Silent = silent
+	e.st.Contact, e.st.Silent, e.unconfirmed = now, silent, 0
 	t.changed[id] = true
 	t.publish(id, e)
-	wait.Wake(t.wake)
+	t.wakeUp()
 }
 
-// Forget cancels a publisher's sync, poll and reindex. The reindex restarts once the policy and the assignments allow
-// the publisher again.
+// Forget cancels a publisher's sync and poll.
 func (t *Tracker) Forget(id peer.ID) {
 	t.mu.Lock()
 	if e := t.entries[id]; e != nil {
-		e.reindexed, e.pollStart = false, time.Time{}
+		e.pollStart = time.Time{}
 		t.changes.Note(id)
 	}
 	t.mu.Unlock()
@@ -288,7 +375,7 @@ func (t *Tracker) SetPolling(id peer.ID, interval, retry time.Duration) (known b
 	if err == nil {
 		err = t.store.Sync()
 	}
-	wait.Wake(t.wake)
+	t.wakeUp()
 	return true, err
 }
 
@@ -305,12 +392,14 @@ func (t *Tracker) addNewPublishers(now time.Time) {
 // Run reviews the publishers and saves their states until ctx is canceled.
 func (t *Tracker) Run(ctx context.Context) error {
 	recovered := t.store.Recovered()
+	t.background.Go(func() { t.runPurges(ctx) })
 	for {
 		next := t.reviewChanged(ctx, t.now())
 		t.save()
 		least := t.minPause()
 		rest := min(max(next.Sub(t.now()), least), maxPassInterval)
 		if !wait.For(ctx, least) || !wait.Or(ctx, rest-least, t.wake) {
+			t.background.Wait()
 			t.save()
 			return nil
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/store"
 )
@@ -130,7 +131,8 @@ func (k *Keeper) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff
 	if t.Providers, t.Mark, addrs, err = k.cfg.Handover.ConvertProviders(publisher, infos, nil); err != nil {
 		return err
 	}
-	return frozenKind(k.cfg.Handover.TakeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])
+	contact := handover.Contact{AddrInfo: peer.AddrInfo{ID: publisher, Addrs: addrs}}
+	return frozenKind(k.cfg.Handover.TakeOver([]store.Takeover{t}, []handover.Contact{contact})[0])
 }
 
 // frozenProviders fetches the providers of publisher from a frozen indexer. The handoff protocol uses only the scheme

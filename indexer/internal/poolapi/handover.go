@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -47,7 +48,7 @@ func (k *Keeper) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome,
 	}
 	publishers, errs := make([]peer.ID, len(t.Offers)), make(map[peer.ID]error)
 	var batch []store.Takeover
-	var infos []peer.AddrInfo
+	var infos []handover.Contact
 	for n, o := range t.Offers {
 		publishers[n] = o.Publisher
 		taken, info, err := k.cfg.Handover.ParseOffer(t.From, o)

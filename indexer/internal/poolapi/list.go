@@ -6,6 +6,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
@@ -55,9 +56,17 @@ func (k *Keeper) pollRoles(ctx context.Context, knownVersion, cursor string, lim
 		k.cfg.Replica.Polled()
 	}
 	return &admin.Roles{
-		Version: version, Unassigned: k.cfg.Reconciler.Unassigned(ctx, version),
+		Version: version, Unassigned: k.cfg.Reconciler.Unassigned(ctx, version), Returned: k.returned(),
 		Publishers: delta.Entries, Cursor: delta.Cursor, Since: delta.Since, Removed: delta.Removed, More: delta.More,
 	}, nil
+}
+
+// returned returns the value of admin.Roles.Returned.
+func (k *Keeper) returned() (offers []admin.Offer) {
+	for _, a := range k.cfg.Liveness.Returned() {
+		offers = append(offers, admin.Offer{Publisher: a.Publisher.ID, Addrs: text.All(a.Publisher.Addrs), Mark: apiform.CID(a.Head)})
+	}
+	return offers
 }
 
 // updateRoles brings k.roles up to date. The caller must hold its lock.
@@ -81,6 +90,7 @@ func (k *Keeper) updateRoles() error {
 // roleOf sets all fields of a role except Compared.
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
+	role.Expiry = k.cfg.Liveness.Vote(st)
 	k.divideSpans(st, role.Layout)
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes

@@ -27,6 +27,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -115,10 +116,13 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 		}
 		return adopted[id]
 	})
+	isNew := k.cfg.Handover.NewChains(allowed)
 	for n, err := range k.cfg.Store.Open(allowed, time.Now()) {
 		id := allowed[n]
 		if errs[id] = err; err == nil {
-			k.cfg.Liveness.Assigned(id)
+			if isNew[id] {
+				k.cfg.Liveness.Assigned(id, 0)
+			}
 			k.cfg.Liveness.Sync(peer.AddrInfo{ID: id})
 			k.cfg.Log.Debug("publisher owned", "publisher", id)
 		}
@@ -181,6 +185,23 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	return k.outcomes(publishers, errs), nil
 }
 
+// Forget makes the indexer forget expired publishers; see package expiry. Frontends need no notice, because lookups do not find the
+// content, and the coverage report omits it.
+func (k *Keeper) Forget(ctx context.Context, requests []expiry.Request) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(requests)); err != nil {
+		return nil, err
+	}
+	errs, err := k.cfg.Handover.ForgetAll(ctx, requests)
+	if err != nil {
+		return nil, err
+	}
+	publishers := make([]peer.ID, len(requests))
+	for n, r := range requests {
+		publishers[n] = r.Publisher
+	}
+	return k.outcomes(publishers, errs), nil
+}
+
 // outcomes converts errors to outcomes, in the order of publishers. Internal errors are logged, and their details are
 // not returned.
 func (k *Keeper) outcomes(publishers []peer.ID, errs map[peer.ID]error) []admin.Outcome {
@@ -200,7 +221,8 @@ func (k *Keeper) errorText(id peer.ID, err error) string {
 	case errors.Is(err, store.ErrNotFound):
 		return "not owned or held here"
 	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid),
-		errors.Is(err, storeapi.ErrUnplaced), errors.Is(err, storeapi.ErrChainBusy), errors.Is(err, admin.ErrBusy):
+		errors.Is(err, storeapi.ErrUnplaced), errors.Is(err, storeapi.ErrChainBusy), errors.Is(err, admin.ErrBusy),
+		errors.Is(err, liveness.ErrNotExpired):
 		return err.Error()
 	}
 	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)

@@ -42,7 +42,7 @@ func (r *Reader) Of(publisher, provider peer.ID) ([]judge.Reading, error) {
 	_, assigned := r.Store.Assignment(publisher)
 	_, synced := r.Ingester.Status(publisher)
 	mark, _, _ := storeapi.Of(r.Store).Inventory.EstimatedHeight(publisher)
-	known := assigned || synced || mark.Defined() || len(r.Store.PublisherAddrs(publisher)) > 0
+	known := assigned || synced || mark.Defined() || len(r.Store.PublisherAddrs(publisher)) > 0 || r.Liveness.IsGone(publisher)
 	if !known || !r.Policy.Responsible(publisher) {
 		return nil, nil
 	}
@@ -96,7 +96,7 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 		return provider != "" && c.Provider != "" && c.Provider != provider
 	})
 	orphaned := len(providers) == 0 && st.Multihashes > 0 && st.Ad.Defined() && st.Continued == "" && !o.Inactive
-	takedown, err := r.takedownDoubt(providers)
+	takedown, err := r.takedownDoubt(st.Publisher, providers)
 	if err != nil {
 		return err
 	}
@@ -180,9 +180,9 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 }
 
 // takedownDoubt returns a value for Obstacles.Doubt if the operator may have deleted or denied content of the providers.
-func (r *Reader) takedownDoubt(providers []peer.ID) (string, error) {
+func (r *Reader) takedownDoubt(publisher peer.ID, providers []peer.ID) (string, error) {
 	for _, id := range providers[:min(len(providers), maxExamined)] {
-		deleted, err := storeapi.Of(r.Store).Inventory.WasDeleted(id)
+		deleted, err := storeapi.Of(r.Store).Inventory.WasDeleted(publisher, id)
 		if err != nil {
 			return "", err
 		}

@@ -43,8 +43,11 @@ type Config struct {
 //   - Adoption makes the indexer the owner of publishers whose content is already in the store.
 //   - A sweep deletes the records that released publishers leave behind.
 //   - A report lists any remaining content whose publisher is not assigned to the indexer.
+//
+// A standalone indexer needs only the sweep, for the publishers that it removes.
 type Reconciler struct {
 	store    storeapi.Inventory
+	pooled   bool // the indexer is a member of a pool
 	adoption storeapi.Adoption
 	log      *slog.Logger
 
@@ -70,6 +73,7 @@ type cleanState struct {
 func Open(cfg Config) *Reconciler {
 	r := &Reconciler{
 		store:    storeapi.Of(cfg.Store).Inventory,
+		pooled:   cfg.AssignedOnly,
 		adoption: storeapi.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
@@ -102,12 +106,12 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	var failures wait.Streak
 	for {
 		var err error
-		if r.shouldScan.Swap(false) {
+		if r.shouldScan.Swap(false) && r.pooled {
 			if err = r.adopt(ctx); err != nil {
 				r.shouldScan.Store(true)
 			}
 		}
-		err = errors.Join(err, r.store.SweepReleased(ctx))
+		err = errors.Join(err, r.store.SweepReleased(ctx, r.pooled))
 		var retry <-chan time.Time
 		level := failures.Level(err, slog.LevelError)
 		if err != nil && ctx.Err() == nil {

@@ -88,7 +88,7 @@ func Open(cfg Config) *Tracker {
 	for id, st := range r.cfg.Liveness.Snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			r.cfg.Liveness.Assigned(id) // do not count the time since the snapshot against the publisher
+			r.cfg.Liveness.SetSilence(id, 0) // do not count the time since the snapshot against the publisher
 		}
 	}
 	slices.Sort(r.all)

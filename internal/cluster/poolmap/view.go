@@ -17,6 +17,7 @@ type View struct {
 	urls       []string              // the same URLs, and those of storetheindex members
 	publishers map[peer.ID][]peer.ID // the other members to which each publisher is assigned
 	boundaries map[peer.ID][]cid.Cid // see Boundaries
+	addrs      map[peer.ID]string    // see PublisherAddrs
 	summary    bool                  // the map does not list publishers, so any member may have any of them
 	alone      bool                  // this indexer is the only member
 }
@@ -33,6 +34,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		find:       make(map[peer.ID]string),
 		publishers: make(map[peer.ID][]peer.ID),
 		boundaries: make(map[peer.ID][]cid.Cid),
+		addrs:      make(map[peer.ID]string),
 		summary:    poolMap.Summary != nil,
 		alone:      len(mapped) == 1,
 	}
@@ -48,6 +50,9 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		for _, p := range member.Publishers {
 			v.publishers[p.Publisher] = append(v.publishers[p.Publisher], member.ID)
 			v.addBoundaries(p)
+			if p.Addr != "" {
+				v.addrs[p.Publisher] = p.Addr
+			}
 		}
 	}
 	return v
@@ -70,6 +75,10 @@ func (v *View) addBoundaries(p admin.MappedPublisher) {
 // Boundaries returns, by publisher, the advertisements at which the spans of the other members start or end. The caller must not modify
 // the result.
 func (v *View) Boundaries() map[peer.ID][]cid.Cid { return v.boundaries }
+
+// PublisherAddrs returns the addresses at which the other members have last reached their publishers. The caller must not modify the
+// result.
+func (v *View) PublisherAddrs() map[peer.ID]string { return v.addrs }
 
 // Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
 func (v *View) Members() map[peer.ID]string { return v.find }

@@ -131,6 +131,13 @@ func (t *Tally) StartEpoch(publisher peer.ID, epoch uint64) {
 	t.chainAt(publisher, epoch)
 }
 
+// Forget drops the epoch of a publisher whose chain has had no advertisements since StartEpoch. The next chain may start at epoch 0.
+func (t *Tally) Forget(publisher peer.ID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.chains, publisher)
+}
+
 func (t *Tally) chainAt(publisher peer.ID, epoch uint64) *chain {
 	if t.chains == nil {
 		t.chains = make(map[peer.ID]*chain)

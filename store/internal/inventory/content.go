@@ -42,9 +42,11 @@ func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 }
 
 // WasDeleted implements storeapi.Inventory.
-func (c Store) WasDeleted(provider peer.ID) (deleted bool, err error) {
-	err = c.s.ReadSnapshot("look for a deletion of", provider, func(r engine.Reader) (err error) {
-		_, deleted, err = engine.GetRow(r, rows.PeerKey(rows.PrefixRenumbered, provider), rows.Decode[rows.Number])
+func (c Store) WasDeleted(publisher, provider peer.ID) (deleted bool, err error) {
+	progress := c.s.Known(publisher).Progress
+	err = c.s.ReadSnapshot("look for a deletion of", provider, func(r engine.Reader) error {
+		number, renumbered, err := engine.GetRow(r, rows.PeerKey(rows.PrefixRenumbered, provider), rows.Decode[rows.Number])
+		deleted = renumbered && (progress.Epoch == 0 || uint64(number) > progress.LastPeerAtRelease)
 		return err
 	})
 	return deleted, err

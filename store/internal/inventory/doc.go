@@ -10,6 +10,8 @@
 //     SweepReleased deletes them (sweep.go).
 //  3. Content cannot be adopted, because a relay still writes it or an operator has unassigned its publisher. The
 //     Unassigned method reports such content, so that the pool keeps the indexer (unassigned.go).
+//
+// Once neither a role nor content is left of a publisher, Purge deletes its other rows (departed.go).
 package inventory
 
 import (

@@ -34,9 +34,10 @@ type sweep struct {
 }
 
 // SweepReleased implements storeapi.Inventory.
-func (c Store) SweepReleased(ctx context.Context) error {
+func (c Store) SweepReleased(ctx context.Context, pooled bool) error {
 	pass := sweep{s: c.s, suspects: make(map[peer.ID]*state.Publisher)}
-	for _, id := range c.publishers(mayBeUnassigned) {
+	isSuspect := func(p *state.Publisher) bool { return mayBeUnassigned(p) && (pooled || isReleased(p)) }
+	for _, id := range c.publishers(isSuspect) {
 		pass.suspects[id] = c.s.Known(id)
 	}
 	for next, more := uint64(0), true; more && len(pass.suspects) > 0; more = next != 0 {

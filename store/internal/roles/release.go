@@ -20,26 +20,28 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 		if !known {
 			return engine.ErrStop
 		}
-		err := errors.Join(retire(t, publisher, providers, gone), resetProgress(t, publisher), t.Unassign(publisher))
-		// Forget the publisher's abandoned branches and imported content. If the publisher is assigned again, the store
-		// must not claim that it still has them.
-		p := t.ChangePublisher(publisher)
-		p.Runs = p.Runs.ForgetLeft(rows.MaxPosition)
-		return err
+		return release(t, publisher, providers, gone)
 	})
 	return known && err == nil, err
 }
 
-// retire removes each of the given providers if isGone returns true for all of the provider's publishers. It also
-// requests reprocessing of the publishers that depend on the retired publisher's content.
-func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
+// release ends the store's role for a publisher, and resets the publisher's progress. It removes each of the given providers if isGone
+// returns true for all of the provider's publishers. It also requests reprocessing of the publishers that depend on the released content.
+func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, isGone); err != nil {
 			return err
 		}
 	}
 	t.After(t.State.Reclaims.Soon)
-	return chains.RevisitLeaning(t, publisher)
+	err := errors.Join(
+		chains.RevisitLeaning(t, publisher), resetProgress(t, publisher), t.Unassign(publisher), setFrozenAt(t, publisher, rows.Stand{}))
+	p := t.ChangePublisher(publisher)
+	p.Progress.LastPeerAtRelease = uint64(t.Totals.LastPeer)
+	// Forget the publisher's abandoned branches and imported content. If the publisher is assigned again, the store
+	// must not claim that it still has them.
+	p.Runs = p.Runs.ForgetLeft(rows.MaxPosition)
+	return err
 }
 
 // RetirePublisher implements store.Store.RetirePublisher.
@@ -54,20 +56,15 @@ func (c *Store) RetirePublisher(
 		if !done {
 			return engine.ErrStop
 		}
-		info := t.Publisher(publisher).Info
-		st.Phase, st.Removed, st.Tried = rows.PhaseRemoved, at, at
-		st.Removals++
-		st.Addrs, st.LastAd = info.Addrs, t.Progress(publisher).Mark.Ad
-		info.Addrs = nil
-		if w := t.Revisit(publisher); w.Fill && w.Copied {
-			// Cancel the backfill from another indexer, because it would restore the removed content.
-			w.Fill, w.Copied, w.Top = false, w.Follow, rows.AdRef{}
-			w.Number++
-			if err := t.SetRevisit(publisher, w); err != nil {
-				return err
-			}
+		if st.Phase != rows.PhaseRemoved && st.Phase != rows.PhaseReturning { // otherwise it completes a removal by an older release
+			st.Removals++
 		}
-		return errors.Join(retire(t, publisher, providers, gone), t.SetInfo(publisher, info), t.Put(publisher, &st))
+		st.Phase, st.Removed, st.Tried = rows.PhaseRemoved, at, at
+		st.LastAd = t.Progress(publisher).Mark.Ad
+		if addrs := t.Publisher(publisher).Info.Addrs; len(addrs) > 0 {
+			st.Addrs = addrs
+		}
+		return errors.Join(release(t, publisher, providers, gone), t.SetInfo(publisher, rows.Publisher{}), t.Put(publisher, &st))
 	})
 	return st, done && err == nil, err
 }
@@ -89,7 +86,7 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	p.Runs = p.Runs.Ended(w.Mark.Pos)
 	// Set the epoch above every position in use. Add resetStride, because a running chain walk may have given ads
 	// positions that are not stored yet. Those are at most resetStride above the highest stored position.
-	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes}
+	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes, LastPeerAtRelease: w.LastPeerAtRelease}
 	t.After(func() { t.State.Rejections.StartEpoch(pub, uint64(w.Epoch)) })
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }

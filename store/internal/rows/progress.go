@@ -17,6 +17,9 @@ type Progress struct {
 	// All positions that were in use before the reset are at or below Epoch, and ledger entries at those positions are
 	// ignored.
 	Epoch Position
+	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. A provider whose
+	// number is higher has been deleted since. The value is meaningless while Epoch is 0, and older releases reset it to 0.
+	LastPeerAtRelease uint64
 }
 
 func (*Progress) prefix() byte { return PrefixProgress }
@@ -30,7 +33,7 @@ func (w *Progress) fields(c *codec) {
 	c.time(&w.MarkTime)
 	c.uvarint(&w.Above)
 	c.uvarint(&w.Pending)
-	c.uvarint(new(uint64)) // unused; reserved for the count of rows under PrefixTombstone
+	c.uvarint(&w.LastPeerAtRelease)
 	if !c.hasOptional(w.unsettled() || w.counted()) {
 		return
 	}

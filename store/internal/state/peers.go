@@ -160,3 +160,16 @@ func (t *Tx) ForgetRemoved(n uint32) error {
 	t.After(func() { t.State.Peers.setRemoved(n, false) })
 	return t.Delete(rows.NumberKey(rows.PrefixRemoved, n))
 }
+
+// DeleteNumbers deletes the numbers of a peer to which no row refers. If the peer is used again, it gets a new number.
+func (t *Tx) DeleteNumbers(p peer.ID, numbers []uint32) error {
+	err := errors.Join(t.Delete(rows.PeerKey(rows.PrefixNumber, p)), t.Delete(rows.PeerKey(rows.PrefixRenumbered, p)))
+	for _, n := range numbers {
+		err = errors.Join(err, t.Delete(rows.NumberKey(rows.PrefixPeer, n)))
+	}
+	t.After(func() {
+		t.State.Peers.numbers.Remove(p)
+		t.State.Peers.providers.Remove(p)
+	})
+	return err
+}

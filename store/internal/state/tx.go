@@ -207,6 +207,23 @@ func (t *Tx) Unassign(pub peer.ID) error {
 	return t.Delete(rows.PeerKey(rows.PrefixAssignment, pub))
 }
 
+// DeletePublisher deletes the rows and the state of a publisher that has no role, no advertisements and no reprocessing request. The
+// transaction must not change that publisher otherwise.
+func (t *Tx) DeletePublisher(pub peer.ID) (err error) {
+	for _, prefix := range []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixPlaces, rows.PrefixState} {
+		err = errors.Join(err, t.Delete(rows.PeerKey(prefix, pub)))
+	}
+	t.Peers = append(t.Peers, pub)
+	t.After(func() {
+		if t.State.publisher(pub).Known {
+			t.State.known--
+		}
+		delete(t.State.publishers, pub)
+		t.State.Rejections.Forget(pub)
+	})
+	return err
+}
+
 // Takes reports whether the store accepts content from a publisher.
 func (t *Tx) Takes(publisher peer.ID) bool {
 	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Role != rows.RoleHolder

@@ -1,0 +1,37 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
+)
+
+// forgetExpired returns the Release steps for the publishers that have expired in the whole pool, and marks those publishers as busy, so
+// that the plan has no other steps for them.
+//
+// A publisher gets one step in each plan. The indexers that vote expiry.Due come last, so the next plan reaches the same decision.
+func (t *tally) forgetExpired() (steps []Step) {
+	if t.v.Unread > 0 {
+		return nil
+	}
+	for p, cs := range t.placements {
+		if t.busy[p] || !hasExpired(cs) {
+			continue
+		}
+		t.busy[p] = true
+		next := slices.MinFunc(cs, func(a, b placement) int { return falseFirst(a.expiry == expiry.Due, b.expiry == expiry.Due) })
+		if !next.on.refused[p] {
+			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: next.on.ID, Why: ReasonExpired})
+		}
+	}
+	slices.SortFunc(steps, func(a, b Step) int { return cmp.Compare(a.Publisher, b.Publisher) })
+	return steps
+}
+
+// hasExpired reports whether all of a publisher's indexers respond and agree to forget it, and at least one has measured its silence.
+func hasExpired(cs []placement) bool {
+	isDue := func(c placement) bool { return c.expiry == expiry.Due }
+	objects := func(c placement) bool { return !c.on.Reachable || c.expiry != expiry.Due && c.expiry != expiry.Empty }
+	return slices.ContainsFunc(cs, isDue) && !slices.ContainsFunc(cs, objects)
+}

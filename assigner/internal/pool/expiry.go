@@ -1,0 +1,60 @@
+package pool
+
+import (
+	"context"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/network/httpath"
+)
+
+// This file has the assigner's side of package expiry: it tells members to forget publishers, and learns from them which have returned.
+
+// maxReturned limits the returned publishers that are accepted from one poll.
+const maxReturned = 1024
+
+// forgetter is a Client that can tell its indexer to forget expired publishers.
+type forgetter interface {
+	Forget(ctx context.Context, requests []expiry.Request) ([]admin.Outcome, error)
+}
+
+// requestForget is the deletionRequest for expired publishers. Each request names the role that the member has reported.
+func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, error) {
+	client, ok := m.Client.(forgetter)
+	if !ok {
+		return nil, admin.ErrNotSupported
+	}
+	requests := make([]expiry.Request, len(publishers))
+	for i, id := range publishers {
+		requests[i].Publisher = id
+		if role := m.Facts.Role(id); role != nil {
+			requests[i].Since = role.Since
+		}
+	}
+	done, err := client.Forget(ctx, requests)
+	return outcomesOf(publishers, done), err
+}
+
+// HasExpired reports whether an indexer has found a publisher to be unresponsive for so long that no lookup depends on its replica.
+func HasExpired(r *admin.PublisherRole) bool { return r.Expiry == expiry.Due }
+
+// newlyReturned returns an announce for each forgotten publisher that a poll reports as returned, unless the previous poll has too. old
+// may be nil.
+func newlyReturned(old, f *Facts) (announces []message.Announce) {
+	for _, o := range f.returned[:min(len(f.returned), maxReturned)] {
+		isSame := func(earlier admin.Offer) bool { return earlier.Publisher == o.Publisher && earlier.Mark == o.Mark }
+		if old != nil && slices.ContainsFunc(old.returned, isSame) {
+			continue
+		}
+		head, err := cid.Decode(o.Mark)
+		if err == nil && o.Publisher.Validate() == nil {
+			announces = append(announces, message.Announce{Publisher: peer.AddrInfo{ID: o.Publisher, Addrs: httpath.Parse(o.Addrs)}, Head: head})
+		}
+	}
+	return announces
+}
