@@ -99,7 +99,10 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	where, err := changeAt(ownersAmong(targets), func(t target) error {
+	if depth > 0 {
+		targets = ownersAmong(targets)
+	}
+	where, err := changeAt(targets, func(t target) error {
 		return t.Sync(c.Context, publisher, admin.SyncOptions{Depth: depth, Resync: true})
 	})
 	return fmt.Sprintf("resync of %s started%s; %s shows the progress", publisher, where, advice.PublisherStatus.With(publisher)), err

@@ -161,7 +161,13 @@ func (k *Keeper) Freeze(context.Context) error {
 }
 
 // Sync implements admin.Indexer.
-func (k *Keeper) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {
+func (k *Keeper) Sync(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
+	if as, _ := k.cfg.Store.Assignment(publisher); as.Role == store.RoleHolder && o.Resync && o.Depth <= 0 && !o.Ad.Defined() {
+		if k.cfg.Policy.Admit(publisher) != nil {
+			return admin.ErrNotAllowed
+		}
+		return k.cfg.Handover.ResyncHolder(ctx, publisher)
+	}
 	opts := ingest.SyncOptions{Depth: o.Depth, StopAt: o.Ad, Resync: o.Resync}
 	if o.Addr != nil {
 		opts.Addrs = []multiaddr.Multiaddr{o.Addr}

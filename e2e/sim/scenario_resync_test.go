@@ -1,0 +1,30 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// A publisher was handed off before an operator deleted its content. A resync restores the content of the holder's range too, although
+// the holder ingests nothing.
+func TestResyncRestoresTheDeletedContentOfAHolder(t *testing.T) {
+	run(t, "indexers=2 replicas=1", func(w *world) {
+		p := w.publisher("p1")
+		w.do("publish p1 4; wait 5s")
+		holder, owner := w.ownerAndOther(p)
+		w.must(holder.admin().Freeze(w.ctx))
+		w.do("wait 15s; publish p1 2")
+		w.awaitSplit(p, 4, holder, owner)
+
+		w.do("at a1 delete p1; wait 30s")
+		w.must(w.allowInPool(p))
+		w.do("wait 30s")
+		w.must(expect(w.frontendsFind(w.records[0]) != nil, "the deleted content is found before the resync"))
+		for _, m := range []*machine{holder, owner} {
+			w.must(m.admin().Sync(w.ctx, p.id, admin.SyncOptions{Resync: true}))
+		}
+		w.within(2*time.Minute, "all content is found", func() error { return w.frontendsFind(w.records...) })
+	})
+}
