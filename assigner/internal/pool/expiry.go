@@ -53,7 +53,8 @@ func newlyReturned(old, f *Facts) (announces []message.Announce) {
 		}
 		head, err := cid.Decode(o.Mark)
 		if err == nil && o.Publisher.Validate() == nil {
-			announces = append(announces, message.Announce{Publisher: peer.AddrInfo{ID: o.Publisher, Addrs: httpath.Parse(o.Addrs)}, Head: head})
+			publisher := peer.AddrInfo{ID: o.Publisher, Addrs: httpath.Parse(o.Addrs)}
+			announces = append(announces, message.Announce{Publisher: publisher, Head: head})
 		}
 	}
 	return announces
