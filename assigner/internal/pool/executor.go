@@ -219,7 +219,9 @@ func (ex *Executor) finishStep(n *Member, s plan.Step, err error, now time.Time)
 	case accepted, already:
 		u.State = StepDone
 		delete(n.steps.refused, s.Publisher)
-		ex.registry.notifyAssigned(n, s.Publisher)
+		if s.Kind != plan.Release {
+			ex.registry.notifyAssigned(n, s.Publisher)
+		}
 		ex.noteStep(s, nil)
 	case noAnswer:
 		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*ex.cfg.CallTimeout)
