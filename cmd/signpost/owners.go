@@ -49,7 +49,7 @@ func allTargets(c *cli.Context, named *admin.Client) (targets []target, err erro
 	return targets, nil
 }
 
-var errUnassigned = errors.New("no indexer of the pool has this publisher")
+var errUnassigned = errors.New("no indexer of the pool has this publisher; it has not announced, or was unresponsive for too long")
 
 // publisherTargets resolves a publisher's ID or name. It is like allTargets, but omits the indexers that have no role for the publisher.
 func publisherTargets(c *cli.Context, named *admin.Client, given string) (id peer.ID, targets []target, err error) {
