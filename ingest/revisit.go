@@ -207,6 +207,11 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		return false, err
 	}
 	at := visitedAd{ad: rv.next, state: st, known: ok}
+	if !ok && rv.request.All { // another publisher may have had the same ads, and its release invalidates their states
+		if ok, err = s.i.reprocessing().IsOrphaned(s.publisher, rv.next); err != nil {
+			return false, err
+		}
+	}
 	var ad *schema.Advertisement
 	if !ok && !rv.request.Follow && !rv.request.Fill && rv.gap == nil {
 		if jumped, err := rv.jumpOverUnread(s); jumped || err != nil {

@@ -186,6 +186,8 @@ func TestDepthLimitHoldsWhenNewHeadInterruptsWalk(t *testing.T) {
 func TestRetiredPublisherContentIsFetchedFromDependent(t *testing.T) {
 	first := newTestChain(t)
 	first.content("a", 20)
+	first.content("b", 20)
+	first.remove("b")
 	mirror := newTestChain(t)
 	mirror.mem = ipnihttp.NewMemory(mirror.key, "")
 	second := &otherHead{testChain: mirror, of: first}
@@ -215,6 +217,8 @@ func TestRetiredPublisherContentIsFetchedFromDependent(t *testing.T) {
 	}
 	n.sync(mirror)
 	n.until("the content is back", func() bool { return len(n.found(testMultihashes(t, "a", 1)[0])) == 1 })
+	n.idle()
+	n.wantGone(testMultihashes(t, "b", 20))
 }
 
 // TestRequeueIsBounded checks that requeuing more than MaxRevisitAds ads fails with ErrBusy.

@@ -16,6 +16,10 @@ type Reprocessing interface {
 	// ClearRemoved empties that set.
 	ClearRemoved(publisher peer.ID) error
 
+	// IsOrphaned reports whether the outcome of an advertisement was recorded for another publisher, which has since been released.
+	// The store then has no state for the advertisement, even if it has also processed it in this publisher's chain.
+	IsOrphaned(publisher peer.ID, ad cid.Cid) (bool, error)
+
 	// SetGap records why a publisher's walk cannot continue. The zero value means that it can.
 	SetGap(publisher peer.ID, gap ReprocessingGap)
 	// Gap returns the last argument of SetGap. It returns the zero value if that walk's request has since ended or changed.

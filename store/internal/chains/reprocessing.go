@@ -3,6 +3,7 @@ package chains
 import (
 	"sync"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -50,6 +51,27 @@ func (r *reprocessing) ClearRemoved(publisher peer.ID) error {
 	return r.s.Change("delete the passed removals of", publisher, func(t *state.Tx) error {
 		return t.DeletePrefix(rows.PeerKey(rows.PrefixPassedRemoval, publisher))
 	})
+}
+
+// IsOrphaned implements storeapi.Reprocessing.
+func (r *reprocessing) IsOrphaned(publisher peer.ID, ad cid.Cid) (orphaned bool, err error) {
+	if rows.CheckCID("ad", ad) != nil {
+		return false, nil
+	}
+	err = r.s.ReadSnapshot("read state of ad", ad, func(snapshot engine.Reader) error {
+		entry, found, err := engine.GetRow(snapshot, r.s.KeySecret.LedgerKey(ad), rows.Decode[rows.Ledger])
+		if err != nil || !found {
+			return err
+		}
+		by, err := r.s.Peers.Name(snapshot, entry.Publisher)
+		if err != nil || by == publisher {
+			return err
+		}
+		progress, _, err := engine.Get[rows.Progress](snapshot, by)
+		orphaned = entry.Pos <= progress.Epoch
+		return err
+	})
+	return orphaned, err
 }
 
 // DropPassedRemovals deletes the rows that interrupted reprocessing walks have left behind. No walk may be running.
