@@ -270,11 +270,13 @@ func (n *testNode) notify(c *testChain, head cid.Cid) {
 // idle waits until no worker is left.
 func (n *testNode) idle() {
 	n.t.Helper()
-	n.until("no work is left", func() bool {
-		n.i.mu.Lock()
-		defer n.i.mu.Unlock()
-		return len(n.i.workers) == 0
-	})
+	n.until("no work is left", n.isIdle)
+}
+
+func (n *testNode) isIdle() bool {
+	n.i.mu.Lock()
+	defer n.i.mu.Unlock()
+	return len(n.i.workers) == 0
 }
 
 func (n *testNode) until(what string, cond func() bool) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -85,8 +86,6 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 		}
 	}
 	blocks := l.fetchMany(ctx, cids, ipnihttp.HintAdvertisement)
-	cids = nil
-	takes := l.i.cfg.Store.Takes(l.publisher)
 	for n := range jobs {
 		j := &jobs[n]
 		if block := blocks[j.Ad]; block != nil {
@@ -95,16 +94,42 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 				l.i.cfg.Recent.AddBlock(l.publisher, j.Ad, block)
 			}
 		}
-		if takes && j.ad != nil && effectOf(j.ad) == store.EffectContent {
-			cids = append(cids, j.ad.Entries)
-		}
 	}
-	blocks = l.fetchMany(ctx, cids, ipnihttp.HintEntryChunk)
+	blocks = l.fetchMany(ctx, l.neededEntries(jobs), ipnihttp.HintEntryChunk)
 	for n := range jobs {
 		if j := &jobs[n]; j.ad != nil {
 			j.entries = blocks[j.ad.Entries]
 		}
 	}
+}
+
+// neededEntries returns the links to the entries that the store will probably accept. It omits those of removed contexts, which make up
+// most of an old chain.
+func (l *lane) neededEntries(jobs []job) (needed []cid.Cid) {
+	if !l.i.cfg.Store.Takes(l.publisher) {
+		return nil
+	}
+	var ads []storeapi.ContentAd
+	var links []cid.Cid
+	for _, j := range jobs {
+		if j.ad == nil || effectOf(j.ad) != store.EffectContent {
+			continue
+		}
+		if provider, err := j.ad.ProviderID(); err == nil {
+			ads = append(ads, storeapi.ContentAd{Pos: uint64(j.Pos), Provider: provider, ContextID: j.ad.ContextID})
+			links = append(links, j.ad.Entries)
+		}
+	}
+	superseded, err := storeapi.Of(l.i.cfg.Store).Walks.Superseded(l.publisher, ads)
+	if err != nil {
+		return nil // applying the ads reports the error
+	}
+	for n, link := range links {
+		if !superseded[n] {
+			needed = append(needed, link)
+		}
+	}
+	return needed
 }
 
 // acquireCPU waits for a CPU slot, unless l already holds one.

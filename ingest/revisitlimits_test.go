@@ -16,7 +16,7 @@ import (
 
 const agedContexts = 40
 
-func succeed(t *testing.T, err error) {
+func succeed(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,15 @@ type Walks interface {
 	// applied has an element for each advertisement, which reports whether Record has applied it. A removal is not applied if it is
 	// invalid, or if the checkpoint has passed it.
 	Record(batch WalkBatch) (applied []bool, err error)
+	// Superseded reports for each of a publisher's content advertisements whether a newer removal has been applied to its context.
+	Superseded(publisher peer.ID, ads []ContentAd) ([]bool, error)
+}
+
+// ContentAd has the position of an advertisement, and the context to which it adds multihashes.
+type ContentAd struct {
+	Pos       uint64
+	Provider  peer.ID
+	ContextID []byte
 }
 
 // WalkBatch describes the advertisements that a walk has read since its last batch.

@@ -54,6 +54,25 @@ func (c walks) Record(batch storeapi.WalkBatch) ([]bool, error) {
 	return applied, nil
 }
 
+// Superseded implements storeapi.Walks.
+func (c walks) Superseded(publisher peer.ID, ads []storeapi.ContentAd) ([]bool, error) {
+	if err := c.s.Enter(); err != nil {
+		return nil, err
+	}
+	defer c.s.Exit()
+	superseded := make([]bool, len(ads))
+	return superseded, c.s.Read(func(t *state.Tx) error {
+		for i, ad := range ads {
+			id, rec, err := records.Record(t, ad.Provider, ad.ContextID)
+			if err != nil {
+				return err
+			}
+			superseded[i] = id != 0 && rows.Position(ad.Pos) <= rec.SeenList.Of(publisher).Removed
+		}
+		return nil
+	})
+}
+
 // commitRemoval does the work of AdWriter.Plan and AdWriter.Commit for a removal, within a transaction. It reports whether it has
 // applied the removal.
 func commitRemoval(t *state.Tx, publisher peer.ID, ref rows.AdRef, r storeapi.Removal) (bool, error) {
