@@ -30,8 +30,10 @@ const (
 	minReclaim      = 1 << 18
 	minGarbageBytes = 8 << 10
 	smallPassEvery  = 10 * time.Second
-	// A pass also rewrites the newest part of the ledger. A small pass must therefore free 1/smallPassDivisor of the size of all rows.
+	// A pass also rewrites the newest part of the ledger. A small pass must therefore free 1/smallPassDivisor of the size of all rows,
+	// or wait for tinyPassEvery.
 	smallPassDivisor = 64
+	tinyPassEvery    = 5 * time.Minute
 )
 
 // storeUsage is the input of the decision whether a pass is due.
@@ -47,7 +49,9 @@ type storeUsage struct {
 // isReclaimDue reports whether the garbage is worth a pass.
 func (u storeUsage) isReclaimDue() bool {
 	least := u.minBytes
-	if u.sincePass >= smallPassEvery {
+	if u.sincePass >= tinyPassEvery {
+		least = min(least, minGarbageBytes)
+	} else if u.sincePass >= smallPassEvery {
 		least = min(least, max(minGarbageBytes, u.rowsBytes/smallPassDivisor))
 	}
 	share := min(max(u.headroom, fullReclaimShare), reclaimShare)
