@@ -96,8 +96,12 @@ func (ix *Indexer) isRelieved() bool {
 }
 
 // isFullAsPlanned reports whether a standalone indexer is at its quota, and leaves only content of a followed index to a working
-// fallback. Such an indexer freezes and resumes repeatedly as content turns over.
+// fallback. Such an indexer freezes and resumes repeatedly as content turns over. A quota that the ledger has filled is not
+// as planned, because the indexer then keeps less and less content.
 func (ix *Indexer) isFullAsPlanned() bool {
+	if ix.disk.IsFilledByLedger() {
+		return false
+	}
 	followsAll := len(ix.cfg.Follow) > 0 && len(ix.cfg.FollowOnly) == 0
 	if ix.fallback == nil || !followsAll || !ix.disk.IsAtQuota() || ix.fallback.Failure(time.Now()) != "" {
 		return false

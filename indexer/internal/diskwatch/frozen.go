@@ -124,8 +124,11 @@ func (w *Watch) unfreeze() error {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
 	if why := w.freezeReason(); why.by != "" {
-		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s; to reclaim the space of removed content, run %s",
-			admin.ErrDiskFull, why.description, advice.MakeRoom(string(why.by)), advice.StoreCompact)
+		remedy := advice.MakeRoom(string(why.by))
+		if !w.IsFilledByLedger() {
+			remedy = fmt.Sprintf("%s; to reclaim the space of removed content, run %s", remedy, advice.StoreCompact)
+		}
+		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s", admin.ErrDiskFull, why.description, remedy)
 	}
 	if w.unfreezing != nil && w.storedReason().by != admin.FrozenByMaintenance {
 		w.unfreezing()

@@ -24,6 +24,7 @@ type volume struct {
 
 	usage    disk.UsageStat // in bytes
 	reserved uint64         // the part of the usage of a quota that is reserved for compactions
+	ledger   uint64         // the part of the usage of a quota that is the ledger; see storeapi.Quota.LedgerBytes
 	pinned   pinned
 	known    bool // usage was measured
 	growth   growth.Forecast
@@ -70,8 +71,9 @@ func (v *volume) bytesUntilLimit(limit float64) float64 {
 // configured percentage or the reserve, whichever is reached first.
 func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 	if v.quota {
-		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%",
-			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaSizeOf(v.usage.Total).phrase(), limit)
+		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%%s",
+			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaSizeOf(v.usage.Total).phrase(), limit,
+			v.ledgerNote())
 	}
 	free := humanize.IBytes(v.usage.Free)
 	if _, byReserve := v.bounds().Limit(limit); byReserve {

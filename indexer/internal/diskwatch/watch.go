@@ -227,6 +227,7 @@ func (w *Watch) finishMeasurement(v *volume, usage *disk.UsageStat, p pinned, er
 	v.err = err
 	if v.quota {
 		v.reserved = uint64(w.quota.reserved)
+		v.ledger = uint64(w.quota.store.LedgerBytes())
 	}
 	if err != nil {
 		return false

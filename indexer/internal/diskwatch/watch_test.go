@@ -32,6 +32,7 @@ type fakeStore struct {
 	why    string
 	fails  int // the number of upcoming freezes that fail
 	stored int64
+	ledger int64
 }
 
 func (f *fakeStore) Frozen() bool {
@@ -75,6 +76,8 @@ type fakeQuota struct {
 }
 
 func (fakeQuota) SetLimits(storeapi.QuotaLimits) {}
+
+func (q fakeQuota) LedgerBytes() int64 { return q.store.ledger }
 
 func (q fakeQuota) Usage() (needed, reserved int64) { return q.store.stored, q.store.stored / 8 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // This file keeps the store within a disk quota. Polling the size would not suffice: ingest can write many megabytes between two
@@ -66,6 +67,7 @@ type quota struct {
 	s      *DB
 	limits atomic.Pointer[storeapi.QuotaLimits] // nil if there is no quota
 	last   atomic.Pointer[footprint]
+	ledger atomic.Int64 // see LedgerBytes
 
 	written    atomic.Int64 // bytes logged or loaded so far
 	writeUntil atomic.Int64 // the value of written at which the budget is exhausted
@@ -99,6 +101,9 @@ func (q *quota) Usage() (needed, reserved int64) {
 	}
 	return f.usage() + f.unflushed, f.reserve()
 }
+
+// LedgerBytes implements storeapi.Quota.
+func (q *quota) LedgerBytes() int64 { return q.ledger.Load() }
 
 // DataWithin implements storeapi.Quota.
 func (q *quota) DataWithin(usage int64) int64 {
@@ -239,6 +244,11 @@ func (q *quota) compactIfDue(ctx context.Context) error {
 func (q *quota) publish(f footprint, written int64) {
 	limits := q.limits.Load()
 	q.last.Store(&f)
+	var ledger uint64
+	if f.usage() >= limits.Content/2 {
+		ledger, _ = q.s.Rows.EstimateDiskUsage([]byte{rows.PrefixLedger}, []byte{rows.PrefixLedger + 1}) // it only explains a full quota
+	}
+	q.ledger.Store(int64(ledger))
 	q.noContent.Store(f.usage() >= limits.Content)
 	q.full.Store(f.usage() >= limits.Chains || q.full.Load() && q.noContent.Load())
 	q.writeUntil.Store(written + max(f.budget(limits), int64(q.StepBytes())))
