@@ -383,7 +383,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	case rv.request.Fill && at.bare && !ad.IsRm && !superseded && at.state.Verdict == store.Applied && at.state.Publisher == s.publisher:
 		// This update may concern content that the backfill fetches. If the ad was copied from another indexer, the store does not have
 		// its effect, because a copy includes only the records with content.
-		if err := s.queueReprocessing([]store.AdRef{ref}, false); err != nil {
+		if err := rv.queue(s, []store.AdRef{ref}, false); err != nil {
 			return err
 		}
 	}
@@ -398,7 +398,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 
 // flushQueued writes the queued ads to disk.
 func (rv *revisit) flushQueued(s *session) error {
-	if err := s.queueReprocessing(rv.again, rv.pending); err != nil {
+	if err := rv.queue(s, rv.again, rv.pending); err != nil {
 		return err
 	}
 	rv.again = rv.again[:0]
@@ -409,7 +409,7 @@ func (rv *revisit) flushQueued(s *session) error {
 // superseded instead.
 func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement, superseded bool) error {
 	if !superseded {
-		return s.queueReprocessing([]store.AdRef{ref}, true)
+		return rv.queue(s, []store.AdRef{ref}, true)
 	}
 	provider, err := ad.ProviderID()
 	if err != nil {
@@ -491,12 +491,16 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 	return true
 }
 
-// queueReprocessing adds ads to the reprocessing backlog on disk, and notifies the feed.
-func (s *session) queueReprocessing(refs []store.AdRef, pending bool) error {
+// queue adds ads to the reprocessing backlog on disk, and notifies the feed. It adds nothing if the walk is outdated.
+func (rv *revisit) queue(s *session, refs []store.AdRef, pending bool) error {
 	if len(refs) == 0 {
 		return nil
 	}
-	if err := s.i.cfg.Store.AddAgain(s.publisher, refs, pending); err != nil {
+	ads := make([]storeapi.QueuedAd, len(refs))
+	for i, ref := range refs {
+		ads[i] = storeapi.QueuedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
+	}
+	if err := s.i.reprocessing().Queue(s.publisher, rv.request.Number, ads, pending); err != nil {
 		return err
 	}
 	s.feed.noteOnDisk(refs...)

@@ -69,7 +69,7 @@ func (rv *revisit) closeGap(s *session) error {
 	// Queue the oldest ads first, so that a walk that is repeated after a crash finds the rest.
 	for len(gap.hidden) > 0 {
 		newer := max(len(gap.hidden)-scanBatch, 0)
-		if err := s.queueReprocessing(gap.hidden[newer:], true); err != nil {
+		if err := rv.queue(s, gap.hidden[newer:], true); err != nil {
 			return err
 		}
 		gap.hidden = gap.hidden[:newer]

@@ -8,6 +8,10 @@ import (
 // Reprocessing keeps the temporary state of reprocessing walks, of which each publisher has at most one. None of that state survives a
 // restart, because the walk then starts again.
 type Reprocessing interface {
+	// Queue is like store.Store.AddAgain, but does nothing if the publisher's request no longer has the given Revisit.Number. The walk
+	// must then start again, because the store may have forgotten removals that are newer than the start of the walk.
+	Queue(publisher peer.ID, request uint64, ads []QueuedAd, setPending bool) error
+
 	// AddRemoved adds contexts to the set of removals that a publisher's walk has passed. The set is stored on disk, and may lose
 	// elements when the store recovers from a failure.
 	AddRemoved(publisher peer.ID, contexts []ContextHash) error
@@ -24,6 +28,12 @@ type Reprocessing interface {
 	SetGap(publisher peer.ID, gap ReprocessingGap)
 	// Gap returns the last argument of SetGap. It returns the zero value if that walk's request has since ended or changed.
 	Gap(publisher peer.ID) ReprocessingGap
+}
+
+// QueuedAd has the fields of store.AdRef.
+type QueuedAd struct {
+	Ad, Prev cid.Cid
+	Pos      uint64
 }
 
 // ContextHash identifies a provider and a context ID.

@@ -25,6 +25,23 @@ func passedRemovalKey(publisher peer.ID, context storeapi.ContextHash) []byte {
 	return append(rows.PeerKey(rows.PrefixPassedRemoval, publisher), context[:]...)
 }
 
+// Queue implements storeapi.Reprocessing.
+func (r *reprocessing) Queue(publisher peer.ID, request uint64, ads []storeapi.QueuedAd, setPending bool) error {
+	refs := make([]rows.AdRef, len(ads))
+	for i, ad := range ads {
+		refs[i] = rows.AdRef{Ad: ad.Ad, Prev: ad.Prev, Pos: rows.Position(ad.Pos)}
+	}
+	if err := rows.CheckRefs(refs); err != nil {
+		return err
+	}
+	return r.s.Change("schedule reprocessing for ads of", publisher, func(t *state.Tx) error {
+		if t.Revisit(publisher).Number != request {
+			return nil
+		}
+		return addAgain(t, publisher, refs, setPending)
+	})
+}
+
 // AddRemoved implements storeapi.Reprocessing.
 func (r *reprocessing) AddRemoved(publisher peer.ID, contexts []storeapi.ContextHash) error {
 	return r.s.Change("save the passed removals of", publisher, func(t *state.Tx) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -239,6 +240,50 @@ func TestFullStoreGivesSpaceBack(t *testing.T) {
 		rest()
 		if usage, _ := s.Quota.Usage(); float64(usage) > 0.93*float64(full) {
 			t.Errorf("got a usage of %d bytes, want about 90 %% of %d", usage, full)
+		}
+		if got := s.Quota.LedgerBytes(); got < 20*contexts || got > 50*contexts {
+			t.Errorf("got a ledger of %d bytes, want about 28 for each of %d ads", got, contexts+contexts/10)
+		}
+	})
+}
+
+// TestRefrozenStoreForgetsRemovals freezes a store again before it has fetched the ads that it had skipped, as happens for ever if the live
+// content exceeds the quota. The store must not accumulate tombstones, and a walk from before the freeze must not restore removed content.
+func TestRefrozenStoreForgetsRemovals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := openUnattended(t, vfs.NewMem())
+		c := storetest.NewChain("pub", "prov")
+		storetest.Write(t, s, c.Next("kept", "m"), storetest.Content, storetest.MH(0))
+		storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
+		queued, late := c.Next("queued", "m"), c.Next("late", "m")
+		storetest.Write(t, s, queued, storetest.Skipped)
+		storetest.Write(t, s, late, storetest.Skipped)
+		storetest.Must(t, roles.On(s).Unfreeze())
+		request, _, err := chains.On(s).Revisit("pub")
+		queue := func(ad records.Ad) error {
+			ads := []storeapi.QueuedAd{{Ad: ad.Ad, Prev: ad.Prev, Pos: uint64(ad.Pos)}}
+			return chains.ReprocessingOn(s).Queue("pub", request.Number, ads, true)
+		}
+		storetest.Must(t, err, queue(queued), roles.On(s).FreezeFor(storetest.Time, ""))
+
+		storetest.Write(t, s, c.Next("queued", ""), storetest.Removal)
+		storetest.Write(t, s, c.Next("late", ""), storetest.Removal)
+		for n := range uint64(200) {
+			storetest.Write(t, s, c.Next(string(storetest.MH(n)), ""), storetest.Removal)
+		}
+		rest()
+		if removed, err := records.On(s).RemovedAt("pub", "prov", queued.ContextID, queued.Pos); !removed || err != nil {
+			t.Errorf("got removed = %v (%v) for an ad that is still queued, want true", removed, err)
+		}
+		storetest.Write(t, s, queued, records.Effect{Verdict: rows.Superseded})
+		rest()
+		if left, err := engine.HasPrefix(s.Rows, []byte{rows.PrefixDead}); left || err != nil {
+			t.Errorf("got tombstones left = %v (%v), want none", left, err)
+		}
+
+		storetest.Must(t, roles.On(s).Unfreeze(), queue(late))
+		if ads, err := chains.On(s).AgainBacklog("pub", 0, 10); len(ads) != 0 || err != nil {
+			t.Errorf("got the queue %v (%v) from a walk that has missed the removal, want an empty one", ads, err)
 		}
 	})
 }

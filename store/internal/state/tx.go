@@ -254,10 +254,15 @@ func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub)
 //
 // The result is normally the position of the progress mark, including this transaction's changes. It is 0 while ads are
 // being reprocessed, because a reprocessed ad must be checked against all newer removals.
-func (t *Tx) Passed(p peer.ID) rows.Position { return t.Publisher(p).passed() }
+//
+// A request for skipped ads does not count while the store is frozen. Its walk starts from the newest ad after the freeze, and finds
+// the removals in the chain. Such a request never ends if the live content exceeds the disk, so the history would grow without limit.
+func (t *Tx) Passed(p peer.ID) rows.Position { return t.Publisher(p).passed(t.State.freezeCommitted) }
 
-func (p *Publisher) passed() rows.Position {
-	if p.Progress.Again > 0 || rows.BearsOnMark(p.Revisit) {
+func (p *Publisher) passed(frozen bool) rows.Position {
+	w := p.Revisit
+	awaitsUnfreeze := frozen && w.Skipped && !w.Walked && !w.Fill && !w.Follow
+	if p.Progress.Again > 0 || rows.BearsOnMark(w) && !awaitsUnfreeze {
 		return 0
 	}
 	return max(p.Progress.Mark.Pos, p.Progress.Epoch) // ads from before a reset of the progress are never applied

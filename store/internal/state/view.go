@@ -40,7 +40,7 @@ func (v View) Unfinished() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.
 func (v View) NumKnown() int { return v.s.known }
 
 // Passed is like Tx.Passed.
-func (v View) Passed(id peer.ID) rows.Position { return v.s.publisher(id).passed() }
+func (v View) Passed(id peer.ID) rows.Position { return v.s.publisher(id).passed(v.s.freezeCommitted) }
 
 // Frozen reports whether a freeze is committed. Unlike State.Frozen, it does not imply that the freeze is durable.
 func (v View) Frozen() bool { return v.s.freezeCommitted }
