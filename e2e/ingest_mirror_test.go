@@ -37,13 +37,83 @@ func TestMirrorDirectoryFillsNewNode(t *testing.T) {
 // TestMirrorBucketFillsNewNode is like TestMirrorDirectoryFillsNewNode with an S3 server.
 func TestMirrorBucketFillsNewNode(t *testing.T) {
 	t.Parallel()
+	url, files := newMirrorBucket(t)
+	mirrorStory(t, harness.WorkDir(t), url, files)
+}
+
+// newMirrorBucket starts an S3 server, and returns the URL and the files of an empty mirror there.
+func newMirrorBucket(t *testing.T) (url string, files mirrorFiles) {
 	backend := s3mem.New()
 	if err := backend.CreateBucket("ads"); err != nil {
 		t.Fatal(err)
 	}
 	srv := httptest.NewServer(gofakes3.New(backend, gofakes3.WithLogger(gofakes3.DiscardLog())).Server())
 	t.Cleanup(srv.Close)
-	mirrorStory(t, harness.WorkDir(t), "s3://ads/some/prefix?endpoint="+srv.URL, mirrorBucket{backend})
+	return "s3://ads/some/prefix?endpoint=" + srv.URL, mirrorBucket{backend}
+}
+
+// TestPrunedMirrorFillsNewNode checks that --mirror-prune drops the entries of removed contexts, and that a new indexer still finds all
+// live content in the mirror.
+func TestPrunedMirrorFillsNewNode(t *testing.T) {
+	t.Parallel()
+	t.Run("directory", func(t *testing.T) {
+		t.Parallel()
+		dir := harness.WorkDir(t)
+		root := filepath.Join(dir, "mirror")
+		pruneStory(t, dir, root, mirrorDirectory(root))
+	})
+	t.Run("bucket", func(t *testing.T) {
+		t.Parallel()
+		url, files := newMirrorBucket(t)
+		pruneStory(t, harness.WorkDir(t), url, files)
+	})
+}
+
+func pruneStory(t *testing.T, dir, url string, files mirrorFiles) {
+	const maxBareBytes = 1000 // the entries of each ad take more than 8,000 bytes
+	c := harness.NewChain(t, "pruned")
+	asked := &askedLog{}
+	c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
+	holding := func(name string) harness.Holding { return harness.NewHolding(c.ID, []byte(name), harness.Bitswap) }
+	awaitFiles := func(what string, bare bool, ads ...cid.Cid) {
+		harness.Eventually(t, what, func() error {
+			for _, ad := range ads {
+				if size := len(files.read(t, carName(ad))); size == 0 || bare != (size <= maxBareBytes) {
+					return fmt.Errorf("the file of ad %s has %d bytes", ad, size)
+				}
+			}
+			return nil
+		})
+	}
+
+	want, ads := make(harness.Index), make(map[string]cid.Cid)
+	for _, name := range []string{"kept", "removed", "reused"} {
+		ads[name] = c.Add(name, harness.Multihashes(name, 250))
+		want.With(holding(name), harness.Multihashes(name, 250))
+	}
+	first := harness.StartIndexer(t, dir, "first", "--mirror", url, "--mirror-prune", "1s")
+	c.Announce(first.Ingest)
+	awaitFiles("the mirror has the entries", false, ads["kept"], ads["removed"], ads["reused"])
+
+	var removals []cid.Cid
+	for _, name := range []string{"removed", "reused"} {
+		removals = append(removals, c.Remove(name))
+		want.Drop(holding(name), harness.Multihashes(name, 250))
+	}
+	again := c.Add("reused", harness.Multihashes("again", 250))
+	want.With(holding("reused"), harness.Multihashes("again", 250))
+	c.Announce(first.Ingest)
+	awaitFiles("the removed entries are dropped", true, append(removals, ads["removed"], ads["reused"])...)
+	awaitFiles("the mirror has the live entries", false, ads["kept"], again)
+
+	asked.reset()
+	second := harness.StartIndexer(t, dir, "second", "--mirror-from", url)
+	c.Announce(second.Ingest)
+	harness.UntilDone(t, second.Ingest, c)
+	want.MustFind(t, second.Find, "from a pruned mirror")
+	if got := asked.reset(); len(got) != 0 {
+		t.Errorf("with a pruned mirror, the publisher was asked for its head and %v", got)
+	}
 }
 
 // mirrorStory makes a first indexer write a mirror at url, and a second indexer read that mirror. It then damages some of the files, and

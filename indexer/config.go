@@ -101,6 +101,9 @@ type Config struct {
 	// for a block before the block is fetched from its publisher. Each is a URL in a format that package mirror
 	// accepts, or empty to disable the feature.
 	MirrorTo, MirrorFrom string
+	// MirrorPruneInterval is how often the indexer drops the entries of removed contexts from MirrorTo, and how long it keeps them at
+	// least. Zero keeps them forever.
+	MirrorPruneInterval time.Duration
 	// FreezePercent is the disk usage, from 0 to 100, at which the indexer freezes. The limit applies to DiskQuotaBytes
 	// and to every file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value
 	// disables automatic freezing.

@@ -365,6 +365,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		g.Go(ix.afterPolicy(ctx, ix.repairer.Run))
 		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 	}
+	if ix.mirror != nil && ix.cfg.MirrorPruneInterval > 0 {
+		g.Go(ix.afterPolicy(ctx, ix.newMirrorPruner().Run))
+	}
 	if interval := cmp.Or(ix.cfg.ScrubInterval, DefaultScrubInterval); interval > 0 {
 		g.Go(func() error { return ix.damage.Scrub(ctx, interval) })
 	}

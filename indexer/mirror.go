@@ -8,10 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/mirrorprune"
+	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
 // mirrorSpoolDir is the subdirectory of the data directory in which files wait to be written to the mirror.
@@ -44,6 +50,45 @@ func (ix *Indexer) openMirrors() error {
 	}
 	ix.mirrorHandler, err = mirror.NewHandler(cmp.Or(ix.mirror, ix.mirrorFrom))
 	return err
+}
+
+func (ix *Indexer) newMirrorPruner() *mirrorprune.Pruner {
+	return mirrorprune.New(mirrorprune.Config{
+		Files:    mirrorprune.FilesOf(ix.mirror),
+		Dir:      filepath.Join(ix.cfg.DataDir, mirrorSpoolDir, "pruned"),
+		Interval: ix.cfg.MirrorPruneInterval,
+		Chains:   ix.newestAds,
+		Fetch:    ix.fetchAd,
+		Log:      ix.log,
+	})
+}
+
+// newestAds returns the newest known ad of each publisher that has any.
+func (ix *Indexer) newestAds() (map[peer.ID]cid.Cid, error) {
+	ads := make(map[peer.ID]cid.Cid)
+	for _, publisher := range ix.store.Publishers() {
+		newest, ok, err := ix.store.Newest(publisher)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			ads[publisher] = newest.Ad
+		}
+	}
+	return ads, nil
+}
+
+// fetchAd fetches an ad's block from the primary address of a publisher that the policy allows.
+func (ix *Indexer) fetchAd(ctx context.Context, publisher peer.ID, ad cid.Cid) ([]byte, error) {
+	if err := ix.policy.Admit(publisher); err != nil {
+		return nil, err
+	}
+	addrs := httpath.Parse(ix.store.PublisherAddrs(publisher))
+	source, err := ix.client.Publisher(peer.AddrInfo{ID: publisher, Addrs: addrs[:min(len(addrs), 1)]})
+	if err != nil {
+		return nil, err
+	}
+	return source.Block(ctx, ad, ipnihttp.HintAdvertisement)
 }
 
 // mirrorCheck returns the health check of the mirrors. It does not access them.

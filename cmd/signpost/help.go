@@ -52,7 +52,7 @@ var flagGroups = []helpGroup{
 	{"SECURITY", []string{
 		flagTLSCert, flagTLSKey, flagTLSRoots, flagAdminToken, flagClientCA, flagAuditLog, flagInsecureAdmin, flagSecondApproval,
 	}},
-	{"MIRRORS AND RELAY", []string{flagMirror, flagMirrorFrom, flagListenMirror, flagListenRelay, flagRelayToken}},
+	{"MIRRORS AND RELAY", []string{flagMirror, flagMirrorPrune, flagMirrorFrom, flagListenMirror, flagListenRelay, flagRelayToken}},
 	{"GOSSIP AND FORWARDING", []string{flagListenP2P, flagGossipPeer, flagTopic, flagForwardGossip, flagForwardAnnounce}},
 	{"MONITORING", []string{flagLogLevel, flagMetrics, flagTraceEndpoint}},
 }

@@ -46,6 +46,7 @@ const (
 	flagFetchTimeout  = cliflag.FetchTimeout
 	flagMirror        = cliflag.Mirror
 	flagMirrorFrom    = cliflag.MirrorFrom
+	flagMirrorPrune   = "mirror-prune"
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
 	flagScrubInterval = "scrub-interval"
@@ -94,6 +95,8 @@ func indexerCommand() *cli.Command {
 			stringFlag(flagMirror, "",
 				"`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each "+
 					"applied advertisement with its entries"),
+			durationFlag(flagMirrorPrune, 0,
+				"drop the entries of contexts from --mirror once they have been removed for this `TIME`, such as 168h; 0 keeps them"),
 			stringFlag(flagMirrorFrom, "", "`URL` of a mirror to try before fetching from the publisher; "+
 				"may be another indexer's --listen-mirror"),
 			stringFlag(flagListenMirror, none,
@@ -173,6 +176,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	cfg.PublisherAllowance.AdsAnHour = c.Int64(flagPublisherAds)
 	cfg.AwayFor = c.Duration(flagAwayFor)
 	cfg.ScrubInterval = cmp.Or(c.Duration(flagScrubInterval), -1)
+	cfg.MirrorPruneInterval = c.Duration(flagMirrorPrune)
 	cfg.FetchTimeout = c.Duration(flagFetchTimeout)
 	switch {
 	case err != nil:
@@ -184,6 +188,10 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		err = misused("--%s %v: give a duration from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
 	case c.Duration(flagScrubInterval) != 0 && c.Duration(flagScrubInterval) < time.Second:
 		err = misused("--%s %v: give a duration of at least 1s, such as 168h, or 0", flagScrubInterval, c.Duration(flagScrubInterval))
+	case cfg.MirrorPruneInterval != 0 && cfg.MirrorPruneInterval < time.Second:
+		err = misused("--%s %v: give a duration of at least 1s, such as 168h, or 0", flagMirrorPrune, cfg.MirrorPruneInterval)
+	case cfg.MirrorPruneInterval != 0 && c.String(flagMirror) == "":
+		err = misused("--%s needs --%s", flagMirrorPrune, flagMirror)
 	case cfg.FetchTimeout < time.Second:
 		err = misused("--%s %v: give a duration of at least 1s, such as 5m", flagFetchTimeout, cfg.FetchTimeout)
 	case cfg.PublisherAllowance.AdsAnHour < 0:

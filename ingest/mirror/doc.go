@@ -25,7 +25,8 @@
 // # Guarantees
 //
 //  1. A file becomes visible atomically, even if the process crashes. If an advertisement is written repeatedly or
-//     concurrently, one of the equivalent files remains. A file without entries does not replace an existing file.
+//     concurrently, one of the equivalent files remains. A file without entries does not replace an existing file, except when the
+//     indexer drops the entries of a removed context (package internal/features/mirrorprune).
 //  2. Writing an advertisement of any size needs memory for only one block, because blocks are compressed and streamed
 //     to a spool file. The total size of the spool files is limited. [Open] deletes the unfinished ones.
 //  3. Every returned block matches its CID. An attacker who can write to the mirror can only withhold blocks and waste

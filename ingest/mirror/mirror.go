@@ -16,6 +16,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/features/mirrorprune"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -103,6 +104,7 @@ const (
 
 // A Mirror reads and writes the files of one mirror. It is safe for concurrent use, but a [Writer] or [Entries] is not.
 type Mirror struct {
+	pruneHandle
 	cfg         Config
 	files       files
 	spool       *spool                         // nil if the mirror is read-only
@@ -184,6 +186,7 @@ func Dir(url string) string {
 func newMirror(cfg Config, fs files) *Mirror {
 	missing, _ := lru.New[cid.Cid, time.Time](missingAds) // fails only if the size is less than 1
 	m := &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}
+	m.pruneHandle = mirrorprune.Wrap(prunable{m})
 	m.queue = newQueue(m)
 	m.missed.warnings.Interval = time.Minute
 	return m

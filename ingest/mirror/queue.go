@@ -218,6 +218,13 @@ func (m *Mirror) Limit(spoolBytes int64, full error) {
 	}
 }
 
+// isSuspended reports whether Mirror.Limit has found the mirror to be full.
+func (q *queue) isSuspended() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.suspended != nil
+}
+
 // close stops the workers. It abandons those that are blocked in a file system.
 func (q *queue) close() {
 	q.awaitIdle()

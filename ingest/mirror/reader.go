@@ -18,15 +18,21 @@ const adWindow = 16 << 10
 // Ad returns the advertisement's block, verified against its CID. The caller may retain it. Errors are [ErrNotFound],
 // [ErrCorrupt] or an error from the disk or bucket.
 func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
-	f, err := m.open(ctx, ad, adWindow)
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		f, err = m.open(ctx, ad, 0)
-	}
+	f, err := m.openAd(ctx, ad)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
 	return []byte(f.ad), nil
+}
+
+// openAd is like open, but usually fetches little more than the advertisement.
+func (m *Mirror) openAd(ctx context.Context, ad cid.Cid) (*Entries, error) {
+	f, err := m.open(ctx, ad, adWindow)
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return m.open(ctx, ad, 0)
+	}
+	return f, err
 }
 
 // Entries opens the advertisement's file for reading the blocks that follow the advertisement. The result is valid only

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/ipfs/go-cid"
 	carv2 "github.com/ipld/go-car/v2"
@@ -49,7 +50,10 @@ type Writer struct {
 // Other implementations interpret a file without entries to mean that the entries are not available anywhere. Write
 // such a file only if the advertisement has no entries or its context ID was later removed. If the entries were skipped
 // for any other reason, do not write the advertisement at all.
-func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
+func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) { return m.create(ad, entries, "") }
+
+// create implements Create. name is one of the advertisement's file names, or empty for the one that this mirror writes.
+func (m *Mirror) create(ad, entries cid.Cid, name string) (*Writer, error) {
 	if m.spool == nil {
 		return nil, cmp.Or(m.spoolErr, ErrReadOnly)
 	}
@@ -64,7 +68,7 @@ func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mirror ad %s: %w", ad, err)
 	}
-	w := &Writer{m: m, ad: ad, name: names[0], entries: entries, spool: f}
+	w := &Writer{m: m, ad: ad, name: cmp.Or(name, names[0]), entries: entries, spool: f}
 	if err := w.start(); err != nil {
 		w.Abort()
 		return nil, fmt.Errorf("mirror ad %s: %w", ad, err)
@@ -75,7 +79,7 @@ func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 func (w *Writer) start() (err error) {
 	w.buffer = bufio.NewWriterSize(w.spool, spoolBuffer)
 	to := io.Writer(w.buffer)
-	if !w.m.cfg.Uncompressed {
+	if strings.HasSuffix(w.name, gzipSuffix) {
 		w.gzip = gzipWriters.Get().(*gzip.Writer)
 		w.gzip.Reset(w.buffer)
 		to = w.gzip
