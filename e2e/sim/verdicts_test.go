@@ -110,20 +110,36 @@ func (c *frontendCheck) run() {
 	w.verdicts.expire(w.steps)
 	backends := c.frontend.Backends()
 	responding := c.responding(backends)
-	for _, r := range w.records {
-		if !r.visible() || r.excused || !r.added.reportedBefore(time.Now()) || w.hasLostConfirmation(r) {
-			continue
-		}
-		var lacking []*machine
+	verdicts := make(map[string]bool)
+	// reliedOn returns the indexers that lack a record, if the frontend would answer with only those.
+	reliedOn := func(r *record, rereads bool) (lacking []*machine) {
 		var others []string
 		for i, m := range responding {
-			if m != nil && w.verdicts.misses(m.proc.indexer, r) {
+			if m != nil && w.verdicts.misses(m.proc.indexer, r, rereads) {
 				lacking = append(lacking, m)
 			} else {
 				others = append(others, backends[i])
 			}
 		}
-		if len(lacking) == 0 || !c.frontend.CompleteWithout(others) {
+		key := strings.Join(others, " ")
+		if _, asked := verdicts[key]; !asked {
+			verdicts[key] = len(lacking) > 0 && c.frontend.CompleteWithout(others)
+		}
+		if !verdicts[key] {
+			return nil
+		}
+		return lacking
+	}
+	for _, r := range w.records {
+		if !r.visible() || r.excused || !r.added.reportedBefore(time.Now()) || w.hasLostConfirmation(r) {
+			continue
+		}
+		// An outdated miss only adds to the indexers that the frontend could rely on, so it cannot hide a violation.
+		if len(reliedOn(r, false)) == 0 {
+			continue
+		}
+		lacking := reliedOn(r, true)
+		if len(lacking) == 0 {
 			continue
 		}
 		if w.explainMiss(c.machine, r, time.Now()) == "" && !c.wouldBeCutOff(r) {
@@ -181,17 +197,22 @@ func (v *verdictChecker) expire(step int) {
 	}
 }
 
-// misses reports whether an indexer answers "not found" for a record. An error is not a miss.
-func (v *verdictChecker) misses(ix *indexer.Indexer, r *record) bool {
+// misses reports whether an indexer answers "not found" for a record. An error is not a miss. Unless rereads is true, the miss may
+// be from the cache.
+func (v *verdictChecker) misses(ix *indexer.Indexer, r *record, rereads bool) bool {
 	key := storedRecord{ix, r}
-	if v.stored[key] {
-		return false
+	if stored, isCached := v.stored[key]; stored || isCached && !rereads {
+		return !stored
 	}
+	delete(v.stored, key)
 	// The first multihash is in the last entry chunk, so a partly stored record is missing too.
 	for _, err := range ix.Finder().Find(context.Background(), r.multihashes[0]) {
-		v.stored[key] = err == nil
+		if err == nil {
+			v.stored[key] = true
+		}
 		return false
 	}
+	v.stored[key] = false
 	return true
 }
 
