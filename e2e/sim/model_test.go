@@ -35,11 +35,14 @@ const (
 	oneReplacesOne
 	copiesFit
 	expiredIsGone
+	claimsAreTrue
+	agesLikeNew
 )
 
 // ad is an advertisement.
 type ad struct {
 	cid       cid.Cid
+	name      string // its CID, as reports spell it
 	record    *record
 	published time.Time
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
@@ -75,6 +78,8 @@ type record struct {
 	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain, or if the pool
 	// has deleted its provider and allowed it again. Every answer is then acceptable.
 	unspecified bool
+	// deleted is set in the latter case, and resynced if an operator has then asked the pool to fetch the record again.
+	deleted, resynced bool
 
 	removedFrom []*machine              // the running members that had the record when its removal was published
 	staleCauses map[*machine]staleCause // by frontend

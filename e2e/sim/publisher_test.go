@@ -64,6 +64,7 @@ type publisher struct {
 	// blockRequested and deleted are set if the pool may have blocked or deleted it. block is set if the pool has acknowledged that.
 	blockRequested, deleted bool
 	block                   *poolBlock
+	wasDeleted              bool // at some time, an operator or its expiry may have deleted its content
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas int
 
@@ -300,6 +301,7 @@ func (p *publisher) push(r *record, content schema.Advertisement) *ad {
 	block, err := content.Encode(schema.DagCBOR)
 	p.w.must(err)
 	a := &ad{cid: p.blocks.Put(block, schema.DagCBOR), record: r, published: time.Now()}
+	a.name = a.cid.String()
 	p.w.log.name(a.cid, fmt.Sprintf("%s@%d", p.name, len(p.chain)+1))
 	p.w.must(p.blocks.SetHead(a.cid))
 	p.w.locked(func() { p.chain = append(p.chain, a) })
@@ -317,16 +319,19 @@ func (p *publisher) live() (records []*record) {
 }
 
 // serves reports whether every indexer can walk from the head to an advertisement, and fetch its entries.
-func (p *publisher) serves(a *ad) bool {
+func (p *publisher) serves(a *ad) bool { return p.host != nil && !p.withholds(a) }
+
+// withholds reports whether an indexer could fail to get an advertisement or its entries even while the publisher responds.
+func (p *publisher) withholds(a *ad) bool {
 	restricted := func(c cid.Cid) bool {
 		_, ok := p.only[c]
 		return ok
 	}
 	i := slices.Index(p.chain, a)
-	if p.host == nil || i < 0 || a == a.record.added && restricted(a.record.entries) {
-		return false
+	if i < 0 || a == a.record.added && restricted(a.record.entries) {
+		return true
 	}
-	return !slices.ContainsFunc(p.chain[i:], func(newer *ad) bool { return restricted(newer.cid) })
+	return len(p.only) > 0 && slices.ContainsFunc(p.chain[i:], func(newer *ad) bool { return restricted(newer.cid) })
 }
 
 func digest(text string) multihash.Multihash {

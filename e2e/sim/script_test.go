@@ -149,6 +149,7 @@ func (s script) play(t *testing.T) *world {
 	s.shape.anyPublisher = slices.ContainsFunc(s.steps, func(step string) bool { return strings.HasPrefix(step, "share ") })
 	return simulate(t, s.shape, func(w *world) {
 		w.locked(func() { w.verdicts.enabled = true })
+		w.tasks.Go(w.watchClaims)
 		for _, step := range s.steps {
 			w.do(step)
 			if _, failed := w.newBug(); failed {
