@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories growth-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -114,7 +114,7 @@ CPUS = $(shell getconf _NPROCESSORS_ONLN)
 #   - With -trimpath, the cache also serves other clones.
 #   - Version control stamps are off because git refuses to read another user's checkout.
 SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
-  growth-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal rollback upgrade operations
+  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal rollback upgrade operations
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 race: export CGO_ENABLED := 1
@@ -135,7 +135,7 @@ UNIT = GOGC=400 $(TEST) -p $$((2 * $(CPUS)))
 WORKSPACE    = bin/go.work
 IN_WORKSPACE = cd e2e && export GOWORK='$(CURDIR)/$(WORKSPACE)' &&
 E2E_FLAGS    = -exec 'env -u GOWORK' -count 1
-quick lint checks simulator simulator-long single-fault-histories overlapping-histories growth-histories processes e2e: $(WORKSPACE)
+quick lint checks simulator simulator-long single-fault-histories overlapping-histories life-histories processes e2e: $(WORKSPACE)
 
 $(WORKSPACE): go.mod
 	@mkdir -p bin
@@ -222,8 +222,8 @@ single-fault-histories: ## test HISTORIES histories with one fault or planned op
 overlapping-histories: ## test HISTORIES histories with overlapping faults, starting at SEED
 	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestOverlappingHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
-growth-histories: ## test HISTORIES histories in which a pool outgrows its machines and replaces one, starting at SEED
-	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestGrowthHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+life-histories: ## test HISTORIES histories in which a pool outgrows its machines and ages, starting at SEED
+	$(IN_WORKSPACE) GOGC=400 $(TEST) $(E2E_FLAGS) -timeout 0 -v -run TestLifeHistories ./sim -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

@@ -137,11 +137,22 @@ func (w *world) entriesWithReplicas(records []*record) (entries int) {
 	return entries
 }
 
+// keptRecords returns the records that the pool may have to store. The caller must hold world.mu.
+func (w *world) keptRecords() []*record {
+	return slices.DeleteFunc(slices.Clone(w.records), func(r *record) bool { return r.removal != nil || r.publisher.expiry == forgotten })
+}
+
+// mayBeHidden reports whether an indexer may store the record although it does not return it. The caller must hold world.mu.
+func (r *record) mayBeHidden() bool {
+	p := r.publisher
+	return r.removal == nil && (p.blocked || p.isInactive() && p.expiry != forgotten)
+}
+
 // capacityDefects returns the ways in which the use of the disks differs from that in a settled pool.
 func (w *world) capacityDefects() (defects []violation) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	indexed := slices.DeleteFunc(slices.Clone(w.records), func(r *record) bool { return len(w.holders(r)) == 0 })
+	indexed := slices.DeleteFunc(slices.Clone(w.records), func(r *record) bool { return len(w.holders(r)) == 0 && !r.mayBeHidden() })
 	stored, needed := w.storedEntries(), w.entriesWithReplicas(indexed)
 	if float64(stored) > maxStoredRatio*float64(needed) {
 		text := fmt.Sprintf("the stores have %d entries, want at most %g times the %d of all replicas", stored, maxStoredRatio, needed)
@@ -149,7 +160,7 @@ func (w *world) capacityDefects() (defects []violation) {
 	}
 	removed := 0
 	for _, r := range w.records {
-		if r.removal != nil {
+		if r.removal != nil || r.publisher.wasDeleted || r.publisher.isInactive() {
 			removed += len(r.multihashes)
 		}
 	}

@@ -49,7 +49,7 @@ func (w *world) repeat(m *machine, fn func(round int)) {
 		for round := 0; ; round++ {
 			w.mu.Lock()
 			running, stepped := m == nil || m.proc != nil, w.stepped
-			if w.mustServe(time.Now()) {
+			if w.mustServe(time.Now()) && !w.isIdle {
 				pause = min(pause, maxFaultlessPause)
 			}
 			w.mu.Unlock()
@@ -83,10 +83,10 @@ func (w *world) allRecords() []*record {
 	return slices.Clip(w.records)
 }
 
-// sample returns the records of each publisher's newest advertisements, those that are removed or excused, and a rotating selection of
-// the others. Looking up all records in every round would dominate the cost of a simulation.
+// sample returns the records of each publisher's newest advertisements, those that are excused, and rotating selections of those
+// that are gone and of the others. Looking up all records in every round would dominate the cost of a simulation.
 func (w *world) sample(round int) (records []*record) {
-	const newest, others = 2, 8
+	const newest, others, removed = 2, 8, 32
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.publishers {
@@ -95,10 +95,17 @@ func (w *world) sample(round int) (records []*record) {
 		}
 	}
 	stride := len(w.records)/others + 1
+	var gone []*record
 	for i, r := range w.records {
-		if i%stride == round%stride || r.removal != nil || r.excused {
+		if i%stride == round%stride || r.excused {
 			records = append(records, r)
+		} else if r.removal != nil || r.publisher.expiry != notExpired {
+			gone = append(gone, r)
 		}
+	}
+	stride = len(gone)/removed + 1
+	for i := round % stride; i < len(gone); i += stride {
+		records = append(records, gone[i])
 	}
 	return records
 }

@@ -45,6 +45,8 @@ func (w *world) expiresWithin(e expiry) time.Duration {
 func (w *world) leave(p *publisher, goal expiry) {
 	w.heal()
 	p.stop()
+	w.locked(func() { w.isIdle = true })
+	defer w.locked(func() { w.isIdle = false })
 	for start := time.Now(); ; time.Sleep(expiryCheckInterval) {
 		var mustExpire bool
 		var remnant string
@@ -137,6 +139,7 @@ func (p *publisher) revive() {
 	if p.host == nil && p.isInactive() {
 		w.locked(func() {
 			p.mayBeForgotten = p.mayBeForgotten || time.Since(p.died) > w.shape.timers.RemoveAfter
+			p.wasDeleted = p.wasDeleted || p.mayBeForgotten
 			p.returning = true
 			p.expiry = notExpired
 		})

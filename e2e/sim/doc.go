@@ -23,6 +23,10 @@
 //     drain does not stop ingest, and its response says so if the other machines have no room.
 //  12. The pool hides and then forgets a publisher that stays dead while others respond. Its content is not found again unless it
 //     returns, or a machine gets an older disk (departure_test.go).
+//  13. An indexer has the live content of each range that it claims. Scripts and histories check this throughout (claims_test.go).
+//  14. A pool that has aged is like a new one that has only its live content. Its health is ok, and it uses at most 1.3 times the
+//     space. Its reports do not grow with history, it tracks no publisher that it has released, and a restart repeats no work
+//     (audit_test.go).
 //
 // situations_test.go has the five situations in which properties 1 and 2 cannot hold, and probe_test.go the cases in which health is too
 // optimistic for property 4. Any other violation fails the test. A run of histories counts the violations that it has excused and the
@@ -32,7 +36,7 @@
 //
 //	go test -C e2e ./sim -v -run TestSingleFaultHistories -seed 1000 -histories 500 -timeout 0
 //	go test -C e2e ./sim -v -run TestOverlappingHistories -seed 1000 -histories 500 -timeout 0
-//	go test -C e2e ./sim -v -run TestGrowthHistories -seed 1000 -histories 200 -timeout 0
+//	go test -C e2e ./sim -v -run TestLifeHistories -seed 1000 -histories 200 -timeout 0
 //	go test -C e2e ./sim -run Histories -serve -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
@@ -42,6 +46,9 @@
 //
 // A seed determines the steps, the identities and the latencies, but not the scheduling of goroutines or the daemons' own random
 // numbers, so it may take several runs to reproduce a failure.
+//
+// Each command that changes state needs a step in the life histories, and each timer of an hour or more needs one in some history, unless
+// a written reason exempts it (coverage_test.go). Life histories have no forks without the flag -forks.
 //
 // # Scripts
 //
@@ -56,7 +63,7 @@
 //	settle
 //
 // Indexers are named i1, i2 and so on, assigners a1 and a2, frontends f1 to f3, and publishers start with "p". Below, I
-// is an indexer, A an assigner, M any machine, P a publisher and D a duration. K counts back from the newest context or
+// is an indexer, A an assigner or "primary", M any machine, P a publisher and D a duration. K counts back from the newest context or
 // advertisement, which is 0.
 //
 //	wait D                 let time pass
@@ -67,6 +74,8 @@
 //	                       "settle" in a pool without the word "overlapping"
 //	serving                wait 30 seconds, and check that lookups succeed despite a fault (property 4)
 //	get M PATH             log the response of its admin API, for debugging
+//
+// A name such as "any7" stands for the member with that index, modulo the size of the pool when the name is first used.
 //
 // M may also be a host. The host m1 consists of i1, a1 and f1, as with signpost serve.
 //
@@ -82,6 +91,7 @@
 //	share P OTHER          advertise a new context for another publisher's provider; the pool then runs with --any-publisher
 //	withdraw P K           remove a context
 //	turnover P N [E]       N times, remove the oldest context and advertise a new one, by default of the same size
+//	shrink P N             remove the N oldest contexts
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another
 //	die P, revive P        stop or resume serving
@@ -109,16 +119,27 @@
 //	at A clone I ORIGINAL  the same, with a copy of another indexer's disk
 //	at A join I P [frozen] the same, after it has indexed P and a new publisher standalone
 //	at A upgrade           restart all indexers in a rolling upgrade
-//	at A COMMAND I         drain, undrain, remove, freeze or unfreeze
+//	at A COMMAND I         drain, undrain, remove, freeze, unfreeze or reindex; exempt from advice, or include in it
+//	at A task CHANGE       pause, resume, retry, skip or end the running re-index
 //	at A move P FROM TO    move a publisher, and unpin it
+//	at A pin P [I...]      pin it to some indexers, or unpin it
+//	at A discard P I       delete one replica, unless it has content that no other has
+//	at A rebalance on|off  allow or stop rebalancing
+//	at A name P            give it a name
 //	at A replication P N   set its number of replicas, or 0 for the default
 //	at A deny P            refuse its announces, and fetch nothing from it
 //	at A block P           block it in the whole pool
-//	at A delete P          the same, and delete its content
+//	at A delete P          the same, and delete its content; "evict" does what store remove-unfollowed does
+//	at A allow P           undo any of these four
+//	at A delegate P OTHER  let another publisher advertise for its provider, until "at A undelegate P"
 //	at A clean             delete surplus replicas
 //	unlist I, list I       delete or restore its line in the pool file
 //	block P                block it in each running indexer's own policy
 //	skip P                 tell each indexer to skip the advertisements that the publisher does not serve to it
+//	resync P               tell each indexer to reprocess the chain, which must restore deleted content
+//	requeue P K            tell each indexer to retry an advertisement
+//	freeze I, unfreeze I   send the command to the indexer instead of an assigner
+//	compact I, reindex I   start that job on a store
 //	check I                check a store, as the scrub would
 //	repair I               check, repair and re-index a store, and mark it as complete
 //
@@ -163,6 +184,8 @@
 //
 //	add [SIZE [Z]]         add an empty indexer or machine of signpost serve, with the next unused name
 //	grow                   add machines whenever health asks for them, until the pool has settled (property 9)
+//	grow clean             the same, and delete surplus replicas
+//	retire I               drain and remove I; add a machine first unless the others have ample room
 //	replace I WAY          replace I with one machine of its size and zone, settle, and check properties 10 and 11
 //	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too
 //
@@ -175,11 +198,12 @@
 //
 // With "timers=short" in the first line, the indexers poll a publisher after 90 seconds and then every minute, hide it after another 6
 // minutes, and remove it after 9. "timers=2m,1m,10m,20m" sets these four durations. Lookups may miss the content of any publisher that
-// has been dead for longer than the third.
+// has been dead for longer than the third, which is also the interval of the scrub. Six minutes thus stand for a week.
 //
 //	leave P                heal, stop serving, and wait until no member has its content or a role for it (property 12)
 //	leave P hidden         the same, but wait only until no member returns its content
 //	revive P               return; after 30 seconds without a fault, and in "settle", its content must be found again
+//	audit                  wait until all dead publishers are forgotten, and check property 14; the machines need sizes
 //
 // "leave" does not wait if P is blocked, or if the pool has no content of a publisher that responds.
 //

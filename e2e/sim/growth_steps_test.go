@@ -62,16 +62,21 @@ func (w *world) addMachine(sizeKiB int, zone string) *machine {
 }
 
 // grow adds the machines that health asks for, until it asks for none and the pool has settled. The machines have the pool's sizes
-// in turn, which may be less than health assumes.
-func (w *world) grow() {
+// in turn, which may be less than health assumes. If cleans is true, the operator also deletes surplus replicas.
+func (w *world) grow(cleans bool) {
 	start, lastAddition := time.Now(), time.Now()
 	for {
 		time.Sleep(growthInterval + time.Since(lastAddition)/5)
 		if _, failed := w.newBug(); failed {
 			return
 		}
+		w.attendToDamage(start)
+		w.undoRestrictions()
+		if cleans {
+			w.logResult(w.primary().operator().Clean(w.ctx, false, assigner.Wish{}))
+		}
 		report, err := w.primary().askHealth(membership.Pool)
-		w.must(err)
+		w.logResult(report.Needed, err) // an assigner may still be starting, and defects finds one that fails
 		wanted := report.Needed.Count()
 		obstacle := ""
 		w.locked(func() { obstacle = w.whyNotAdd() })
@@ -91,12 +96,14 @@ func (w *world) grow() {
 		for _, p := range w.publishers {
 			p.stopStream() // otherwise there is always an advertisement that the pool has not reported yet
 		}
+		w.awaitReturns()
 		defects := w.defects()
 		if wanted > 0 {
 			text := fmt.Sprintf("health asks for %d machines, although %s: %v", wanted, obstacle, report.Conditions)
 			defects = append(defects, violation{property: spaceIsCapacity, text: text})
 		}
 		if len(defects) == 0 {
+			w.locked(w.completeResyncs)
 			return
 		}
 		if time.Since(lastAddition) > *recoverWithin {
@@ -115,14 +122,14 @@ func (w *world) grow() {
 func (w *world) whyNotAdd() string {
 	var empty []*machine
 	for _, u := range w.usages() {
-		if u.store.Postings == 0 && !u.node.Frozen && !u.machine.draining {
+		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !u.machine.draining {
 			empty = append(empty, u.machine)
 		}
 	}
-	stored, published := w.storedEntries(), w.entriesWithReplicas(w.records)
+	stored, published := w.storedEntries(), w.entriesWithReplicas(w.keptRecords())
 	switch {
 	case len(empty) >= w.shape.replicas && zonesOf(empty) >= min(w.shape.replicas, w.shape.zones):
-		return fmt.Sprint(empty, " are empty")
+		return fmt.Sprint(empty, " are almost empty")
 	case stored > 2*published:
 		return fmt.Sprintf("the stores have %d entries, and all replicas need %d", stored, published)
 	case len(w.members()) >= maxIndexers:
@@ -191,21 +198,25 @@ func (w *world) replace(m *machine, way string) bool {
 // writtenEntries returns the number of entries that the running members, except one, have written to their stores since they started.
 // That includes entries from publishers, from copies and from merges.
 func (w *world) writtenEntries(except *machine) (entries int) {
-	const metric = "\nsignpost_store_puts_total "
 	for _, m := range w.members() {
-		if m == except || m.proc == nil {
-			continue
+		if m != except && m.proc != nil {
+			entries += m.writtenEntries()
 		}
-		url, client := m.adminEndpoint(membership.Admin)
-		resp, err := getWith(client, url+"/metrics")
-		w.must(err)
-		_, rest, _ := strings.Cut(string(resp.body), metric)
-		value, _, _ := strings.Cut(rest, "\n")
-		n, err := strconv.ParseFloat(value, 64)
-		w.must(err)
-		entries += int(n)
 	}
 	return entries
+}
+
+// writtenEntries returns the number of entries that a running indexer has written since it started.
+func (m *machine) writtenEntries() int {
+	const metric = "\nsignpost_store_puts_total "
+	url, client := m.adminEndpoint(membership.Admin)
+	resp, err := getWith(client, url+"/metrics")
+	m.w.must(err)
+	_, rest, _ := strings.Cut(string(resp.body), metric)
+	value, _, _ := strings.Cut(rest, "\n")
+	n, err := strconv.ParseFloat(value, 64)
+	m.w.must(err)
+	return int(n)
 }
 
 // replaceLost destroys a machine, adds its replacement, and removes it from the pool.

@@ -21,6 +21,7 @@ var (
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
+	withForks     = flag.Bool("forks", false, "let the publishers of life histories fork their chains")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a history, which is then minimized")
 	scriptFiles   = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
@@ -30,10 +31,10 @@ var (
 	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
-// These are the numbers of histories in make simulator-long. A growth history is several times as expensive as the others.
+// These are the numbers of histories in make simulator-long. A life history is several times as expensive as the others.
 const (
-	defaultHistories       = 10
-	defaultGrowthHistories = 3
+	defaultHistories     = 10
+	defaultLifeHistories = 2
 )
 
 // These bounds are slightly above the shares in the summary of make histories.
@@ -57,26 +58,33 @@ var (
 
 // TestSingleFaultHistories checks that all properties hold without an operator, if there is one fault or planned operation at a time.
 func TestSingleFaultHistories(t *testing.T) {
-	playSeeds(t, defaultHistories, singleFaultBounds, func(seed uint64, focus *regexp.Regexp) script {
-		return generateSingleFaults(seed, *onlyServe || seed%4 != 0, focus)
-	})
+	playSeeds(t, defaultHistories, singleFaultBounds, singleFaultHistory)
+}
+
+func singleFaultHistory(seed uint64, focus *regexp.Regexp) script {
+	return generateSingleFaults(seed, *onlyServe || seed%4 != 0, focus).withVariedContexts()
 }
 
 // TestOverlappingHistories checks that overlapping faults cause no loss, no wrong answer outside the five situations, and no outage that
 // health's command does not end.
 func TestOverlappingHistories(t *testing.T) {
-	playSeeds(t, defaultHistories, overlappingBounds, func(seed uint64, focus *regexp.Regexp) script {
-		serve := *onlyServe || slices.Contains([]uint64{2, 3, 6}, seed%8)
-		if seed%2 == 1 {
-			return generateCombined(seed, serve)
-		}
-		return generate(seed, serve, *stepCount, focus)
-	})
+	playSeeds(t, defaultHistories, overlappingBounds, overlappingHistory)
 }
+
+func overlappingHistory(seed uint64, focus *regexp.Regexp) script {
+	serve := *onlyServe || slices.Contains([]uint64{2, 3, 6}, seed%8)
+	if seed%2 == 1 {
+		return generateCombined(seed, serve).withVariedContexts()
+	}
+	return generate(seed, serve, *stepCount, focus).withVariedContexts()
+}
+
+// historyKind returns the history of a seed. If focus is not nil, the events whose text it matches are frequent.
+type historyKind func(seed uint64, focus *regexp.Regexp) script
 
 // playSeeds plays the history of each seed that the flags select, and minimizes those that fail. It then logs a summary, and checks it
 // against the bounds.
-func playSeeds(t *testing.T, defaultCount uint64, b bounds, historyOf func(seed uint64, focus *regexp.Regexp) script) {
+func playSeeds(t *testing.T, defaultCount uint64, b bounds, historyOf historyKind) {
 	var focus *regexp.Regexp
 	if *focusOn != "" {
 		focus = regexp.MustCompile(*focusOn)
@@ -94,9 +102,6 @@ func playSeeds(t *testing.T, defaultCount uint64, b bounds, historyOf func(seed 
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := historyOf(seed, focus)
-			if !s.shape.hasCapacity() { // growth histories extend and reuse contexts themselves
-				s = s.withVariedContexts()
-			}
 			w := s.play(t)
 			defer func() { counts.add(w, t.Failed()) }()
 			for _, v := range w.violations {

@@ -325,6 +325,7 @@ func (m *machine) indexerConfig(p *process, log *slog.Logger) indexer.Config {
 		StoreMemory:    16 << 20,
 		DiskQuotaBytes: int64(m.sizeKiB) << 10,
 		Polling:        m.w.shape.timers,
+		ScrubInterval:  m.w.shape.timers.DeactivateAfter, // both are a week by default
 		// Allow enough CPUs that a flush never has to wait for one. If it waited while a writer holds a mutex, the virtual clock would
 		// stop.
 		Processors: 64,

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 )
@@ -47,8 +49,32 @@ func (w *world) operatorStep(at *machine, command string, args []string) bool {
 		p := w.publisher(args[0])
 		w.locked(func() { p.blocked = true })
 		w.logResult(c.SetAllowed(w.ctx, p.id, false, wish))
-	case "block", "delete":
+	case "block", "delete", "evict":
 		w.blockInPool(c, w.publisher(args[0]), command)
+	case "allow":
+		w.unblock(w.publisher(args[0]))
+	case "delegate":
+		w.logResult(c.ChangeProvider(w.ctx, w.publisher(args[0]).id, command, []peer.ID{w.publisher(args[1]).id}, wish))
+	case "undelegate":
+		w.logResult(c.ChangeProvider(w.ctx, w.publisher(args[0]).id, command, nil, wish))
+	case "name":
+		w.logResult(c.SetName(w.ctx, w.publisher(args[0]).id, args[0], wish))
+	case "rebalance":
+		w.logResult(c.SetRebalance(w.ctx, args[0] == "on", wish))
+	case "pin":
+		var urls []string
+		for _, name := range args[1:] {
+			if m := w.existing(name); m != nil {
+				urls = append(urls, m.url(adminPort))
+			}
+		}
+		w.logResult(c.Pin(w.ctx, w.publisher(args[0]).id, urls, wish))
+	case "task":
+		w.changeTask(c, args[0])
+	case "discard":
+		if m := w.existing(args[1]); m != nil {
+			w.discard(c, w.publisher(args[0]), m)
+		}
 	case "replication":
 		p, n := w.publisher(args[0]), w.number(args[1])
 		if w.logResult(c.SetReplication(w.ctx, p.id, n, wish)) {
@@ -131,6 +157,10 @@ func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bo
 	case "freeze":
 		m.filled = false
 		w.logResult(c.Freeze(w.ctx, url, wish))
+	case "exempt", "include":
+		w.logResult(c.SetExempt(w.ctx, url, command == "exempt", wish))
+	case "reindex":
+		w.logResult(c.Reindex(w.ctx, assigner.ReindexSettings{BackWithin: time.Minute}, []string{url}, wish))
 	case "unfreeze":
 		w.logResult(c.Unfreeze(w.ctx, url, wish))
 	default:

@@ -26,14 +26,15 @@ type poolBlock struct {
 func (w *world) blockInPool(c *assigner.Client, p *publisher, action string) {
 	w.locked(func() { // a command that fails can still take effect
 		p.blocked, p.blockRequested = true, true
-		p.deleted = p.deleted || action == "delete"
+		p.deleted = p.deleted || action != "block"
+		p.wasDeleted = p.wasDeleted || p.deleted
 	})
 	if !w.logResult(c.ChangeProvider(w.ctx, p.id, action, nil, assigner.Wish{})) {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	p.block = &poolBlock{since: time.Now(), deletes: action == "delete", witnesses: make(map[*machine]*process)}
+	p.block = &poolBlock{since: time.Now(), deletes: action != "block", witnesses: make(map[*machine]*process)}
 	for _, m := range w.members() {
 		if !w.isImpaired(m) && min(time.Since(m.impaired), time.Since(m.proc.started)) > blockedWithin {
 			p.block.witnesses[m] = m.proc
@@ -52,6 +53,7 @@ func (w *world) allowInPool(p *publisher) error {
 			if r.provider() != p || !p.deleted {
 				continue
 			}
+			r.deleted, r.resynced = r.deleted || !r.unspecified, false
 			r.unspecified = true // a new replica may fetch it from the publisher again
 			if r.publisher.host == nil && p.block != nil && p.block.deletes && len(w.witnessesOf(p.block)) > 0 {
 				mustBeGone = append(mustBeGone, r)

@@ -46,8 +46,7 @@ func (w *world) heal() {
 	})
 }
 
-// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones. A machine with a size, or
-// one whose disk another program has filled, must unfreeze automatically.
+// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones.
 func (w *world) undoRestrictions() {
 	primary := w.primary().operator()
 	for _, m := range w.machines {
@@ -60,13 +59,20 @@ func (w *world) undoRestrictions() {
 		if m.cloneOf != nil {
 			m.replaceDisk(nil)
 			w.locked(func() { m.member = false })
-		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen && !w.shape.hasCapacity() && !m.filled {
+		} else if m.needsUnfreeze() {
 			w.logResult(primary.Unfreeze(w.ctx, m.url(adminPort), assigner.Wish{}))
 		}
 	}
 	for _, m := range w.listedClones() {
 		w.logResult(primary.Remove(w.ctx, m.url(adminPort), false, assigner.Wish{}))
 	}
+}
+
+// needsUnfreeze reports whether the operator has to unfreeze an indexer. A machine with a size, or one whose disk another program has
+// filled, must unfreeze automatically, unless an operator has frozen it.
+func (m *machine) needsUnfreeze() bool {
+	node, err := m.admin().Node(m.w.ctx)
+	return err == nil && node.Frozen && (node.FrozenBy == admin.FrozenByRequest || !m.w.shape.hasCapacity() && !m.filled)
 }
 
 // listedClones returns the clones that have been stopped, but whose addresses the primary assigner still lists. The assigner refuses
@@ -144,6 +150,7 @@ func (w *world) settle() {
 		if len(defects) == 0 {
 			w.locked(func() {
 				w.settleForks()
+				w.completeResyncs()
 				w.replicated = min(w.shape.replicas, len(w.members())) > 1
 				if w.shape.serve > 0 && w.faultlessSince.IsZero() {
 					w.faultlessSince = time.Now()
@@ -249,6 +256,8 @@ func (w *world) recordDefect(r *record, s survey) (property, string) {
 	switch {
 	case r.removal != nil && !r.unspecified && got == found && p.serves(r.removal):
 		return recovers, "is not removed"
+	case r.resynced && r.removal == nil && !p.blocked && !p.isInactive() && p.serves(r.added) && len(w.holders(r)) < w.wantedReplicas(p):
+		return recovers, "is not restored by the resync"
 	case !r.visible():
 	case got == notFound && r.findable && !r.excused:
 		return nothingIsLost, "was findable, and is lost"

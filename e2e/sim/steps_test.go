@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,7 @@ import (
 func (w *world) do(text string) {
 	w.t.Helper()
 	for _, step := range splitSteps(text) {
+		step = w.resolveMembers(step)
 		w.log.printf(">>>", "%s", step)
 		w.wakeClients()
 		w.locked(func() {
@@ -51,6 +53,23 @@ func (w *world) do(text string) {
 	}
 }
 
+// memberPrefix starts a name that stands for any member, such as "any7".
+const memberPrefix = "any"
+
+var memberPattern = regexp.MustCompile(`\b` + memberPrefix + `\d+\b`)
+
+// resolveMembers replaces each such name in a step with that of a machine. The first use of a name selects the member whose index is
+// its number, modulo the size of the pool. Later uses select the same machine.
+func (w *world) resolveMembers(step string) string {
+	return memberPattern.ReplaceAllStringFunc(step, func(name string) string {
+		if w.selected[name] == nil {
+			members := w.members()
+			w.selected[name] = members[w.number(strings.TrimPrefix(name, memberPrefix))%len(members)]
+		}
+		return w.selected[name].name
+	})
+}
+
 // dispatch performs one step of a script. It returns false if the step is not recognized.
 func (w *world) dispatch(verb, subject string, args []string) bool {
 	switch {
@@ -69,7 +88,9 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 	case verb == "serving":
 		w.checkServing()
 	case verb == "grow":
-		w.grow()
+		w.grow(subject == "clean")
+	case verb == "audit":
+		w.audit()
 	case verb == "add":
 		w.addMachine(w.number(cmp.Or(subject, "0")), args[0])
 	case verb == "usage":
@@ -78,6 +99,12 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		return false
 	case verb == "replace":
 		return w.replace(w.existing(subject), args[0])
+	case verb == "retire" && w.shape.hasCapacity():
+		if m := w.existing(subject); m != nil {
+			w.retire(m)
+		}
+	case verb == "at" && subject == "primary":
+		return w.dispatch(verb, w.primary().name, args)
 	case subject == "all":
 		for _, m := range w.members() {
 			if !w.dispatch(verb, m.name, args) {
@@ -134,7 +161,7 @@ func fromEnd[T any](list []*T, n int) *T {
 }
 
 func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
-	if p.host == nil && !slices.Contains([]string{"revive", "leave", "block", "skip"}, verb) {
+	if p.host == nil && !slices.Contains([]string{"revive", "leave", "block", "skip", "resync"}, verb) {
 		return true
 	}
 	switch verb {
@@ -166,6 +193,14 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 	case "turnover":
 		for range w.number(args[0]) {
 			p.turnOver(w.number(cmp.Or(args[1], "0")))
+		}
+		p.announce()
+	case "shrink":
+		live := p.live()
+		for _, r := range live[:min(w.number(args[0]), len(live))] {
+			if r.removal == nil { // several records can share a context
+				p.withdraw(r)
+			}
 		}
 		p.announce()
 	case "update":
@@ -214,6 +249,12 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 		}
 	case "expire":
 		w.expire(p)
+	case "resync":
+		w.resync(p)
+	case "requeue":
+		if a := fromEnd(p.chain, w.number(args[0])); a != nil {
+			w.requeue(a)
+		}
 	case "skip":
 		w.skipUnavailable(p)
 	default:
@@ -254,7 +295,7 @@ func (p *publisher) fork(forgotten int) {
 			p.blocks.Delete(a.cid)
 			for _, r := range p.w.records {
 				if a == r.update || a == r.removal {
-					r.unspecified = true
+					r.unspecified, r.deleted, r.resynced = true, false, false
 				}
 			}
 		}
@@ -339,6 +380,15 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 		w.updatePoolFile()
 	case "check":
 		m.runJob(admin.JobCheck)
+	case "compact":
+		m.runJob(admin.JobCompact)
+	case "reindex":
+		w.logResult(m.admin().Reindex(w.ctx))
+	case "freeze":
+		m.filled = false
+		w.logResult("frozen", m.admin().Freeze(w.ctx))
+	case "unfreeze":
+		w.logResult("unfrozen", m.admin().Unfreeze(w.ctx))
 	case "repair":
 		m.repair()
 	case "snapshot":

@@ -22,6 +22,13 @@ var (
 		DeactivateAfter: 6 * time.Minute,
 		RemoveAfter:     9 * time.Minute,
 	}
+	// lifeTimers are the shortest ones with that property. The cost of a life history is proportional to its duration.
+	lifeTimers = indexer.PollConfig{
+		Interval:        30 * time.Second,
+		Retry:           20 * time.Second,
+		DeactivateAfter: 6 * time.Minute,
+		RemoveAfter:     7 * time.Minute,
+	}
 )
 
 // parseTimers parses "short", or the values of --poll-interval, --poll-retry, --deactivate-after and --remove-after with commas between

@@ -42,6 +42,7 @@ type world struct {
 	backup   poolBackup     // the last one
 
 	previousStep string
+	selected     map[string]*machine // see resolveMembers
 	probes       map[probeResult]int
 	remedies     map[health.Code]int // how often the operator has followed each remedy
 
@@ -60,6 +61,7 @@ type world struct {
 	excuses    map[excuse]bool
 	// faultlessSince is when a pool of signpost serve last settled. It is zero if a fault has occurred since.
 	faultlessSince time.Time
+	isIdle         bool // the script only waits for a publisher to expire
 	replicated     bool // when the pool last settled, it had at least two replicas
 
 	log logBuffer
@@ -75,38 +77,59 @@ func simulate(t *testing.T, s shape, body func(w *world)) *world {
 	}
 	defer os.RemoveAll(dir)
 
-	s.timers = cmp.Or(s.timers, defaultTimers)
-	w := &world{shape: s, dir: dir, rng: rand.New(rand.NewPCG(s.seed, 1))}
-	w.contacts, w.excuses, w.probes = make(map[route][]contact), make(map[excuse]bool), make(map[probeResult]int)
-	w.remedies = make(map[health.Code]int)
+	w := newWorld(s, dir)
 	var ticks atomic.Int64
 	defer w.watchClock(t.Name(), &ticks)()
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(epoch))
+		defer time.Sleep(time.Hour) // let timeouts end the remaining goroutines; synctest reports any that leak
 		ctx, cancel := context.WithCancel(t.Context())
-		w.t = t
-		w.ctx = ctx
-		w.net = simnet.New(s.seed)
-		w.stepped = make(chan struct{})
-		host := w.net.NewHost(netip.MustParseAddr("127.1.3.1"))
-		w.client = httpClient(host)
-		defer func() {
-			cancel()
-			host.Kill()
-			w.shutDown()
-		}()
-		w.tasks.Go(func() {
+		defer cancel()
+		go func() {
 			for wait.For(ctx, 10*time.Second) {
 				ticks.Add(1)
 			}
-		})
-		if s.hasCapacity() {
-			w.tasks.Go(w.watchCopies)
-		}
-		w.startPool()
-		body(w)
+		}()
+		w.run(t, body)
 	})
 	return w
+}
+
+// newWorld returns a world that keeps its files in dir, and is not running yet.
+func newWorld(s shape, dir string) *world {
+	s.timers = cmp.Or(s.timers, defaultTimers)
+	return &world{
+		shape:    s,
+		dir:      dir,
+		rng:      rand.New(rand.NewPCG(s.seed, 1)),
+		contacts: make(map[route][]contact),
+		excuses:  make(map[excuse]bool),
+		probes:   make(map[probeResult]int),
+		remedies: make(map[health.Code]int),
+		selected: make(map[string]*machine),
+	}
+}
+
+// run starts the pool on a network of its own, calls body, and shuts the pool down. It must be called in a synctest bubble.
+func (w *world) run(t *testing.T, body func(w *world)) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	w.t = t
+	w.ctx = ctx
+	w.net = simnet.New(w.shape.seed)
+	w.stepped = make(chan struct{})
+	host := w.net.NewHost(netip.MustParseAddr("127.1.3.1"))
+	w.client = httpClient(host)
+	defer func() {
+		cancel()
+		host.Kill()
+		w.shutDown()
+	}()
+	if w.shape.hasCapacity() {
+		w.tasks.Go(w.watchCopies)
+	}
+	w.startPool()
+	body(w)
 }
 
 // run runs a scenario that is written in Go, in a pool such as "indexers=2 replicas=1". Clients check the safety
@@ -139,7 +162,6 @@ func (w *world) shutDown() {
 		p.stop()
 	}
 	w.tasks.Wait()
-	time.Sleep(time.Hour) // let timeouts end the remaining goroutines; synctest reports any that leak
 }
 
 // watchClock ends the process if virtual time stops, and returns a function that stops watching. The usual cause is a
