@@ -169,6 +169,8 @@ func generate(seed uint64, serve bool, length int, focus *regexp.Regexp) script 
 	case serve: // its indexers cannot run alone, so long histories would be too expensive
 	case seed%500 == 0:
 		s.steps = append(s.steps, splitSteps(g.expand("expire P"))...)
+	case seed%100 == 12: // the pool gives up on a publisher that has never responded, and on a frontend
+		s.steps = append(s.steps, splitSteps("heal; slow p9 2h; publish p9 1; wait 5s; die p9; crash f1; wait 70m; revive p9")...)
 	case seed%20 == 0:
 		s.steps = append(s.steps, splitSteps(g.expand("heal; publish P 2; lose-entries P 1 {,I}; wait 1m; idle 8h"))...)
 	}
