@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth aging scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -276,6 +276,9 @@ rehearsal: ## measure a first sync of 1e9 entries, and the replacement of a mach
 
 growth: ## ingest 1e8 entries on machines that each hold a third of them, then replace two; FLAGS='-entries 1e7' sets the size
 	@$(MAKE) rehearsal FLAGS='-growth -entries 1e8 -dir bin/growth $(FLAGS)'
+
+aging: ## replace 1e7 live entries ten times on three machines, with a peak and departing publishers; FLAGS='-entries 1e6' sets the size
+	@$(MAKE) rehearsal FLAGS='-aging -entries 1e7 -dir bin/aging $(FLAGS)'
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
 	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings

@@ -15,6 +15,16 @@ import (
 // of its time waiting for the pool's timers.
 func TestPoolOutgrowsItsMachines(t *testing.T) {
 	t.Parallel()
+	runRehearsal(t, "-growth", "-entries", "1e6", "-timeout", "8m")
+}
+
+// TestPoolAges runs a small version of "make aging".
+func TestPoolAges(t *testing.T) {
+	t.Parallel()
+	runRehearsal(t, "-aging", "-entries", "2e5", "-turnovers", "5", "-timeout", "5m")
+}
+
+func runRehearsal(t *testing.T, flags ...string) {
 	dir := t.TempDir()
 	job := filepath.Join(dir, "rehearsal")
 	compile := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", job, "./rehearsal")
@@ -22,7 +32,7 @@ func TestPoolOutgrowsItsMachines(t *testing.T) {
 	if out, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("build the job: %v\n%s", err, out)
 	}
-	cmd := exec.Command(job, "-growth", "-entries", "1e6", "-timeout", "8m", "-binary", harness.Binary, "-dir", filepath.Join(dir, "data"))
+	cmd := exec.Command(job, append(flags, "-binary", harness.Binary, "-dir", filepath.Join(dir, "data"))...)
 	var output strings.Builder
 	cmd.Stdout = io.MultiWriter(t.Output(), &output)
 	cmd.Stderr = cmd.Stdout

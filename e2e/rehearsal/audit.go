@@ -14,20 +14,20 @@ import (
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
-// audit asks each indexer for one multihash of every advertisement of the backlog. It returns the number of advertisements that have too
-// few replicas, or that an indexer has although the backlog removes them. Lookups rarely show that, because other replicas hide it.
-func (g *growth) audit(ctx context.Context) (faulty int, _ error) {
-	w, began := g.clients.workload, time.Now()
+// audit asks each indexer for one multihash of every advertisement of a phase. It returns the number of advertisements that have too
+// few replicas, or that an indexer has although the phase removes them. Lookups rarely show that, because other replicas hide it.
+func (p *quotaPool) audit(ctx context.Context, phase mix.Phase) (faulty int, _ error) {
+	w, began := p.clients.workload, time.Now()
 	var ads []int
 	var keys []multihash.Multihash
-	for n := w.Backlog.From; n < w.Backlog.To; n++ {
-		if ad := &w.Ads[n]; ad.Kind == mix.Content && ad.ChangedBy < w.Backlog.To {
+	for n := phase.From; n < phase.To; n++ {
+		if ad := &w.Ads[n]; ad.Kind == mix.Content && ad.ChangedBy < phase.To {
 			ads = append(ads, n)
 			keys = append(keys, w.Multihash(mix.OwnKey(n)))
 		}
 	}
 	holders := make([][]int, len(ads))
-	for _, m := range g.machines {
+	for _, m := range p.machines {
 		stored, err := m.stores(ctx, keys)
 		if err != nil {
 			return 0, fmt.Errorf("audit machine %d: %w", m.number, err)
@@ -40,10 +40,10 @@ func (g *growth) audit(ctx context.Context) (faulty int, _ error) {
 	}
 	for i, n := range ads {
 		publisher := w.Ads[n].Publisher
-		required, allowed := w.ProvidersAt(mix.OwnKey(n), mix.AnyProtocol, g.clients.stageAt(began))[publisher]
-		if required && len(holders[i]) < growthReplicas || !allowed && len(holders[i]) > 0 {
+		required, allowed := w.ProvidersAt(mix.OwnKey(n), mix.AnyProtocol, p.clients.stageAt(began))[publisher]
+		if required && len(holders[i]) < replicas || !allowed && len(holders[i]) > 0 {
 			faulty++
-			g.clients.wrongLogs.Do(func() {
+			p.clients.wrongLogs.Do(func() {
 				log.Printf("audit: %s of %s is on the machines %v; removed: %v",
 					w.Ads[n].CID, w.Publishers[publisher].ID, holders[i], !allowed)
 			})

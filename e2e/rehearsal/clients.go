@@ -40,9 +40,13 @@ type clients struct {
 	turn       atomic.Uint64
 	published  atomic.Int64   // the number of published advertisements
 	reportedAt []atomic.Int64 // for each advertisement, in Unix nanoseconds; 0 until it is reported
-	logs       rate.Sometimes
-	wrongLogs  rate.Sometimes // separate, so that failed requests do not hide a wrong answer
-	running    sync.WaitGroup
+	staleFor   time.Duration  // the age that an answer may have
+	// forgottenAt has, for each publisher, the time at which the pool was seen to have removed it, in Unix nanoseconds, or 0.
+	forgottenAt []atomic.Int64
+	nextLookup  func(*rand.Rand) mix.Key
+	logs        rate.Sometimes
+	wrongLogs   rate.Sometimes // separate, so that failed requests do not hide a wrong answer
+	running     sync.WaitGroup
 
 	mu      sync.Mutex
 	current sample
@@ -50,6 +54,8 @@ type clients struct {
 
 func newClients(w *mix.Workload, publishers *rig.Publishers, published int) *clients {
 	c := &clients{workload: w, publishers: publishers, reportedAt: make([]atomic.Int64, len(w.Ads))}
+	c.staleFor, c.nextLookup = cachedFor, w.NextLookup
+	c.forgottenAt = make([]atomic.Int64, len(w.Publishers))
 	c.logs = rate.Sometimes{First: 10, Interval: time.Second}
 	c.wrongLogs = rate.Sometimes{First: 100, Interval: time.Second}
 	c.machines.Store(new([]*machine))
@@ -71,14 +77,11 @@ type traffic struct {
 func (c *clients) start(ctx context.Context, t traffic) {
 	c.repeat(ctx, t.bursts, func(rnd *rand.Rand) {
 		for range t.lookupsPerBurst {
-			key, filter := c.workload.NextLookup(rnd), mix.AnyProtocol
+			key, filter := c.nextLookup(rnd), mix.AnyProtocol
 			if rnd.Float64() < rig.RoutingShare {
 				filter = mix.IPFS
 			}
-			c.running.Go(func() {
-				_, latency := c.check(ctx, key, filter)
-				c.note(func(s *sample) { s.Lookups = append(s.Lookups, latency) })
-			})
+			c.running.Go(func() { c.timeCheck(ctx, key, filter) })
 		}
 	})
 	c.repeat(ctx, t.ads, func(*rand.Rand) {
@@ -105,8 +108,11 @@ func (c *clients) startCallingEmpty(ctx context.Context) {
 	c.repeat(ctx, emptyPerSecond, func(*rand.Rand) { c.running.Go(func() { c.callEmpty(ctx) }) })
 }
 
-// repeat calls f at a fixed rate, in one goroutine.
+// repeat calls f at a fixed rate, which may be 0, in one goroutine.
 func (c *clients) repeat(ctx context.Context, perSecond int, f func(*rand.Rand)) {
+	if perSecond == 0 {
+		return
+	}
 	rnd := rand.New(rand.NewPCG(uint64(c.published.Load()), uint64(perSecond)))
 	c.running.Go(func() {
 		for next := time.Now(); rig.Sleep(ctx, time.Until(next)) == nil; next = next.Add(time.Second / time.Duration(perSecond)) {
@@ -147,11 +153,11 @@ func (c *clients) noteReported(ads mix.Phase) {
 
 // stageAt returns the stages of the advertisements for a lookup that began at the given time, and has just ended.
 func (c *clients) stageAt(began time.Time) func(int) mix.Stage {
-	published, due := int(c.published.Load()), began.Add(-cachedFor).UnixNano()
+	published, due := int(c.published.Load()), began.Add(-c.staleFor).UnixNano()
 	return func(n int) mix.Stage {
-		reported := c.reportedAt[n].Load()
+		reported, forgotten := c.reportedAt[n].Load(), c.forgottenAt[c.workload.Ads[n].Publisher].Load()
 		switch {
-		case n >= published:
+		case n >= published, forgotten != 0 && forgotten <= due:
 			return mix.Unpublished
 		case reported == 0 || reported > due:
 			return mix.Published
@@ -159,6 +165,12 @@ func (c *clients) stageAt(began time.Time) func(int) mix.Stage {
 			return mix.Applied
 		}
 	}
+}
+
+// timeCheck is like check, and records the latency.
+func (c *clients) timeCheck(ctx context.Context, key mix.Key, filter mix.Filter) {
+	_, latency := c.check(ctx, key, filter)
+	c.note(func(s *sample) { s.Lookups = append(s.Lookups, latency) })
 }
 
 // check looks up a key, and compares the answer with the model.

@@ -7,7 +7,6 @@ import (
 	"log"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -18,8 +17,6 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/mix"
 	"github.com/signpost-index/signpost/e2e/internal/rig"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // This file is the job of -growth. Two machines follow an index with two replicas, but each has a quota for only a third of one replica.
@@ -33,14 +30,11 @@ import (
 // and the replicas are counted (audit.go).
 
 const (
-	growthReplicas     = 2
 	machinesPerReplica = 3
 	// A machine freezes when its quota has about quotaPerEntry bytes for each entry of the production mix, in addition to emptyQuota.
 	// That includes the reserve for compactions. The report shows how much the machines have really stored.
 	quotaPerEntry = 12
 	emptyQuota    = 2 << 20
-	// maxMachines ends a job in which health keeps asking for machines.
-	maxMachines = 16
 	// The number of publishers and the largest advertisements are proportional to the backlog. Otherwise a small machine would use much of
 	// its space for the advertisements that its freeze interrupts. With 10^8 entries, only live advertisements are affected.
 	backlogAdDivisor    = 50
@@ -61,23 +55,17 @@ var growthTraffic = traffic{bursts: 1, lookupsPerBurst: 10, ads: 1, statuses: 1}
 
 // growth runs the phases of -growth.
 type growth struct {
-	rehearsal
-	followed   string // the URL of the followed index
-	quotaBytes int64
-	started    int // the number of machines that were ever started
-	results    []growthResult
-	synced     bool // the pool has reported the end of its initial sync
+	quotaPool
+	results []growthResult
+	synced  bool // the pool has reported the end of its initial sync
 }
 
 func runGrowth(ctx context.Context, opts options) error {
-	if files, _ := os.ReadDir(opts.dir); len(files) > 0 {
-		return fmt.Errorf("%s is not empty, and -growth cannot continue an earlier run: delete it, or use another -dir", opts.dir)
-	}
-	rec, err := openRecord(opts.dir, int(opts.entries))
+	pool, err := newQuotaPool(opts)
 	if err != nil {
 		return err
 	}
-	g := &growth{rehearsal: rehearsal{opts: opts, record: rec}}
+	g, rec := &growth{quotaPool: pool}, pool.record
 	err = g.run(ctx)
 	if len(rec.samples) == 0 {
 		return err
@@ -109,31 +97,11 @@ func (g *growth) run(ctx context.Context) error {
 	}
 	defer publishers.Stop()
 	g.clients = newClients(w, publishers, w.Backlog.To)
-	// The first machine must not start alone, or the second would copy a part of the backlog instead of ingesting it.
-	formed, markFormed := context.WithCancel(ctx)
-	defer markFormed()
-	followed, err := startFollowed(publishers, "127.2.1.1:0", func() { <-formed.Done() })
-	if err != nil {
-		return err
-	}
-	defer followed.Close()
-	g.followed = "http://" + followed.Addr
-
 	ctx, cancel := context.WithCancel(ctx)
 	defer g.stop(cancel)
-	g.sampled = time.Now()
-	for range growthReplicas {
-		if err := g.addMachine(ctx); err != nil {
-			return err
-		}
-		if err := g.machines[0].awaitReady(ctx); err != nil {
-			return err
-		}
-	}
-	if err := rig.Sleep(ctx, holdings.DiscoveryTime); err != nil { // a new member gets no work before that
+	if err := g.form(ctx, replicas); err != nil {
 		return err
 	}
-	markFormed()
 	g.clients.start(ctx, growthTraffic)
 	if err := g.runGrowthPhase(ctx, "grow", nil); err != nil {
 		return err
@@ -142,46 +110,6 @@ func (g *growth) run(ctx context.Context) error {
 		return err
 	}
 	return g.runGrowthPhase(ctx, "retire", g.retire)
-}
-
-// addMachine starts an empty machine, and puts it behind the load balancer. All but the first join the pool.
-func (g *growth) addMachine(ctx context.Context) error {
-	if len(g.machines) == maxMachines {
-		return fmt.Errorf("the pool has %d machines, and health asks for more: %v", maxMachines, poolConditions(ctx, g.machines[0]))
-	}
-	g.started++
-	addrs, err := freeAddresses(g.started)
-	if err != nil {
-		return err
-	}
-	flags := []string{
-		"--follow", g.followed, "--replication", fmt.Sprint(growthReplicas), "--disk-quota", fmt.Sprintf("%dKiB", g.quotaBytes>>10),
-		"--store-memory", "256MiB", "--ingest-memory", "256MiB", // all machines share one computer
-	}
-	if len(g.machines) > 0 {
-		flags = append(flags, joinFlags(g.machines[0].addrs.pool, g.machines[0].dir)...)
-	}
-	m, err := startMachine(g.opts, g.started, addrs, g.clients.workload, flags...)
-	if err != nil {
-		return err
-	}
-	log.Printf("machine %d starts", m.number)
-	g.machines = append(g.machines, m)
-	if err := m.awaitListening(ctx); err != nil {
-		return err
-	}
-	if g.opts.profile {
-		go m.saveProfiles(context.WithoutCancel(ctx)) // the machine outlasts the phase
-	}
-	g.clients.machines.Store(new(slices.Clone(g.machines)))
-	return awaitMember(ctx, g.machines[0], m) // until then, health would ask for this machine again
-}
-
-// leave takes a machine out of the load balancer, and stops measuring it.
-func (g *growth) leave(m *machine) {
-	g.machines = slices.DeleteFunc(g.machines, func(other *machine) bool { return other == m })
-	g.clients.machines.Store(new(slices.Clone(g.machines)))
-	m.destroyed.Store(true)
 }
 
 // runGrowthPhase runs a phase, and records its result. If remove is not nil, it is called first with the fullest frozen machine.
@@ -216,7 +144,7 @@ func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(co
 	if err := g.sweep(ctx); err != nil {
 		return err
 	}
-	if result.faultyAds, err = g.audit(ctx); err != nil {
+	if result.faultyAds, err = g.audit(ctx, g.clients.workload.Backlog); err != nil {
 		return err
 	}
 	if _, err := g.sample(ctx, name); err != nil {
@@ -351,43 +279,6 @@ func (g *growth) awaitCommand(ctx context.Context, phase string, command func(*a
 		return refusal == nil
 	})
 	return errors.Join(err, refusal)
-}
-
-// awaitMember waits until the assigner has polled m. It sends its requests to the machine at.
-func awaitMember(ctx context.Context, at, m *machine) error {
-	return rig.Poll(ctx, rig.Patience, m.addrs.pool+" to join", func() (joined bool, _ error) {
-		err := withAssigner(at, func(c *assigner.Client) error {
-			pool, err := c.Pool(ctx)
-			for _, ix := range pool.Members {
-				joined = joined || strings.HasSuffix(ix.Admin, m.addrs.pool) && ix.ID != ""
-			}
-			return err
-		})
-		return err == nil && joined, errors.Join(m.Alive(), rig.Sleep(ctx, pollEvery/4)) // the first assigner may still be starting
-	})
-}
-
-func sendCommand(at *machine, command func(*assigner.Client) (assigner.Done, error)) error {
-	return withAssigner(at, func(c *assigner.Client) error {
-		done, err := command(c)
-		if err == nil && !done.DryRun {
-			log.Println(done.Text, done.Note)
-		}
-		return err
-	})
-}
-
-func withAssigner(at *machine, use func(*assigner.Client) error) error {
-	member, err := membership.NewClient(at.dir)
-	if err != nil {
-		return err
-	}
-	defer member.HTTP.CloseIdleConnections()
-	client, err := assigner.NewClient(member.Local.URL(membership.Pool), member.HTTP, "")
-	if err != nil {
-		return err
-	}
-	return use(client)
 }
 
 // sweep looks up the effect of evenly spaced advertisements. The other lookups follow Zipf's law, and could overlook a missing range.

@@ -1,16 +1,13 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/rig"
-	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 const (
@@ -20,18 +17,11 @@ const (
 	maxCopiedRatio = 1.2
 	// maxGrownMachines limits the pool that has ingested the backlog. Each replica needs one more machine for new content, and health
 	// may ask for another just before a compaction frees space.
-	maxGrownMachines = growthReplicas*(machinesPerReplica+1) + 1
+	maxGrownMachines = replicas*(machinesPerReplica+1) + 1
 	// maxFailedShare limits the requests that fail while a machine is replaced, relative to the lookups. It is not zero, because requests
 	// time out on a busy computer. If lookups need the lost machine, most of them fail.
 	maxFailedShare = 0.05
 )
-
-// storeSize is the size of a machine's store. The entries do not include removed ones.
-type storeSize struct {
-	machine        *machine
-	frozen         bool
-	entries, bytes int64
-}
 
 // growthResult describes the pool at the end of a phase.
 type growthResult struct {
@@ -41,32 +31,6 @@ type growthResult struct {
 	removed                    storeSize // the store that the phase has replaced, if any
 	stores                     []storeSize
 	faultyAds                  int // the result of the audit
-}
-
-func (g *growth) measureStores(ctx context.Context) (stores []storeSize, _ error) {
-	for _, m := range g.machines {
-		size, err := m.measureStore(ctx)
-		if err != nil {
-			return nil, fmt.Errorf("measure the store of machine %d: %w", m.number, err)
-		}
-		stores = append(stores, size)
-	}
-	return stores, nil
-}
-
-func (m *machine) measureStore(ctx context.Context) (storeSize, error) {
-	member, err := membership.NewClient(m.dir)
-	if err != nil {
-		return storeSize{}, err
-	}
-	defer member.HTTP.CloseIdleConnections()
-	client, err := admin.NewClient(member.Local.URL(membership.Admin), member.HTTP, "")
-	if err != nil {
-		return storeSize{}, err
-	}
-	node, nodeErr := client.Node(ctx)
-	store, storeErr := client.Store(ctx)
-	return storeSize{m, node.Frozen, int64(store.Postings), store.Bytes.Total}, errors.Join(nodeErr, storeErr)
 }
 
 // fullestFrozen leaves out the first machine, which runs the primary assigner. A failover would only add half a minute of waiting.
@@ -101,10 +65,10 @@ func (g *growth) costs(r growthResult) (c growthCosts) {
 	bytesPerEntry := math.Inf(1)
 	for _, s := range r.stores {
 		c.storedEntries.got += float64(s.entries)
-		c.storedBytes.got += float64(s.bytes)
-		bytesPerEntry = min(bytesPerEntry, float64(s.bytes)/float64(s.entries))
+		c.storedBytes.got += float64(s.bytes.Total)
+		bytesPerEntry = min(bytesPerEntry, float64(s.bytes.Total)/float64(s.entries))
 	}
-	c.storedEntries.minimum = float64(growthReplicas * entries)
+	c.storedEntries.minimum = float64(replicas * entries)
 	c.storedBytes.minimum = c.storedEntries.minimum * bytesPerEntry
 
 	for _, earlier := range g.results {
@@ -118,10 +82,10 @@ func (g *growth) costs(r growthResult) (c growthCosts) {
 	if r.removed.machine != nil {
 		copied := samples.Stored
 		for n := r.publishedBefore; n < r.published; n++ {
-			copied -= int64(growthReplicas * w.Ads[n].Entries())
+			copied -= int64(replicas * w.Ads[n].Entries())
 		}
 		c.copiedEntries = amount{float64(copied), float64(r.removed.entries)}
-		c.copiedBytes = amount{c.copiedEntries.ratio() * float64(r.removed.bytes), float64(r.removed.bytes)}
+		c.copiedBytes = amount{c.copiedEntries.ratio() * float64(r.removed.bytes.Total), float64(r.removed.bytes.Total)}
 	}
 	return c
 }
@@ -187,7 +151,7 @@ func (g *growth) report() string {
 	if len(g.results) > 0 {
 		b.WriteString("\n| machine at the end | frozen | share of one replica of the backlog | MB |\n|---|---|---|---|\n")
 		for _, s := range g.results[len(g.results)-1].stores {
-			fmt.Fprintf(&b, "| %d | %v | %.2f | %.1f |\n", s.machine.number, s.frozen, float64(s.entries)/float64(replica), float64(s.bytes)/1e6)
+			fmt.Fprintf(&b, "| %d | %v | %.2f | %.1f |\n", s.machine.number, s.frozen, float64(s.entries)/float64(replica), float64(s.bytes.Total)/1e6)
 		}
 	}
 	return b.String()

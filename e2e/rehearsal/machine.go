@@ -147,6 +147,9 @@ func (m *machine) measure(ctx context.Context, s *sample) (metrics, error) {
 	s.Memory = max(s.Memory, memory)
 	s.PeakMemory = max(s.PeakMemory, peak)
 	s.Disk = max(s.Disk, disk)
+	s.PoolDisk += disk
+	s.Postings += int64(lines.sum("signpost_store_postings"))
+	s.Frozen += int(lines.sum("signpost_store_frozen"))
 	m.totals = totals
 	return lines, nil
 }

@@ -7,6 +7,7 @@
 // The exit code is 1 if an answer was wrong, or a phase did not finish. Run it with "make rehearsal".
 //
 // With -growth, it instead runs the job in growth.go, in which the index outgrows its machines. Run that with "make growth".
+// With -aging, it runs the job in aging.go, in which content turns over and publishers leave. Run that with "make aging".
 package main
 
 import (
@@ -23,13 +24,16 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/mix"
 )
 
 type options struct {
-	binary, dir, until string
-	entries            float64
-	walk, timeout      time.Duration
-	profile, growth    bool
+	binary, dir, until     string
+	entries                float64
+	walk, timeout          time.Duration
+	turnovers              int
+	profile, growth, aging bool
 }
 
 // longestWalk returns the value of -walk for the size of the backlog.
@@ -49,10 +53,17 @@ func main() {
 	flag.DurationVar(&opts.timeout, "timeout", 4*time.Hour, "the longest `time` for one phase")
 	flag.BoolVar(&opts.profile, "profile", false, "save CPU and heap profiles of each machine in the directory")
 	flag.BoolVar(&opts.growth, "growth", false, "use machines that each hold a third of a replica, add them as health asks, and replace two")
+	flag.BoolVar(&opts.aging, "aging", false, "keep about -entries live on three machines, while content turns over and publishers leave")
+	flag.IntVar(&opts.turnovers, "turnovers", 10, "the `number` of times that -aging replaces the live content")
 	flag.Parse()
 	job, minEntries := run, 1e7
-	if opts.growth {
+	switch {
+	case opts.growth && opts.aging, opts.turnovers < mix.MinTurnovers:
+		log.Fatalf("want at most one of -growth and -aging, and at least %d for -turnovers", mix.MinTurnovers)
+	case opts.growth:
 		job, minEntries = runGrowth, 1e6
+	case opts.aging:
+		job, minEntries = runAging, 1e5
 	}
 	if flag.NArg() > 0 || opts.entries < minEntries || opts.until != "" && !slices.Contains(phaseNames(), opts.until) {
 		log.Fatalf("want no arguments, at least %g for -entries, and one of %v for -until", minEntries, phaseNames())
@@ -92,5 +103,5 @@ func run(ctx context.Context, opts options) error {
 	}
 	return errors.Join(err,
 		os.WriteFile(filepath.Join(opts.dir, "report.md"), []byte(text), 0o644),
-		os.WriteFile(filepath.Join(opts.dir, "rehearsal.svg"), plot(rec.samples), 0o644))
+		os.WriteFile(filepath.Join(opts.dir, "rehearsal.svg"), plot(rec.samples, rehearsalPanels, time.Minute), 0o644))
 }

@@ -16,7 +16,7 @@ type panel struct {
 
 var curveColours = []string{"#1f77b4", "#999999"}
 
-var panels = []panel{
+var rehearsalPanels = []panel{
 	{"Million entries fetched per second", []func(sample) float64{
 		func(s sample) float64 { return float64(s.Ingested) / 1e6 / s.Elapsed.Seconds() },
 	}},
@@ -38,8 +38,8 @@ const (
 	panelStep   = 100
 )
 
-// plot returns an SVG image with one point for each minute.
-func plot(samples []sample) []byte {
+// plot returns an SVG image with one point for each interval, which must be a multiple of sampleEvery.
+func plot(samples []sample, panels []panel, interval time.Duration) []byte {
 	total := merge(samples).Elapsed
 	x := func(at time.Duration) float64 {
 		return plotMargin + (plotWidth-2*plotMargin)*at.Seconds()/total.Seconds()
@@ -51,20 +51,23 @@ func plot(samples []sample) []byte {
 		plotWidth, bottom+25)
 	b.WriteString(`<rect width="100%" height="100%" fill="#fff"/>` + "\n")
 	var at time.Duration
+	labels := 0
 	for n, s := range samples {
 		if n == 0 || s.Phase != samples[n-1].Phase {
-			top := 2 + 13*(slices.Index(phaseNames(), s.Phase)%3) // staggered, because some phases are short
+			top := 2 + 13*(labels%3) // staggered, because some phases are short
+			labels++
 			fmt.Fprintf(&b, `<path d="M%.1f %dV%d" stroke="#ddd"/><text x="%.1f" y="%d">%s</text>`+"\n", x(at), top, bottom, x(at)+3, top+10, s.Phase)
 		}
 		at += s.Elapsed
 	}
-	step := (total / 8).Truncate(5*time.Minute) + 5*time.Minute
+	unit := min(5*time.Minute, 12*interval)
+	step := (total / 8).Truncate(unit) + unit
 	for at := time.Duration(0); at <= total; at += step {
 		fmt.Fprintf(&b, `<text x="%.1f" y="%d" text-anchor="middle">%.0f min</text>`+"\n", x(at), bottom+16, at.Minutes())
 	}
 	var points []sample
-	for minute := range slices.Chunk(samples, int(time.Minute/sampleEvery)) {
-		points = append(points, merge(minute))
+	for point := range slices.Chunk(samples, int(interval/sampleEvery)) {
+		points = append(points, merge(point))
 	}
 	for n, p := range panels {
 		p.draw(&b, points, x, plotMargin+panelStep*(n+1))

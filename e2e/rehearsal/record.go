@@ -26,6 +26,10 @@ type sample struct {
 	Stored                        int64 // entries from publishers and from other machines
 	// These are the values of the machine with the largest one. Memory and Disk are from the end of the interval.
 	Memory, PeakMemory, Disk int64
+	// These describe the whole pool at the end of the interval. Live is the model's number of entries in one replica, and only -aging
+	// sets it. Postings counts those in all stores.
+	Live, Postings, PoolDisk int64
+	Frozen                   int
 
 	// Lookups and Empty are the latencies of lookups and of the empty handler. Findable are the times from an announce until its content
 	// was found.
@@ -35,7 +39,7 @@ type sample struct {
 	Conditions              []health.Condition
 }
 
-// merge combines consecutive samples into one, which has the largest values of memory and disk, and the phase of the last sample.
+// merge combines consecutive samples into one, which has the largest value of each level, and the phase of the last sample.
 func merge(samples []sample) (sum sample) {
 	for _, s := range samples {
 		sum.Phase = s.Phase
@@ -48,6 +52,10 @@ func merge(samples []sample) (sum sample) {
 		sum.Memory = max(sum.Memory, s.Memory)
 		sum.PeakMemory = max(sum.PeakMemory, s.PeakMemory)
 		sum.Disk = max(sum.Disk, s.Disk)
+		sum.Live = max(sum.Live, s.Live)
+		sum.Postings = max(sum.Postings, s.Postings)
+		sum.PoolDisk = max(sum.PoolDisk, s.PoolDisk)
+		sum.Frozen = max(sum.Frozen, s.Frozen)
 		sum.Lookups = append(sum.Lookups, s.Lookups...)
 		sum.Empty = append(sum.Empty, s.Empty...)
 		sum.Findable = append(sum.Findable, s.Findable...)

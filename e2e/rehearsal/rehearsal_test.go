@@ -29,7 +29,7 @@ func TestReportShowsADegradation(t *testing.T) {
 			t.Errorf("the report does not contain %q:\n%s", want, text)
 		}
 	}
-	if err := xml.Unmarshal(plot(samples), new(struct{})); err != nil {
+	if err := xml.Unmarshal(plot(samples, rehearsalPanels, time.Minute), new(struct{})); err != nil {
 		t.Errorf("the plot is not valid XML: %v", err)
 	}
 }

@@ -175,7 +175,15 @@ func (r *rehearsal) runPhase(ctx context.Context, p phase) error {
 
 // sample records a sample. It returns the metrics of the machine with the primary assigner, if there is one.
 func (r *rehearsal) sample(ctx context.Context, phase string) (pool metrics, _ error) {
-	s := sample{Phase: phase}
+	r.record.Published = int(r.clients.published.Load()) + publishedAhead
+	if r.record.Published > len(r.clients.workload.Ads) {
+		return nil, errors.New("the rehearsal has taken so long that no live advertisements are left")
+	}
+	return r.completeSample(ctx, sample{Phase: phase})
+}
+
+// completeSample adds the measurements of the machines and the clients to s, and records it. Its result is that of sample.
+func (r *rehearsal) completeSample(ctx context.Context, s sample) (pool metrics, _ error) {
 	s.Elapsed = time.Since(r.sampled)
 	s.Downloaded = r.clients.publishers.Sent.Swap(0)
 	r.sampled = time.Now()
@@ -192,10 +200,6 @@ func (r *rehearsal) sample(ctx context.Context, phase string) (pool metrics, _ e
 	}
 	if logs {
 		s.Conditions = poolConditions(ctx, r.machines[0])
-	}
-	r.record.Published = int(r.clients.published.Load()) + publishedAhead
-	if r.record.Published > len(r.clients.workload.Ads) {
-		return nil, errors.New("the rehearsal has taken so long that no live advertisements are left")
 	}
 	s = merge([]sample{r.clients.take(), s})
 	if err := r.record.add(s); err != nil {

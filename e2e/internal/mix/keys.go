@@ -43,7 +43,7 @@ func (w *Workload) PopularKeys() []Key {
 }
 
 // RandomKey returns a uniformly random ordinary key.
-func (w *Workload) RandomKey(rnd *rand.Rand) Key { return Key(rnd.Uint64N(w.layout.keys())) }
+func (w *Workload) RandomKey(rnd *rand.Rand) Key { return Key(rnd.Uint64N(w.layout.keys)) }
 
 // NextLookup returns the key for a client's next lookup. The key is either a miss, which no advertisement contains, or
 // a hit. Hits follow Zipf's law over the keys that have a record after the initial backlog has been ingested.
@@ -51,7 +51,7 @@ func (w *Workload) NextLookup(rnd *rand.Rand) Key {
 	if rnd.Float64() < missShare {
 		return absentKeys + Key(rnd.Uint64N(1<<56))
 	}
-	keys := w.layout.keys()
+	keys := w.layout.keys
 	for {
 		// Sample by inverting the distribution function of a continuous power law. rand.Zipf cannot be used, because it
 		// requires an exponent above 1.

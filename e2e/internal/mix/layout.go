@@ -12,8 +12,10 @@ import (
 // that repeats, so a position in the list can be converted to its key and back. Position p belongs to slot p × stride
 // mod slots. The stride is near the golden section of the number of slots, which spreads the records of a key over
 // distant advertisements.
+//
+// That describes one segment. Any further slots form more segments of the same size, each with its own keys.
 type layout struct {
-	slots           uint64
+	slots, keys     uint64   // in one segment
 	stride, inverse uint64   // stride × inverse = 1 mod slots
 	starts          []uint64 // the first position of each key of the pattern, followed by the length of the pattern
 	keyAt           []Key    // the key at each position of the pattern
@@ -26,6 +28,9 @@ func newLayout(slots uint64, recordCounts []int) layout {
 			l.keyAt = append(l.keyAt, Key(key))
 		}
 		l.starts = append(l.starts, uint64(len(l.keyAt)))
+	}
+	if slots > 0 {
+		l.keys = uint64(l.keyAtPosition(slots-1)) + 1
 	}
 	if slots < 2 {
 		return l
@@ -40,30 +45,24 @@ func newLayout(slots uint64, recordCounts []int) layout {
 	}
 }
 
-// keys returns the number of distinct keys.
-func (l *layout) keys() uint64 {
-	if l.slots == 0 {
-		return 0
-	}
-	return uint64(l.keyAtPosition(l.slots-1)) + 1
-}
-
 func (l *layout) keyAtPosition(position uint64) Key {
 	length := uint64(len(l.keyAt))
 	return Key(position/length*uint64(len(l.starts)-1)) + l.keyAt[position%length]
 }
 
 func (l *layout) keyOf(slot uint64) Key {
-	return l.keyAtPosition(mulMod(slot, l.inverse, l.slots))
+	return Key(slot/l.slots*l.keys) + l.keyAtPosition(mulMod(slot%l.slots, l.inverse, l.slots))
 }
 
 func (l *layout) slotsOf(key Key) []uint64 {
+	firstSlot := uint64(key) / l.keys * l.slots
+	key %= Key(l.keys)
 	keysInPattern := uint64(len(l.starts) - 1)
 	base := uint64(key) / keysInPattern * uint64(len(l.keyAt))
 	k := uint64(key) % keysInPattern
 	var slots []uint64
 	for position := base + l.starts[k]; position < min(base+l.starts[k+1], l.slots); position++ {
-		slots = append(slots, mulMod(position, l.stride, l.slots))
+		slots = append(slots, firstSlot+mulMod(position, l.stride, l.slots))
 	}
 	return slots
 }

@@ -2,8 +2,8 @@
 // answers.
 //
 // A [Workload] is a sequence of advertisements in the order of publication. [Production] builds an estimate of what a
-// public index receives, and [Uniform] builds advertisements of one size. The same arguments always produce the same
-// blocks.
+// public index receives, [Aging] builds a long history of such content, and [Uniform] builds advertisements of one size.
+// The same arguments always produce the same blocks.
 //
 // Memory use is proportional to the number of advertisements, not of multihashes. A multihash is computed from its
 // [Key], and an entry chunk is encoded again whenever it is requested.
@@ -72,11 +72,12 @@ type Ad struct {
 	CID       cid.Cid
 	Publisher int // index in Workload.Publishers
 	Kind      Kind
-	// ChangedBy is the index of the removal or update of this advertisement, or 0 if there is none.
+	// ChangedBy is the index of the last removal or update of this advertisement, or 0 if there is none.
 	ChangedBy int
 
-	target   int // for a removal or update, the index of the advertisement that it changes
-	protocol protocol
+	updatedBy int // the index of an update that precedes the removal ChangedBy, or 0
+	target    int // for a removal or update, the index of the advertisement that it changes
+	protocol  protocol
 	// A broken publisher withholds the advertisement itself, or only its entries.
 	withheld, entriesWithheld bool
 	// A content advertisement has three kinds of entries, in this order: popular keys, ordinary keys (one for each of
@@ -163,8 +164,8 @@ func plan(seed uint64, size, live int, faults []Health, limits Limits) *Workload
 		w.assignSizes(rnd, phase, cmp.Or(limits.LiveEntries, math.MaxInt))
 	}
 	w.withholdBlocks()
-	w.assignPopular(rnd)
-	w.assignSlots(productionRecordCounts(rnd))
+	w.assignPopular(rnd, func(ad *Ad) bool { return ad.ChangedBy == 0 })
+	w.assignSlots(productionRecordCounts(rnd), 1)
 	return w
 }
 
@@ -175,7 +176,7 @@ func Uniform(seed uint64, publishers, adsEach, entries int) (*Workload, error) {
 	for n := range w.Backlog.To {
 		w.Ads = append(w.Ads, Ad{Publisher: n % publishers, protocol: bitswap, slots: uint64(entries - 1)})
 	}
-	w.assignSlots([]int{1})
+	w.assignSlots([]int{1}, 1)
 	return w, w.encode()
 }
 
@@ -280,12 +281,16 @@ func (w *Workload) assignSizes(rnd *rand.Rand, p Phase, maxEntries int) {
 		}
 	}
 	for k, rank := range rnd.Perm(len(content)) {
-		ad := content[k]
-		ad.slots = uint64(min(adSize((float64(rank)+0.5)/float64(len(content))), maxEntries) - 1)
-		ad.protocol = gateway
-		if ad.slots > 0 {
-			ad.protocol = []protocol{graphsync, bitswap, gateway}[rank%3]
-		}
+		content[k].setSize(rank, len(content), maxEntries)
+	}
+}
+
+// setSize gives a content advertisement the size and protocol that belong to its rank among count advertisements.
+func (a *Ad) setSize(rank, count, maxEntries int) {
+	a.slots = uint64(min(adSize((float64(rank)+0.5)/float64(count)), maxEntries) - 1)
+	a.protocol = gateway
+	if a.slots > 0 {
+		a.protocol = []protocol{graphsync, bitswap, gateway}[rank%3]
 	}
 }
 
@@ -340,14 +345,14 @@ func productionRecordCounts(rnd *rand.Rand) []int {
 	return counts
 }
 
-// assignPopular adds the popular multihashes to advertisements that have several entries and never change. The first
+// assignPopular adds the popular multihashes to advertisements that have several entries and are eligible. The first
 // popular multihash has the most records, and only its newest record offers HTTP.
-func (w *Workload) assignPopular(rnd *rand.Rand) {
+func (w *Workload) assignPopular(rnd *rand.Rand, eligible func(*Ad) bool) {
 	var carriers, withoutHTTP []int
 	var newestHTTP, olderWithoutHTTP int
 	for n := range w.Ads {
 		ad := &w.Ads[n]
-		if ad.slots == 0 || ad.ChangedBy != 0 {
+		if ad.slots == 0 || !eligible(ad) {
 			continue
 		}
 		carriers = append(carriers, n)
@@ -383,12 +388,12 @@ func (w *Workload) assignPopular(rnd *rand.Rand) {
 }
 
 // assignSlots numbers the ordinary entries (slots) of all advertisements consecutively, and distributes multihashes
-// over them.
-func (w *Workload) assignSlots(recordCounts []int) {
+// over them. The slots are divided into segments of equal size, and all records of a multihash are in the same segment.
+func (w *Workload) assignSlots(recordCounts []int, segments uint64) {
 	var total uint64
 	for n := range w.Ads {
 		w.Ads[n].firstSlot = total
 		total += w.Ads[n].slots
 	}
-	w.layout = newLayout(total, recordCounts)
+	w.layout = newLayout((total+segments-1)/segments, recordCounts)
 }

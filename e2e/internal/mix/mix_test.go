@@ -130,6 +130,10 @@ func TestModelMatchesBlocks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	checkModelMatchesBlocks(t, w)
+}
+
+func checkModelMatchesBlocks(t *testing.T, w *Workload) {
 	contexts := make(map[string]Record)
 	contextsOf := make(map[string][]string) // maps each multihash to the IDs of the contexts that added it
 	for n, planned := range w.Ads {
@@ -159,8 +163,10 @@ func TestModelMatchesBlocks(t *testing.T) {
 	}
 
 	keys := w.PopularKeys()
-	for key := range Key(w.layout.keys()) {
-		keys = append(keys, key)
+	for key := range Key(w.layout.keys * (w.Ads[len(w.Ads)-1].firstSlot/w.layout.slots + 1)) {
+		if len(w.AdsOf(key)) > 0 {
+			keys = append(keys, key)
+		}
 	}
 	for n, ad := range w.Ads {
 		if ad.Kind == Content {

@@ -75,25 +75,35 @@ func (p Phase) Stage(n int) Stage {
 func (w *Workload) ProvidersAt(key Key, filter Filter, stage func(n int) Stage) map[int]bool {
 	providers := make(map[int]bool)
 	for _, n := range w.AdsOf(key) {
+		added := stage(n)
+		if added == Unpublished {
+			continue
+		}
+		// The record can be in any state from the last change that is applied to the last that is published.
 		ad := &w.Ads[n]
-		added, changed := stage(n), Unpublished
-		if ad.ChangedBy != 0 {
-			changed = stage(ad.ChangedBy)
+		may := w.protocolAt(n, n+1)&protocol(filter) != 0
+		must := may
+		for _, change := range [...]int{ad.updatedBy, ad.ChangedBy} {
+			if change == 0 {
+				continue
+			}
+			matches := w.protocolAt(n, change+1)&protocol(filter) != 0
+			switch stage(change) {
+			case Published:
+				may, must = may || matches, must && matches
+			case Applied:
+				may, must = matches, matches
+			}
 		}
-		matchesBefore := w.protocolAt(n, n+1)&protocol(filter) != 0
-		matchesAfter := w.protocolAt(n, len(w.Ads))&protocol(filter) != 0
-		switch changed {
-		case Unpublished:
-			matchesAfter = matchesBefore
-		case Applied:
-			matchesBefore = matchesAfter
-		}
-		if added != Unpublished && (matchesBefore || matchesAfter) {
-			providers[ad.Publisher] = providers[ad.Publisher] || added == Applied && matchesBefore && matchesAfter
+		if may {
+			providers[ad.Publisher] = providers[ad.Publisher] || added == Applied && must
 		}
 	}
 	return providers
 }
+
+// IsLive reports whether advertisement n has a record after the given number of advertisements.
+func (w *Workload) IsLive(n, published int) bool { return w.protocolAt(n, published) != absent }
 
 // LiveEntries returns the number of entries in advertisements that are never removed.
 func (w *Workload) LiveEntries() int {
@@ -135,7 +145,10 @@ func (w *Workload) AdsOf(key Key) []int {
 	}
 	var ads []int
 	for _, slot := range w.layout.slotsOf(key) {
-		ads = append(ads, sort.Search(len(w.Ads), func(n int) bool { return slot < w.Ads[n].firstSlot+w.Ads[n].slots }))
+		n := sort.Search(len(w.Ads), func(n int) bool { return slot < w.Ads[n].firstSlot+w.Ads[n].slots })
+		if n < len(w.Ads) { // the last segment can have unused slots
+			ads = append(ads, n)
+		}
 	}
 	slices.Sort(ads)
 	return slices.Compact(ads) // a very large advertisement can contain a key twice
@@ -148,6 +161,8 @@ func (w *Workload) protocolAt(n, applied int) protocol {
 	switch {
 	case n >= applied, ad.withheld, ad.entriesWithheld:
 		return absent
+	case ad.updatedBy != 0 && ad.updatedBy < applied && applied <= ad.ChangedBy:
+		return updated
 	case ad.ChangedBy == 0 || ad.ChangedBy >= applied:
 		return ad.protocol
 	case w.Ads[ad.ChangedBy].Kind == Update:

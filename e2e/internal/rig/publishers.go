@@ -41,6 +41,8 @@ type Publisher struct {
 	Addr multiaddr.Multiaddr
 	// BacklogDistance, unless it is zero, replaces Publishers.Distance for the advertisements of the backlog, but not for their entries.
 	BacklogDistance atomic.Int64
+	// Away makes the publisher behave like a dead one.
+	Away atomic.Bool
 
 	server *http.Server
 	head   atomic.Int64 // the index of the newest published advertisement
@@ -96,7 +98,7 @@ func (ps *Publishers) Stop() {
 }
 
 func (ps *Publishers) serve(p *Publisher, w http.ResponseWriter, r *http.Request) {
-	if p.Health == mix.Dead {
+	if p.Health == mix.Dead || p.Away.Load() {
 		panic(http.ErrAbortHandler) // closes the connection without a response
 	}
 	ps.active.Add(1)
