@@ -38,6 +38,7 @@ type Spans interface {
 	// order compares the new checkpoint with the store's Landmarks. If the store needs it and it is inconclusive, the error is ErrUnplaced.
 	SkipAhead(publisher peer.ID, to ReadPoint, order Order, at time.Time) error
 	// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
+	// If the range ends within one that the store has, the store only divides that one.
 	RequestFill(publisher peer.ID, request FillRequest) error
 	// Landmarks returns the advertisements whose order a request needs if the store has not read its range. The first is the checkpoint.
 	// Some may be undefined.
@@ -64,6 +65,12 @@ type Spans interface {
 	// Claims reports whether another store should get the advertisements with the given ledger keys as ranges. That is the case if the
 	// chain is divided in either store, and this one reports ranges, spans or runs that include them all.
 	Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (bool, error)
+	// MayReclaim reports whether DropRange and ExtendRange accept a range or span. The caller must determine whether it is empty.
+	MayReclaim(publisher peer.ID, r Section) bool
+	// DropRange durably removes an empty range or span from the assignment. It deletes no content.
+	DropRange(publisher peer.ID, r Section) error
+	// ExtendRange durably moves the start of an empty range or span to an older advertisement. No content in between may be live.
+	ExtendRange(publisher peer.ID, r Section, from cid.Cid) error
 	// SameAd reports whether two CIDs name the same advertisement. Either may be the result of [AdOfKey].
 	SameAd(a, b cid.Cid) bool
 

@@ -342,6 +342,23 @@ func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) 
 	return errors.Join(t.Batch.DeleteRange(start, end, nil), t.SetRevisit(pub, w))
 }
 
+// AbandonSkipped ends the request for the skipped ads up to the given one. They stay skipped, so the caller must exclude them from the
+// store's ranges. The request must not include Revisit.Follow.
+func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
+	if err := skipQueuedAgain(t, pub, upTo.Pos); err != nil {
+		return err
+	}
+	if err := EndRevisitBelow(t, pub, upTo, true); err != nil {
+		return err
+	}
+	w, progress := t.Revisit(pub), t.Progress(pub)
+	if upTo.Pos < progress.Mark.Pos || progress.Above > 0 || progress.Again > 0 {
+		return nil
+	}
+	w.Skipped, w.Floor = false, rows.Stand{} // no walk is needed, so the publisher need not respond
+	return t.SetRevisit(pub, w)
+}
+
 // skipQueuedAgain records queued ads as skipped, if they are at or below a position and the store still needs their content. A queued
 // ad is pending in the ledger. If it left the queue in that state, no later walk would select it.
 func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {

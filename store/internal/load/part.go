@@ -71,11 +71,11 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		}
 	}
 	n := slices.IndexFunc(a.Ranges, func(r rows.Range) bool { return r.To.Defined() && r.To.Equals(top) })
-	if n < 0 {
-		if within, err := inNewestRanges(t, a, entry.Pos); err != nil || !inLedger || !within {
-			return p, false, err
-		}
-		n = len(a.Ranges) - 1
+	if n < 0 && inLedger {
+		n, err = rangesIncluding(t, a, top, entry.Pos)
+	}
+	if n < 0 || err != nil {
+		return p, false, err
 	}
 	after := rows.Position(0)
 	p.From = (rows.Assignment{Ranges: a.Ranges[:n+1]}).Run()[0].From
@@ -87,7 +87,23 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		return placed && uint64(after) < pos && pos <= uint64(entry.Pos) && !a.InSpan(rows.Position(pos))
 	}
 	p.Divisible = placed && known.Runs.LeftTo() == 0
+	if p.Divisible && after > 0 && isInPlace(known) { // otherwise the target would get the older ranges twice
+		content, err = contentInRanges(t, pub, after+1, last)
+		p.Has = content.has
+	}
 	return p, err == nil, err
+}
+
+// rangesIncluding returns the index of the last of the adjoining ranges that include the ad at pos, or -1.
+func rangesIncluding(t *state.Tx, a rows.Assignment, ad cid.Cid, pos rows.Position) (int, error) {
+	if within, err := inNewestRanges(t, a, pos); err != nil || within {
+		return len(a.Ranges) - 1, err
+	}
+	s, found, err := sectionOf(t, a.Publisher, ad)
+	if err != nil || !found || !s.inRanges || !s.To.Defined() || a.InSpan(pos) {
+		return -1, err
+	}
+	return slices.IndexFunc(a.Ranges, func(r rows.Range) bool { return r.To == s.To }), nil
 }
 
 func namesOf[To, From ~[16]byte](from []From) (names []To) {

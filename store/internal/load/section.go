@@ -94,19 +94,23 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 			return section{Span: s}, true, nil
 		}
 	}
+	// An empty range can have been extended over another, so one that ends at the ad takes precedence.
+	var including section
 	for end := len(a.Ranges); end > 0; {
 		run := rows.Assignment{Ranges: a.Ranges[:end]}.Run()
 		s, err := sectionOfRanges(t, a, run)
 		if err != nil {
 			return section{}, false, err
 		}
-		endsThere := slices.ContainsFunc(run, func(r rows.Range) bool { return r.To.Defined() && t.State.KeySecret.SameAd(r.To, ad) })
-		if endsThere || known && !s.unplaced && s.Has(entry.Pos) {
+		if slices.ContainsFunc(run, func(r rows.Range) bool { return r.To.Defined() && t.State.KeySecret.SameAd(r.To, ad) }) {
 			return s, true, nil
+		}
+		if !found && known && !s.unplaced && s.Has(entry.Pos) {
+			including, found = s, true
 		}
 		end -= len(run)
 	}
-	return section{}, false, nil
+	return including, found, nil
 }
 
 // sectionOfRanges returns the section that consists of some adjoining ranges.

@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"errors"
 	"maps"
 	"slices"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // Divide implements storeapi.Spans.
@@ -40,6 +42,42 @@ func (c Fills) Divide(publisher peer.ID, at []cid.Cid) ([]storeapi.Section, erro
 		}
 	}
 	return sections, nil
+}
+
+// splitAt divides the closed range or the span that has an ad in its middle, so that one part ends at the ad. It reports false if there is
+// none, or if the store cannot tell which content belongs to each part.
+func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
+	a := t.Publisher(pub).Assignment
+	entry, known, err := chains.LedgerEntry(t, pub, ad)
+	if err != nil || !known || !hasRole(a) || t.Publisher(pub).Runs.LeftTo() > 0 {
+		return false, err
+	}
+	if !isInChainOrder(a, chains.AdState{Pos: entry.Pos, Verdict: entry.Verdict}) {
+		return false, nil
+	}
+	for i, s := range a.Spans {
+		if s.First <= entry.Pos && entry.Pos < s.Last {
+			older, newer := s, s
+			older.To, older.Last, newer.From, newer.First = ad, entry.Pos, ad, entry.Pos+1
+			a.Spans = slices.Concat(a.Spans[:i], []rows.Span{older, newer}, a.Spans[i+1:])
+			return true, t.Assign(a)
+		}
+	}
+	for i, r := range a.Ranges {
+		if !r.To.Defined() || !a.InPlace {
+			continue
+		}
+		before, placed, err := positionBefore(t, pub, r)
+		end, hasEnd, endErr := chains.LedgerEntry(t, pub, r.To)
+		if err := errors.Join(err, endErr); err != nil {
+			return false, err
+		}
+		if placed && hasEnd && before < entry.Pos && entry.Pos < end.Pos {
+			a.Ranges = slices.Concat(a.Ranges[:i], []rows.Range{{From: r.From, To: ad}, {From: ad, To: r.To}}, a.Ranges[i+1:])
+			return true, t.Assign(a)
+		}
+	}
+	return false, nil
 }
 
 // isInChainOrder reports whether the store has processed an ad at its own position. Fills and merges record ads at other positions.

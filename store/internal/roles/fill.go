@@ -76,6 +76,10 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 		}
 	}
 	return On(c.s).extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		// The assigner cannot see that one of the store's ranges includes the requested one, unless both have the same end.
+		if split, err := splitAt(t, publisher, request.Top); split || err != nil {
+			return err
+		}
 		return requestFill(t, publisher, request)
 	})[0]
 }
@@ -89,6 +93,9 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		return engine.ErrStop
 	case w.Fill || w.Skipped || w.All && !w.Lost:
 		return storeapi.ErrChainBusy
+	case slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Filled && s.To == request.Top }):
+		// The assigner has not recognized the result of an earlier request. Another copy would store the same content again.
+		return fmt.Errorf("the store has already filled a range with that end: %w", rows.ErrInvalid)
 	}
 	slot := a.FreeSlot(progress.Epoch)
 	if slot == 0 {

@@ -20,6 +20,7 @@ type Layout struct {
 	Uncounted []rows.Range
 	Heights   map[cid.Cid]uint64
 	Forked    bool
+	Order     []cid.Cid
 }
 
 // chainRows holds a publisher's rows, as they are in the snapshot r.

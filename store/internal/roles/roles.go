@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
@@ -295,7 +296,14 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 	}
 	chain := chainRows{r: r, assignment: a, progress: w, request: request, scans: scans}
-	st.Layout, err = chain.layout(known, st.Stand, st.Passed)
+	if st.Layout, err = chain.layout(known, st.Stand, st.Passed); err != nil {
+		return RoleState{}, err
+	}
+	order, err := chain.order(s, known)
+	if len(order) > 1 {
+		st.Layout = cmp.Or(st.Layout, new(Layout))
+		st.Layout.Order = order
+	}
 	return st, err
 }
 

@@ -89,7 +89,17 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		return engine.ErrStop
 	}
 	a = closedAt(a, stand)
-	if !known || t.Revisit(pub).Skipped {
+	if w := t.Revisit(pub); known && w.Skipped && !w.Follow && !isEmpty {
+		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
+		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}
+		if err := chains.AbandonSkipped(t, pub, at); err != nil {
+			return err
+		}
+		if pos <= t.Progress(pub).Mark.Pos {
+			a.Time = o.Time
+			return t.Assign(a.WithRange(rows.Range{From: at.Ad}, pos))
+		}
+	} else if !known || w.Skipped {
 		// This is a handoff from the store to itself. Without content, it has missed no removal that concerns it.
 		if isEmpty {
 			if err := resetProgress(t, pub); err != nil {

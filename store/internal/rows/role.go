@@ -60,8 +60,8 @@ type Lack struct {
 	Ads  []cid.Cid
 }
 
-// maxRanges is the maximum number of ranges per publisher. When it is exceeded, the oldest two adjacent ranges
-// are merged. If no ranges are adjacent, the oldest range is dropped.
+// maxRanges is the number of ranges per publisher beyond which the oldest two adjacent ranges are merged. If no ranges are adjacent, the
+// list grows, because each range may have content. The assigner has empty ranges dropped.
 const maxRanges = 256
 
 // Assignment is the row that holds the store's role and ranges for a publisher. The publisher's ID is stored in
@@ -147,14 +147,13 @@ func (a Assignment) WithRange(r Range, fromPos Position) Assignment {
 	if len(a.Ranges) <= maxRanges {
 		return a
 	}
-	drop, n := 0, 1
-	for n < len(a.Ranges) && !a.Ranges[n-1].adjoins(a.Ranges[n]) {
-		n++
+	for n := 1; n < len(a.Ranges); n++ {
+		if a.Ranges[n-1].adjoins(a.Ranges[n]) {
+			a.Ranges[n].From = a.Ranges[n-1].From
+			a.Ranges = slices.Delete(a.Ranges, n-1, n)
+			break
+		}
 	}
-	if n < len(a.Ranges) {
-		a.Ranges[n].From, drop = a.Ranges[n-1].From, n-1
-	}
-	a.Ranges = slices.Delete(a.Ranges, drop, drop+1)
 	return a
 }
 
@@ -185,7 +184,7 @@ func (a Assignment) Filled(from cid.Cid) Assignment {
 	top := a.Ranges[n].From
 	a.Ranges = slices.Clone(a.Ranges)
 	switch {
-	case len(a.Ranges) == maxRanges:
+	case len(a.Ranges) >= maxRanges:
 		a.Ranges[n].From = from
 	case top.Defined():
 		a.Ranges = slices.Insert(a.Ranges, n, Range{From: from, To: top})

@@ -22,3 +22,13 @@ func TestRangesWithoutEndLoseNothing(t *testing.T) {
 		t.Errorf("%d ranges, whole %v", len(a.Ranges), a.Whole())
 	}
 }
+
+func TestSeparateRangesAreNeverDropped(t *testing.T) {
+	a := Assignment{}
+	for n := range uint64(2 * maxRanges) {
+		a = a.WithRange(Range{From: cidOf(2 * n), To: cidOf(2*n + 1)}, Position(n))
+	}
+	if len(a.Ranges) != 2*maxRanges {
+		t.Errorf("got %d ranges, want %d", len(a.Ranges), 2*maxRanges)
+	}
+}

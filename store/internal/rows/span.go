@@ -184,9 +184,12 @@ func (a Assignment) HasSpanInSlot(epoch Position) bool {
 	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && s.Last <= epoch+firstSlot+1 })
 }
 
+// IsAboveSlots reports whether a position is higher than those of all slots.
+func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
+
 // FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start.
 func FirstBelow(last, epoch Position) Position {
-	if last > epoch+firstSlot+1 {
+	if IsAboveSlots(last, epoch) {
 		return epoch + firstSlot + 2
 	}
 	return last - min(slotStride/2, last-epoch-1)

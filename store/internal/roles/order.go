@@ -1,0 +1,70 @@
+package roles
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// A former owner that takes a publisher over again can continue another replica than the one to which its older ranges belong:
+//
+//	genesis ──A──► M1 ─────────C────────► growing
+//	genesis ──────B──────► M2 ─────A────► growing
+//
+// The content has two replicas only if M1 precedes M2. A reports that order, or the pool would have to copy A's older range.
+
+// order returns the value of Layout.Order. It is nil unless the store has content from before its last takeover.
+func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, error) {
+	a := c.assignment
+	isOlder := func(span rows.Span) bool { return span.Last <= a.Tail }
+	if len(a.Run()) == len(a.Ranges) && !slices.ContainsFunc(a.Spans, isOlder) || known.Runs.LeftTo() > 0 {
+		return nil, nil
+	}
+	ranges := slices.Clone(a.Ranges)
+	for _, span := range a.Spans {
+		ranges = append(ranges, span.Range)
+	}
+	byPosition := make(map[rows.Position]cid.Cid)
+	for _, r := range ranges {
+		for _, ad := range []cid.Cid{r.From, r.To} {
+			pos, err := c.positionInChainOrder(s, known, ad)
+			if err != nil {
+				return nil, err
+			}
+			if pos != 0 {
+				byPosition[pos] = ad
+			}
+		}
+	}
+	var ordered []cid.Cid
+	for _, pos := range slices.Sorted(maps.Keys(byPosition)) {
+		ordered = append(ordered, byPosition[pos])
+	}
+	return ordered, nil
+}
+
+// positionInChainOrder returns the position of an ad. It returns 0 if there is none, or if a copy or a merge may have chosen it.
+func (c chainRows) positionInChainOrder(s *state.State, known *state.Publisher, ad cid.Cid) (rows.Position, error) {
+	if !ad.Defined() {
+		return 0, nil
+	}
+	entry, found, err := engine.GetRow(c.r, s.KeySecret.LedgerKey(ad), rows.Decode[rows.Ledger])
+	if err != nil || !found || !rows.IsAboveSlots(entry.Pos, c.progress.Epoch) {
+		return 0, err
+	}
+	publisher, err := s.Peers.Name(c.r, entry.Publisher)
+	if err != nil || publisher != c.assignment.Publisher {
+		return 0, err
+	}
+	hasHeight := entry.Pos <= c.progress.Mark.Pos && known.Runs.At(entry.Pos).Height > 0
+	isInPlace := c.assignment.InPlace && c.assignment.MergedUpTo(entry.Pos) == 0
+	if !hasHeight && !isInPlace {
+		return 0, nil
+	}
+	return entry.Pos, nil
+}

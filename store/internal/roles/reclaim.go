@@ -1,0 +1,92 @@
+package roles
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file drops and extends ranges without content; see package reclaim. It changes only old ranges and spans, on which neither the
+// progress of the chain nor a handoff depends.
+
+var errNotReclaimable = fmt.Errorf("the store does not have the range, or still needs it: %w", rows.ErrInvalid)
+
+// MayReclaim implements storeapi.Spans.
+func (c Fills) MayReclaim(publisher peer.ID, r storeapi.Section) bool {
+	_, ok := withoutRange(c.s.Known(publisher), rows.Range(r))
+	return ok
+}
+
+// DropRange implements storeapi.Spans.
+func (c Fills) DropRange(publisher peer.ID, r storeapi.Section) error {
+	return c.s.AdministerPeer("drop an empty range of", publisher, func(t *state.Tx) error {
+		a, ok := withoutRange(t.Publisher(publisher), rows.Range(r))
+		if !ok {
+			return errNotReclaimable
+		}
+		return t.Assign(a)
+	})
+}
+
+// ExtendRange implements storeapi.Spans.
+func (c Fills) ExtendRange(publisher peer.ID, r storeapi.Section, from cid.Cid) error {
+	if err := rows.CheckRef(rows.AdRef{Ad: r.To, Prev: from, Pos: 1}); err != nil {
+		return err
+	}
+	return c.s.AdministerPeer("extend an empty range of", publisher, func(t *state.Tx) error {
+		p := t.Publisher(publisher)
+		if _, ok := withoutRange(p, rows.Range(r)); !ok || from == r.To {
+			return errNotReclaimable
+		}
+		a := p.Assignment
+		if i := indexOfSpan(a, rows.Range(r)); i >= 0 {
+			a.Spans = slices.Clone(a.Spans)
+			a.Spans[i].From = from
+		} else {
+			a.Ranges = slices.Clone(a.Ranges)
+			a.Ranges[slices.Index(a.Ranges, rows.Range(r))].From = from
+		}
+		return t.Assign(a)
+	})
+}
+
+// withoutRange returns a publisher's assignment without one of its ranges or spans. ok is false if there is no such range, or if the store
+// needs it even without content.
+func withoutRange(p *state.Publisher, r rows.Range) (_ rows.Assignment, ok bool) {
+	before, after := p.Assignment, p.Assignment
+	if !hasRole(before) || len(before.Loans) > 0 || !rows.EmptyRevisit(p.Revisit) {
+		return after, false
+	}
+	if i := indexOfSpan(before, r); i >= 0 {
+		after.Spans = slices.Delete(slices.Clone(before.Spans), i, i+1)
+		return after, isOld(p, before.Spans[i]) && hasSameSlots(before, after, p.Progress.Epoch)
+	}
+	run := before.Run()
+	i := slices.Index(before.Ranges[:len(before.Ranges)-len(run)], r)
+	if i < 0 {
+		return after, false
+	}
+	after.Ranges = slices.Delete(slices.Clone(before.Ranges), i, i+1)
+	return after, len(after.Run()) == len(run)
+}
+
+func indexOfSpan(a rows.Assignment, r rows.Range) int {
+	return slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Range == r })
+}
+
+// isOld reports whether a span belongs to no tail, which a successor could borrow.
+func isOld(p *state.Publisher, s rows.Span) bool {
+	return s.Last <= p.Assignment.Tail || s.Filled && s.Last <= p.Progress.Mark.Pos
+}
+
+// hasSameSlots reports whether two assignments show the same use of slots. The ledger keeps its entries in the slot of a dropped span, so
+// no other span may get that slot.
+func hasSameSlots(a, b rows.Assignment, epoch rows.Position) bool {
+	return a.FreeSlot(epoch) == b.FreeSlot(epoch) && a.HasSpanInSlot(epoch) == b.HasSpanInSlot(epoch)
+}
