@@ -137,6 +137,10 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 			continue
 		}
 		st, _, err := ix.store.RoleState(a.Publisher)
+		own := holdings.Part{Layout: apiform.Layout(st)}
+		if holdings.OverlappingCopies(others[a.Publisher], own.Precedences(), 0, 1) > 0 {
+			continue
+		}
 		hasContent := st.Ad.Defined() || max(st.Height, st.Top) > 0 || len(st.Spans) > 0
 		if err == nil && hasContent && slices.ContainsFunc(apiform.Ranges(slices.Concat(st.Ranges, st.Spans)), lacks) {
 			publishers = append(publishers, a.Publisher)

@@ -78,6 +78,6 @@ type MappedPublisher struct {
 	Spans         []Range  `json:",omitempty"`
 	Filled        bool     `json:",omitzero"`
 	Borrowed      []Range  `json:",omitempty"`
-	// Layout is set only for a holder with spans. That of an owner would soon be outdated.
+	// Layout is complete only for a holder with spans. Otherwise it has at most Order, because the rest would soon be outdated.
 	Layout *Layout `json:",omitempty"`
 }

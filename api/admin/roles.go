@@ -59,6 +59,9 @@ type Layout struct {
 	Heights map[string]uint64 `json:",omitempty"`
 	// Forked is true if the chain has forked before the start of the last range, which is therefore not an ancestor of its end.
 	Forked bool `json:",omitzero"`
+	// Order lists ads at which the indexer's ranges and spans start or end, oldest first, as far as their order is known. It is set if the
+	// indexer has content from before its last takeover.
+	Order []string `json:",omitempty"`
 	// Merged is true if the publisher is unavailable, and merges with the other members add nothing more. Coverage omits it.
 	Merged bool `json:",omitzero"`
 }

@@ -177,7 +177,8 @@ func (r replica) checkDiscard(replicas []replica) error {
 			offChain = append(offChain, other.OffChainParts...)
 		}
 	}
-	if holdings.OverlappingCopies(parts, slices.Concat(r.Ranges, r.Spans), 0, 1) == 0 {
+	own := holdings.Part{Ranges: r.Ranges, Spans: r.Spans, Layout: r.Layout}
+	if holdings.OverlappingCopies(parts, own.Precedences(), 0, 1) == 0 {
 		return errors.New("the other indexers that work, and are not draining, have no replica from the start of the chain")
 	}
 	if r.OffChain && !holdings.OffChainCovered(r.OffChainParts, offChain) {

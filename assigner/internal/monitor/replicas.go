@@ -54,7 +54,8 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
-		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
+		order      []admin.Range // what all members, including missing ones, show about the order of advertisements
+		offChain   [][]string    // the names of the off-chain parts, for each indexer that has some
 		hasContent bool
 		hidden     bool // some indexer hides the content
 		deleted    bool // the pool has deleted the content
@@ -74,6 +75,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
+			r.order = append(r.order, holdings.Part{Layout: role.Layout}.Precedences()...)
 			if m.Missing && !m.Resting {
 				continue
 			}
@@ -83,6 +85,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			r.plain = r.plain || m.Facts.Plain
 			r.parts = append(r.parts, holdings.Part{
 				Ranges: role.Ranges, Spans: role.Spans, Borrowed: role.Borrowed, LacksContent: len(role.LeansOn) > 0,
+				Layout: role.Layout,
 			})
 			r.deleted = r.deleted || role.Obstacles.Deleted
 			r.hidden = r.hidden || pool.HidesContent(role)
@@ -102,7 +105,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			continue
 		}
 		if r.hasContent && !r.plain {
-			s.stored = storedReplicas(r.parts, wanted)
+			s.stored = storedReplicas(r.parts, r.order, wanted)
 		}
 		if !r.plain && !r.hidden {
 			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
@@ -141,7 +144,7 @@ func wantedReplicas(members []pool.Seen, replication int, requests intents.Reque
 
 // storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
 // replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
-func storedReplicas(parts []holdings.Part, desired int) int {
+func storedReplicas(parts []holdings.Part, order []admin.Range, desired int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
 		for _, r := range slices.Concat(p.Ranges, p.Spans) {
@@ -155,7 +158,10 @@ func storedReplicas(parts []holdings.Part, desired int) int {
 			parts[i].Ranges[last].To = ""
 		}
 	}
-	return holdings.IndependentCopies(parts, desired)
+	if n := holdings.IndependentCopies(parts, desired); n > 0 || len(order) == 0 {
+		return n
+	}
+	return holdings.OverlappingCopies(parts, order, 0, 1) // a missing member may have had a part of each replica
 }
 
 // offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names

@@ -22,6 +22,7 @@ const overlapWeight = 4
 // outline counts the ranges of a replica that start and end at each advertisement. A borrowed range counts negatively.
 type outline struct {
 	owner        *placement
+	overlaps     map[*entry]bool // see overlapping
 	starts, ends map[string]int
 }
 
@@ -47,6 +48,9 @@ func (o *outline) fit(holder placement) (score int) {
 		rate(o.starts[r.From], o.ends[r.From])
 		rate(o.ends[r.To], o.starts[r.To])
 	}
+	if o.overlaps[holder.on] {
+		score -= overlapWeight * len(holder.stored())
+	}
 	if holder.on.domain == o.owner.on.domain {
 		score++
 	}
@@ -70,7 +74,7 @@ func attributeHolders(owners []*placement, cs []placement) map[*entry]*placement
 	undecided := slices.DeleteFunc(slices.Clone(cs), func(c placement) bool { return len(c.stored()) == 0 })
 	var outlines []*outline
 	for _, owner := range owners {
-		o := &outline{owner: owner, starts: make(map[string]int), ends: make(map[string]int)}
+		o := &outline{owner: owner, overlaps: overlapping(owner, cs), starts: make(map[string]int), ends: make(map[string]int)}
 		o.add(owner.borrowed, -1)
 		known := predecessors(owner, cs)
 		known[owner.on] = true

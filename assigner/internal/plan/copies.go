@@ -33,7 +33,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 
 // part returns the ranges and the height of h in the form that holdings.Copies needs to count replicas.
 func (h Held) part() holdings.Part {
-	return holdings.Part{Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Height: h.Height}
+	return holdings.Part{Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Layout: h.layout, Height: h.Height}
 }
 
 // hasCompleteReplica reports whether this indexer alone stores the complete chain.

@@ -62,9 +62,10 @@ func (t *tally) lineages(cs []placement) (all []*lineage) {
 	attributed := attributeHolders(owners, cs)
 	for _, onlyComplete := range []bool{true, false} {
 		owners = slices.DeleteFunc(owners, func(owner *placement) bool {
-			own := predecessors(owner, cs)
+			own, overlaps := predecessors(owner, cs), overlapping(owner, cs)
 			l := trace(owner, cs, func(e *entry) bool {
-				return !taken[e] && (own[e] || reserved[e] == 0) && (attributed[e] == nil || attributed[e] == owner)
+				isFree := !taken[e] && (own[e] || reserved[e] == 0)
+				return isFree && !overlaps[e] && (attributed[e] == nil || attributed[e] == owner)
 			})
 			if onlyComplete && l.hole != nil {
 				return false
@@ -108,12 +109,13 @@ func (l *lineage) withoutSpareFills(cs []placement) *lineage {
 	return l
 }
 
-// predecessors returns the former owners from which a publisher has come to an owner, as far as they are still known.
+// predecessors returns the former owners from which a publisher has come to an owner, as far as they are still known, and can
+// belong to its replica.
 func predecessors(owner *placement, cs []placement) map[*entry]bool {
-	found := make(map[*entry]bool)
+	found, overlaps := make(map[*entry]bool), overlapping(owner, cs)
 	for id := owner.Continued; ; {
 		i := slices.IndexFunc(cs, func(c placement) bool { return c.on.ID == id })
-		if i < 0 || found[cs[i].on] || cs[i].Role != admin.RoleHolder {
+		if i < 0 || found[cs[i].on] || overlaps[cs[i].on] || cs[i].Role != admin.RoleHolder {
 			return found
 		}
 		found[cs[i].on], id = true, cs[i].Continued
@@ -153,6 +155,14 @@ func (tr *tracer) follow(r admin.Range, borrowed bool) {
 	if path, complete := tr.pathBack(r.To, r.From, make(map[string]bool)); complete {
 		tr.join(path)
 		return
+	}
+	if borrowed {
+		for _, wider := range tr.owner.part().Enclosing(r) {
+			if path, complete := tr.pathBack(wider.To, wider.From, make(map[string]bool)); complete {
+				tr.join(path)
+				return
+			}
+		}
 	}
 	// A range that starts before a borrowed one would lead past its start. The earlier fills of the hole do not, but other fills can.
 	h, passed := &hole{top: r.To, borrowed: borrowed}, map[string]bool{r.To: true}

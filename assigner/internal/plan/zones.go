@@ -93,7 +93,7 @@ func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *e
 		if slices.Contains(failed, c.on.domain) || !c.countsAsReplica() {
 			continue
 		}
-		part := holdings.Part{Ranges: c.Ranges, Spans: c.spans, Borrowed: c.borrowed, Empty: c.on == stopping}
+		part := holdings.Part{Ranges: c.Ranges, Spans: c.spans, Borrowed: c.borrowed, Layout: c.layout, Empty: c.on == stopping}
 		if c.on.Plain && c.Continued == "" || c.Filling && t.owns(c) {
 			part.Ranges, part.Borrowed = []admin.Range{{}}, nil
 		}

@@ -104,7 +104,7 @@ func (f *Facts) Same(g *Facts) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
 				slices.Equal(a.OffChainParts, b.OffChainParts) && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Borrowed, b.Borrowed) &&
-				a.UnfilledTo == b.UnfilledTo
+				a.UnfilledTo == b.UnfilledTo && slices.Equal(holdings.OrderOf(a.Layout), holdings.OrderOf(b.Layout))
 		})
 }
 
@@ -263,6 +263,8 @@ func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
 	}
 	if r.Role == admin.RoleHolder && len(r.Spans) > 0 {
 		p.Layout = r.Layout
+	} else if order := holdings.OrderOf(r.Layout); len(order) > 0 {
+		p.Layout = &admin.Layout{Order: order}
 	}
 	if f.Plain {
 		p.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress

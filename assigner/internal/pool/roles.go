@@ -12,11 +12,10 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Values that an indexer reports are clamped to these limits. maxRanges is the maximum number of chain ranges that a
-// Signpost indexer stores per publisher; of a longer list, the newest ranges are kept. maxRate is higher than any real
-// ingest rate.
+// Values that an indexer reports are clamped to these limits. maxRanges far exceeds the ranges with content that an indexer stores per
+// publisher in practice; of a longer list, the newest ranges are kept. maxRate is higher than any real ingest rate.
 const (
-	maxRanges  = 256
+	maxRanges  = 4096
 	maxRate    = 1e12 // multihashes per second
 	maxSeconds = 1e9
 	maxZone    = 64   // characters
@@ -67,7 +66,7 @@ func (s *roleSet) count(r *admin.PublisherRole, delta int) {
 func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
-		if l := r.Layout; l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights)) > maxRanges {
+		if l := r.Layout; l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order)) > maxRanges {
 			r.Layout = &admin.Layout{Uncounted: l.Uncounted[:min(len(l.Uncounted), maxRanges)], Forked: l.Forked}
 		}
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]

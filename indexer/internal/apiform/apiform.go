@@ -51,6 +51,9 @@ func Layout(st store.RoleState) *admin.Layout {
 	layout := &admin.Layout{
 		Runs: Spans(st.Layout.Runs), Complete: st.Layout.Complete, Uncounted: Spans(st.Layout.Uncounted), Forked: st.Layout.Forked,
 	}
+	for _, ad := range st.Layout.Order {
+		layout.Order = append(layout.Order, CID(ad))
+	}
 	if len(st.Layout.Heights) > 0 {
 		layout.Heights = make(map[string]uint64, len(st.Layout.Heights))
 	}

@@ -124,6 +124,10 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
 	err = bulk.RequestFill(r.Publisher, request)
+	if errors.Is(err, storeapi.ErrChainBusy) && c.isStuckAtSkippedAds(r.Publisher) {
+		// That can last for hours, so the assigner should choose another indexer, as it does if the range does not fit.
+		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
+	}
 	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
 		return err
 	}
@@ -131,6 +135,12 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	defer c.cfg.Liveness.Sync(peer.AddrInfo{ID: r.Publisher})
 	request.Order = &from.Order
 	return bulk.RequestFill(r.Publisher, request)
+}
+
+// isStuckAtSkippedAds reports whether the indexer cannot fetch the content that it skipped before it became an owner again.
+func (c *Copier) isStuckAtSkippedAds(publisher peer.ID) bool {
+	own, _, err := c.cfg.Store.RoleState(publisher)
+	return err == nil && (len(own.FailedSkipped) > 0 || own.Behind && c.PublisherUnavailable(publisher))
 }
 
 func parseFill(r fill.Request) (storeapi.FillRequest, error) {

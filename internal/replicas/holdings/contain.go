@@ -153,12 +153,16 @@ func (c *comparison) countBodies(limit int) int {
 		return whole
 	}
 	// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
-	ranges := Part{Ranges: c.needed.body.ranges, Spans: c.needed.body.spans}.all()
-	whole = OverlappingCopies(parts, ranges, 0, limit)
+	needed := Part{Ranges: c.needed.body.ranges, Spans: c.needed.body.spans, Layout: &c.needed.layout}
+	known := needed.Precedences()
+	for i := range c.leaving {
+		known = append(known, Part{Layout: &c.leaving[i].layout}.Precedences()...)
+	}
+	whole = OverlappingCopies(parts, known, 0, limit)
 	if !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
 		return whole
 	}
-	for _, own := range ranges {
+	for _, own := range needed.all() {
 		limit = Copies(parts, own, 0, limit)
 	}
 	return max(whole, limit)
@@ -188,7 +192,10 @@ func (c *comparison) endsWithRanges() bool {
 func (c *comparison) part(r *extent) Part {
 	b := &r.body
 	isOpen := slices.ContainsFunc(b.ranges, func(r admin.Range) bool { return r.To == "" })
-	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, LacksContent: b.hasHoles, Empty: isOpen && c.shortfall(r) != None}
+	return Part{
+		Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, Layout: &r.layout,
+		LacksContent: b.hasHoles, Empty: isOpen && c.shortfall(r) != None,
+	}
 }
 
 // shortfall returns why r has not caught up with needed, or None.

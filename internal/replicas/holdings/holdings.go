@@ -14,12 +14,22 @@ type Part struct {
 	Ranges []admin.Range
 	// Spans and Borrowed are the same as in admin.PublisherRole.
 	Spans, Borrowed []admin.Range
+	// Layout may be nil. It shows only the order of advertisements, and its runs do not count as content.
+	Layout *admin.Layout
 
 	Height uint64 // number of ads in the chain up to the indexer's checkpoint
 	Empty  bool   // the indexer is assigned the publisher, but has no ad yet
 	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
 	LacksContent bool
+}
+
+// OrderOf returns the field Order of a layout, which may be nil.
+func OrderOf(l *admin.Layout) []string {
+	if l == nil {
+		return nil
+	}
+	return l.Order
 }
 
 // Copies counts how many replicas of the wanted chain range can be assembled from the ranges that the indexers store.
@@ -37,8 +47,8 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 }
 
 // OverlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
-// only if the order of the advertisements is known. Each range shows that order for its two ends, and so do the extra ranges, whose
-// content does not count:
+// only if the order of the advertisements is known. Each range shows that order for its two ends, and so do the layouts and the extra
+// ranges, whose content does not count:
 //
 //	genesis ─────A─────► M2                 A and B form a replica,
 //	              M1 ───────B───► growing   if any range leads from M1 to M2.
@@ -46,7 +56,7 @@ func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit i
 	var back []edge
 	ranges := slices.Clone(extra)
 	for _, p := range parts {
-		ranges = append(ranges, p.all()...)
+		ranges = append(ranges, p.Precedences()...)
 	}
 	for _, r := range ranges {
 		if r.From != "" && r.To != "" {
@@ -73,14 +83,14 @@ func countReplicas(parts []Part, additional []edge, wanted admin.Range, height u
 // IndependentCopies is like Copies for the whole chain, but counts only replicas of which the loss of one indexer destroys at most one.
 // Two replicas can use different ranges of the same indexer, and the other ranges replace them only if they are known to overlap:
 //
-//	genesis ──A──► M1     M2 ──A──► growing      Without A, the ranges do not show whether M1 precedes M2.
-//	               M1 ──────B─────► growing      A's ranges are not always in the order of the chain.
+//	genesis ──A──► M1     M2 ──A──► growing      Without A, B and C suffice only if M1 precedes M2.
+//	               M1 ──────B─────► growing      Only A's layout shows that, because its ranges can be in any order.
 //	genesis ──────C─────► M2
 func IndependentCopies(parts []Part, limit int) int {
 	n := Copies(parts, admin.Range{}, 0, limit)
 	for i, p := range parts {
 		if n > 1 && len(p.Ranges)+len(p.Spans) > 1 {
-			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.all(), 0, n-1)
+			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.Precedences(), 0, n-1)
 		}
 	}
 	return n
@@ -92,6 +102,33 @@ func (p Part) all() []admin.Range {
 		return p.Ranges
 	}
 	return slices.Concat(p.Ranges, p.Spans)
+}
+
+// Precedences returns all pairs of advertisements whose order the part shows, as ranges. The caller must not modify the result.
+func (p Part) Precedences() []admin.Range {
+	pairs, order := slices.Clip(p.all()), OrderOf(p.Layout)
+	for i := 1; i < len(order); i++ {
+		pairs = append(pairs, admin.Range{From: order[i-1], To: order[i]})
+	}
+	return pairs
+}
+
+// Enclosing returns the ranges that end with one that an owner has borrowed, and that are known to start earlier. A source
+// cannot divide what it has copied, so the pool may have only one of those.
+func (p Part) Enclosing(borrowed admin.Range) (ranges []admin.Range) {
+	if p.Layout == nil || p.Layout.Forked {
+		return nil
+	}
+	known := slices.Concat(p.Layout.Runs, p.Borrowed)
+	for r := borrowed; r.From != "" && len(ranges) < len(known); {
+		i := slices.IndexFunc(known, func(older admin.Range) bool { return older.To == r.From })
+		if i < 0 {
+			break
+		}
+		r.From = known[i].From
+		ranges = append(ranges, r)
+	}
+	return ranges
 }
 
 // edgesOf returns the ranges that can be part of a replica of the given height. It includes the open ranges only if withOpen is true.
@@ -109,7 +146,7 @@ func edgesOf(parts []Part, height uint64, withOpen bool) (edges []edge) {
 			if r.To != "" || !withOpen || p.LacksContent || p.Height < height || p.Empty {
 				continue
 			}
-			if rest, covered := without(edges, p.Borrowed); covered {
+			if rest, covered := withoutBorrowed(edges, p); covered {
 				edges = append(rest, edgeOf(r))
 			}
 		}
@@ -117,26 +154,41 @@ func edgesOf(parts []Part, height uint64, withOpen bool) (edges []edge) {
 	return edges
 }
 
-// without returns the edges that remain after some of them have been used to cover the ranges. It reports false if that is impossible.
-func without(edges []edge, ranges []admin.Range) (rest []edge, covered bool) {
-	for _, r := range ranges {
-		if exact := slices.Index(edges, edgeOf(r)); exact >= 0 {
-			edges = slices.Concat(edges[:exact], edges[exact+1:])
-			continue
-		}
-		reversed := slices.Clone(edges)
-		if !augment(reversed, edgeOf(r), make(map[point]bool)) {
-			return nil, false
-		}
-		var unused []edge
-		for n, e := range edges {
-			if e == reversed[n] {
-				unused = append(unused, e)
+// withoutBorrowed returns the edges that remain after some of them have been used to cover the ranges that a part has borrowed. It reports
+// false if that is impossible.
+func withoutBorrowed(edges []edge, p Part) (rest []edge, covered bool) {
+	for _, borrowed := range p.Borrowed {
+		rest, covered = without(edges, borrowed)
+		if !covered {
+			for _, wider := range p.Enclosing(borrowed) {
+				if rest, covered = without(edges, wider); covered {
+					break
+				}
 			}
 		}
-		edges = unused
+		if !covered {
+			return nil, false
+		}
+		edges = rest
 	}
 	return edges, true
+}
+
+// without is like withoutBorrowed for exactly one range.
+func without(edges []edge, r admin.Range) (rest []edge, covered bool) {
+	if exact := slices.Index(edges, edgeOf(r)); exact >= 0 {
+		return slices.Concat(edges[:exact], edges[exact+1:]), true
+	}
+	reversed := slices.Clone(edges)
+	if !augment(reversed, edgeOf(r), make(map[point]bool)) {
+		return nil, false
+	}
+	for n, e := range edges {
+		if e == reversed[n] {
+			rest = append(rest, e)
+		}
+	}
+	return rest, true
 }
 
 // countPaths returns the number of paths through the wanted range that share no edge, up to the limit. It modifies the edges.

@@ -22,6 +22,9 @@ func orderOf(all []extent) order {
 		for _, r := range slices.Concat(e.pieces(), e.body.borrowed) {
 			o.add(r.To, r.From)
 		}
+		for n := 1; n < len(e.layout.Order); n++ {
+			o.add(e.layout.Order[n], e.layout.Order[n-1])
+		}
 		for ad := range e.layout.Heights {
 			o.add(e.end.Passed, ad)
 		}

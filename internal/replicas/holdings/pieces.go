@@ -38,7 +38,7 @@ func (c *comparison) supply() supply {
 	size := 0
 	for i := range all {
 		b, l := &all[i].body, &all[i].layout
-		size += len(b.ranges) + len(b.spans) + len(b.borrowed) + len(l.Runs) + len(l.Uncounted) + len(l.Heights)
+		size += len(b.ranges) + len(b.spans) + len(b.borrowed) + len(l.Runs) + len(l.Uncounted) + len(l.Heights) + len(l.Order)
 	}
 	if size > maxPieces {
 		return supply{}

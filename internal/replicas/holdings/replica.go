@@ -69,7 +69,7 @@ func (r *Replica) part(height uint64) Part {
 	}
 	empty := r.Plain || r.Mark == "" && max(r.Height, r.Top) == 0 && !r.HasOnlyTail
 	return Part{
-		Ranges: r.Ranges, Spans: r.Spans, Borrowed: r.Borrowed,
+		Ranges: r.Ranges, Spans: r.Spans, Borrowed: r.Borrowed, Layout: r.Layout,
 		Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0,
 	}
 }

@@ -59,3 +59,25 @@ func TestLenderCompletesTheBorrowerThatHasTheRest(t *testing.T) {
 		}
 	}
 }
+
+func TestWiderRangeCoversABorrowedOne(t *testing.T) {
+	lender := Part{Spans: spans("1-3")}
+	for runs, want := range map[string]int{"1-2": 1, "-1": 0, "3-4": 0} {
+		owner := Part{Ranges: spans("-"), Borrowed: spans("2-3"), Layout: &admin.Layout{Runs: spans(runs)}}
+		if got := Copies([]Part{owner, lender}, admin.Range{}, 0, 2); got != want {
+			t.Errorf("with the run %s: got %d replicas, want %d", runs, got, want)
+		}
+	}
+}
+
+func TestOrderShowsThatCrossingReplicasAreIndependent(t *testing.T) {
+	for _, test := range []struct {
+		order []string
+		want  int
+	}{{[]string{"1", "2"}, 2}, {[]string{"2", "1"}, 1}} {
+		parts := []Part{{Ranges: spans("-1 2-"), Layout: &admin.Layout{Order: test.order}}, {Ranges: spans("-2")}, {Ranges: spans("1-")}}
+		if got := IndependentCopies(parts, 2); got != test.want {
+			t.Errorf("with the order %v: got %d replicas, want %d", test.order, got, test.want)
+		}
+	}
+}

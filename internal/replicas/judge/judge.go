@@ -138,7 +138,7 @@ func Readable(readings []Reading) bool {
 	n := len(readings)
 	for i := range readings {
 		n += len(readings[i].Ranges) + len(readings[i].LeansOn) + len(readings[i].OffChainParts)
-		n += len(readings[i].Spans) + len(readings[i].Borrowed)
+		n += len(readings[i].Spans) + len(readings[i].Borrowed) + len(holdings.OrderOf(readings[i].Layout))
 	}
 	return n <= maxRanges
 }
@@ -162,7 +162,7 @@ func Coverage(readings []Reading, numUnreported int) Judgement {
 		}
 		var known []admin.Range
 		for _, p := range all {
-			known = append(append(known, p.Ranges...), p.Spans...)
+			known = append(known, p.Precedences()...)
 		}
 		return holdings.OverlappingCopies(parts, known, newest.height, most)
 	}
@@ -339,6 +339,7 @@ func (n newestAd) storedPart(r *Reading) holdings.Part {
 		Ranges:       r.Ranges,
 		Spans:        r.Spans,
 		Borrowed:     r.Borrowed,
+		Layout:       r.Layout,
 		Height:       r.Height,
 		Empty:        r.Mark == "" && max(r.Height, r.Top) == 0,
 		LacksContent: len(r.LeansOn) > 0,
