@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
 const (
@@ -179,6 +180,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		}
 		if m, ok := k.(measurer); ok {
 			mux.HandleFunc(measure.Path, h.serve(methods{http.MethodPost: measureEndpoint(m)}))
+		}
+		if r, ok := k.(rangeReclaimer); ok {
+			mux.HandleFunc(reclaim.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[reclaim.Request], r.Reclaim)}))
 		}
 	}
 	if cfg.PoolState != nil {

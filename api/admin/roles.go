@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
 // Role is an indexer's role for a publisher.
@@ -305,6 +306,11 @@ type rangeFiller interface {
 // forgetter is a RoleKeeper that can forget expired publishers; see package expiry.
 type forgetter interface {
 	Forget(ctx context.Context, requests []expiry.Request) ([]Outcome, error)
+}
+
+// rangeReclaimer is a RoleKeeper that can drop and extend empty ranges.
+type rangeReclaimer interface {
+	Reclaim(ctx context.Context, requests []reclaim.Request) ([]Outcome, error)
 }
 
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.

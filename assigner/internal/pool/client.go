@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -65,12 +66,18 @@ type measurer interface {
 	Measure(ctx context.Context, request measure.Request) (measure.Response, error)
 }
 
+// rangeReclaimer is a Client that can tell its indexer to drop and extend empty ranges.
+type rangeReclaimer interface {
+	Reclaim(ctx context.Context, requests []reclaim.Request) ([]admin.Outcome, error)
+}
+
 // The pool finds these optional interfaces with type assertions.
 var (
 	_ branch.Witness = httpClient{}
 	_ rangeFiller    = httpClient{}
 	_ measurer       = httpClient{}
 	_ forgetter      = httpClient{}
+	_ rangeReclaimer = httpClient{}
 )
 
 // Fill implements rangeFiller.
@@ -89,6 +96,12 @@ func (c httpClient) Forget(ctx context.Context, requests []expiry.Request) (done
 func (c httpClient) Measure(ctx context.Context, request measure.Request) (response measure.Response, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: measure.Path, Body: request, Limit: 1 << 20}, &response)
 	return response, err
+}
+
+// Reclaim implements rangeReclaimer.
+func (c httpClient) Reclaim(ctx context.Context, requests []reclaim.Request) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: reclaim.Path, Body: requests, Limit: 1 << 20}, &done)
+	return done, err
 }
 
 // Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.

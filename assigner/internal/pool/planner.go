@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/assigner/internal/events"
@@ -25,6 +26,8 @@ type Planner struct {
 	moves  *rate.Limiter // limits rebalancing moves
 	last   plan.Decision // the last plan
 	inputs planInputs    // of the last plan
+
+	extending []peer.ID // the publishers whose empty ranges are being extended; see suspendPlanning
 }
 
 func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {

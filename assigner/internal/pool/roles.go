@@ -66,7 +66,8 @@ func (s *roleSet) count(r *admin.PublisherRole, delta int) {
 func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
-		if l := r.Layout; l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order)) > maxRanges {
+		l := r.Layout
+		if l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order)) > maxRanges {
 			r.Layout = &admin.Layout{Uncounted: l.Uncounted[:min(len(l.Uncounted), maxRanges)], Forked: l.Forked}
 		}
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]

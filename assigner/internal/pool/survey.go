@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
@@ -21,11 +23,16 @@ type Duplicates struct {
 
 // FindDuplicates asks the members to count their entries, which can take minutes in a large store. It changes nothing.
 func (p *Planner) FindDuplicates(ctx context.Context) Duplicates {
-	now := time.Now()
-	survey := plan.NewSurvey(p.Peek(now))
-	members := slices.DeleteFunc(p.registry.Members(now), func(m Seen) bool { return len(survey.Parts[m.ID()]) == 0 })
+	survey := plan.NewSurvey(p.Peek(time.Now()))
+	counts, err := p.count(ctx, survey.Parts)
+	return Duplicates{Relocations: survey.Relocations(counts), Err: err}
+}
+
+// count asks the members for the number of entries in their parts. The error names those that have not answered.
+func (p *Planner) count(ctx context.Context, parts map[peer.ID][]measure.Part) (plan.Counts, error) {
+	members := slices.DeleteFunc(p.registry.Members(time.Now()), func(m Seen) bool { return len(parts[m.ID()]) == 0 })
 	answers, errs := fetch.All(members, max(len(members), 1), func(m Seen) (map[measure.Part]int64, error) {
-		return countEntries(ctx, m.Client, survey.Parts[m.ID()])
+		return countEntries(ctx, m.Client, parts[m.ID()])
 	})
 	counts := make(plan.Counts)
 	for i, m := range members {
@@ -34,7 +41,7 @@ func (p *Planner) FindDuplicates(ctx context.Context) Duplicates {
 			errs[i] = fmt.Errorf("indexer %s: %w", m.Host(), WithCause(errs[i]))
 		}
 	}
-	return Duplicates{Relocations: survey.Relocations(counts), Err: errors.Join(errs...)}
+	return counts, errors.Join(errs...)
 }
 
 // countEntries returns the number of entries in each of the parts that an indexer stores completely.

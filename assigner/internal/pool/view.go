@@ -47,6 +47,7 @@ func (p *Planner) viewNow(now time.Time) plan.View {
 func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
 	requests := p.cfg.Requests.Current()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
+	v.Busy = slices.Clone(p.extending)
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false

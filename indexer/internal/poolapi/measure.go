@@ -61,6 +61,14 @@ func (k *Keeper) selectContent(p measure.Part) (func(first, last uint64) bool, e
 		}
 		return func(first, _ uint64) bool { return first <= uint64(end.Pos) }, nil
 	}
+	if p.Reclaimable {
+		if !storeapi.Of(k.cfg.Store).Bulk.MayReclaim(p.Publisher, storeapi.Section{From: from, To: to}) {
+			return nil, nil
+		}
+		if ok, err := k.lacksOnlyRemovedContent(p.Publisher); !ok {
+			return nil, err
+		}
+	}
 	var stops []cid.Cid
 	if from.Defined() {
 		stops = append(stops, from)

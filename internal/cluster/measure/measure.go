@@ -1,5 +1,6 @@
 // Package measure defines the request with which the assigner asks an indexer how many entries it stores for parts of chains. A cleanup
-// uses the answers to find duplicates. They decide what is worth copying, but never what may be deleted.
+// uses the answers to find duplicates. They also show which ranges are empty (package reclaim). They never decide that
+// content may be deleted.
 package measure
 
 import "github.com/libp2p/go-libp2p/core/peer"
@@ -19,6 +20,8 @@ type Part struct {
 	From, To  string `json:",omitempty"`
 	// All selects everything that the indexer stores up to To, including content outside its ranges. To may then be empty for no limit.
 	All bool `json:",omitzero"`
+	// Reclaimable makes the count Absent unless the part is exactly one range or span, and the indexer could drop it if it were empty.
+	Reclaimable bool `json:",omitzero"`
 }
 
 // Request asks for the size of some parts. The indexer has to scan its records, so a large store needs several requests.

@@ -1,0 +1,263 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
+)
+
+// This file keeps the number of a chain's ranges proportional to the number of those that have content; see package reclaim. It tries
+// each change on a copy of the placements, and requests it only if the publisher would keep its replicas.
+
+const (
+	// minOldRanges is the number of old ranges from which a publisher is examined, because that costs a scan of the records.
+	minOldRanges = 6
+	// maxAttempts limits the combinations of extensions that are tried for one publisher in a round.
+	maxAttempts = 1024
+	// maxPartial limits the ranges that an extension covers if it does not cover all that it could.
+	maxPartial = 4
+)
+
+// OldRanges returns the ranges whose entries each indexer should count for [Reclaim].
+func OldRanges(v View) map[peer.ID][]measure.Part {
+	t := newTally(v)
+	parts := make(map[peer.ID][]measure.Part)
+	for _, p := range t.reclaimable() {
+		for _, c := range t.placements[p] {
+			for _, r := range c.oldRanges() {
+				parts[c.on.ID] = append(parts[c.on.ID], oldPart(p, r))
+			}
+		}
+	}
+	return parts
+}
+
+// Reclaim returns the requests for each indexer that reduce the number of empty ranges. counts has the answers to [OldRanges].
+func Reclaim(v View, counts Counts) map[peer.ID][]reclaim.Request {
+	t := newTally(v)
+	requests := make(map[peer.ID][]reclaim.Request)
+	for _, p := range t.reclaimable() {
+		r := reclaimer{t: t, publisher: p, reported: t.placements[p], counts: counts}
+		changes := r.drops()
+		if len(changes) == 0 {
+			changes = r.extensions()
+		}
+		for _, c := range changes {
+			requests[c.on.ID] = append(requests[c.on.ID], c.Request)
+		}
+	}
+	return requests
+}
+
+// reclaimable returns the publishers that have many old ranges, and need no other step.
+func (t *tally) reclaimable() (publishers []peer.ID) {
+	for _, p := range slices.Sorted(maps.Keys(t.placements)) {
+		cs, old, borrows := t.placements[p], 0, false
+		for _, c := range cs {
+			old += len(c.oldRanges())
+			borrows = borrows || len(c.borrowed) > 0
+		}
+		if old < minOldRanges || borrows || t.v.Unread > 0 || t.busy[p] {
+			continue
+		}
+		if !isFilling(cs) && t.mayRelocate(p) {
+			publishers = append(publishers, p)
+		}
+	}
+	return publishers
+}
+
+// oldRanges returns the spans, and the ranges from before the last takeover.
+func (c placement) oldRanges() []admin.Range {
+	return slices.Concat(c.Ranges[:lastRunStart(c.Ranges)], c.spans)
+}
+
+func oldPart(p peer.ID, r admin.Range) measure.Part {
+	return measure.Part{Publisher: p, From: r.From, To: r.To, Reclaimable: true}
+}
+
+// change is a request for one indexer.
+type change struct {
+	on *entry
+	reclaim.Request
+}
+
+// reclaimer chooses the changes for one publisher.
+type reclaimer struct {
+	t         *tally
+	publisher peer.ID
+	reported  []placement
+	counts    Counts
+}
+
+// emptyRanges returns a change that drops it for each range of the placements that has no content.
+func (r reclaimer) emptyRanges(cs []placement) (drops []change) {
+	for _, c := range cs {
+		for _, old := range c.oldRanges() {
+			if entries, counted := r.counts[c.on.ID][oldPart(r.publisher, old)]; counted && entries == 0 {
+				drops = append(drops, change{c.on, reclaim.Request{Publisher: r.publisher, From: old.From, To: old.To}})
+			}
+		}
+	}
+	return drops
+}
+
+// drops returns the changes that drop the empty ranges which no replica needs.
+func (r reclaimer) drops() (changes []change) {
+	cs := r.reported
+	for _, drop := range r.emptyRanges(cs) {
+		if next := applied(cs, drop); r.keepsReplicas(next) {
+			cs, changes = next, append(changes, drop)
+		}
+	}
+	return changes
+}
+
+// extensions returns changes after which some empty ranges are no longer needed. Replicas that use the same indexers in turn may have to
+// change together, because one indexer would otherwise claim the same advertisements for two of them. It tries fewer changes first.
+func (r reclaimer) extensions() []change {
+	type attempt struct {
+		changes []change
+		result  []placement // after the covered ranges have been dropped
+	}
+	attempts := 0
+	for queue := []attempt{{result: r.reported}}; len(queue) > 0; queue = queue[1:] {
+		before := queue[0]
+		for _, e := range r.possibleExtensions(before.result) {
+			if len(before.changes) > 0 && !e.complements(before.changes) {
+				continue
+			}
+			result := applied(before.result, append(slices.Clip(e.covered), e.change)...)
+			next := attempt{append(slices.Clip(before.changes), e.change), result}
+			if r.keepsReplicas(next.result) {
+				return next.changes
+			}
+			attempts++
+			if attempts == maxAttempts {
+				return nil
+			}
+			if len(next.changes) < r.t.desiredReplicas(r.publisher) {
+				queue = append(queue, next)
+			}
+		}
+	}
+	return nil
+}
+
+// extension is a change that extends a range, with those that drop the ranges that it covers.
+type extension struct {
+	change
+	covered []change
+}
+
+// complements reports whether e is for another indexer than the earlier changes, and relieves one of theirs of a range.
+func (e extension) complements(earlier []change) bool {
+	isChanged := func(c change) bool {
+		return slices.ContainsFunc(earlier, func(other change) bool { return other.on == c.on })
+	}
+	return !isChanged(e.change) && slices.ContainsFunc(e.covered, isChanged)
+}
+
+// possibleExtensions returns the extensions of empty ranges over adjoining older ones, the longest first.
+func (r reclaimer) possibleExtensions(cs []placement) (all []extension) {
+	empty := r.emptyRanges(cs)
+	endingAt := make(map[string]change)
+	for _, drop := range empty {
+		endingAt[drop.To] = drop
+	}
+	for _, newest := range empty {
+		e := extension{change: newest}
+		e.Extend, e.NewFrom = true, newest.From
+		older, found := endingAt[e.NewFrom]
+		for found && older != newest && !slices.Contains(e.covered, older) { // only wrong reports can contain a cycle
+			e.NewFrom, e.covered = older.From, append(slices.Clip(e.covered), older)
+			older, found = endingAt[e.NewFrom]
+			if !found || len(e.covered) <= maxPartial {
+				all = append(all, e)
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b extension) int { return cmp.Compare(len(b.covered), len(a.covered)) })
+	return all
+}
+
+// applied returns a copy of the placements after some changes.
+func applied(cs []placement, changes ...change) []placement {
+	cs = slices.Clone(cs)
+	for _, ch := range changes {
+		c := &cs[slices.IndexFunc(cs, func(c placement) bool { return c.on == ch.on })]
+		old := admin.Range{From: ch.From, To: ch.To}
+		ranges := &c.Ranges
+		if slices.Contains(c.spans, old) {
+			ranges = &c.spans
+		}
+		var replacement []admin.Range
+		if ch.Extend {
+			replacement = []admin.Range{{From: ch.NewFrom, To: ch.To}}
+		}
+		i := slices.Index(*ranges, old)
+		*ranges = slices.Concat((*ranges)[:i], replacement, (*ranges)[i+1:])
+	}
+	for i, c := range cs {
+		cs[i].layout = &admin.Layout{Order: c.remainingOrder()}
+	}
+	return cs
+}
+
+// remainingOrder returns the part of admin.Layout.Order that an indexer still reports after its ranges have changed.
+func (c placement) remainingOrder() []string {
+	if len(c.oldRanges()) == 0 {
+		return nil
+	}
+	isBoundary := make(map[string]bool)
+	for _, r := range slices.Concat(c.Ranges, c.spans) {
+		isBoundary[r.From], isBoundary[r.To] = true, true
+	}
+	return slices.DeleteFunc(slices.Clone(holdings.OrderOf(c.layout)), func(ad string) bool { return !isBoundary[ad] })
+}
+
+// keepsReplicas reports whether other placements give the publisher all of its replicas, spread them as well as the reported ones, and
+// show the same handoffs to be complete.
+func (r reclaimer) keepsReplicas(cs []placement) bool {
+	t, p := r.t, r.publisher
+	spreadBefore := r.spread()
+	t.placements[p] = cs
+	defer func() { t.placements[p] = r.reported }()
+	if t.lacksReplicas(p, t.desiredReplicas(p)) {
+		return false
+	}
+	for i, replicas := range r.spread() {
+		if replicas < spreadBefore[i] {
+			return false
+		}
+	}
+	continued := withSuccessor(cs)
+	for e, wasContinued := range withSuccessor(r.reported) {
+		if wasContinued && !continued[e] {
+			return false
+		}
+	}
+	return true
+}
+
+// spread returns, for each combination of failed zones that the planner considers, the number of replicas that remain.
+func (r reclaimer) spread() (replicas []int) {
+	t, p, first := r.t, r.publisher, r.reported[0]
+	if !t.usesZones(p) {
+		return nil
+	}
+	domains, tolerated := append(t.otherDomains(first), first.on.domain), t.ownerDomains(p)-1
+	for n := 1; n <= min(tolerated, maxFailedDomains); n++ {
+		for failed := range combinations(domains, n) {
+			replicas = append(replicas, t.replicasOutside(failed, p, nil, tolerated+1-n))
+		}
+	}
+	return replicas
+}
