@@ -213,7 +213,8 @@ func (w *world) leftovers() (defects []violation) {
 				needed++
 			}
 		}
-		if u.node.Publishers > needed {
+		// Removed records keep the rows of their publisher until there are enough of them for a reclaim pass.
+		if u.node.Publishers > needed && u.store.Garbage == 0 {
 			add(u.machine, "tracks the progress of %d publishers, want at most %d", u.node.Publishers, needed)
 		}
 	}
