@@ -239,6 +239,25 @@ func (h *Handler) isDamaged() bool {
 	return h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete()
 }
 
+// isRestoring reports whether a resync has yet to restore content of a publisher that an operator has deleted. The store then offers none
+// of that publisher, because the target would claim the ranges without that content, and would never fetch it.
+func (h *Handler) isRestoring(publisher peer.ID) (bool, error) {
+	request, _, err := h.Store.Revisit(publisher)
+	if err != nil || !request.All || request.Lost {
+		return false, err
+	}
+	byPublisher, err := h.Store.ProvidersByPublisher()
+	if err != nil {
+		return false, err
+	}
+	for _, provider := range slices.Concat(byPublisher[publisher], []peer.ID{publisher}) {
+		if deleted, err := storeapi.Of(h.Store).Inventory.WasDeleted(publisher, provider); deleted || err != nil {
+			return deleted, err
+		}
+	}
+	return false, nil
+}
+
 // availableParts returns an Answer that lists which of the requested content the store contains. It calls keepAlive before each part.
 func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answer, err error) {
 	counts, err := h.Store.Counts()
@@ -256,6 +275,11 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 			if err := h.addReadPoint(&a, p); err != nil {
 				return a, err
 			}
+			continue
+		}
+		if restoring, err := h.isRestoring(p.Publisher); err != nil {
+			return a, err
+		} else if restoring {
 			continue
 		}
 		noteEmpty := func() {
