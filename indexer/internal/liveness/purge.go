@@ -19,6 +19,9 @@ const (
 	firstPurgeAfter = time.Hour
 	// purgePauseFactor is the minimum pause after a purge, as a multiple of its duration.
 	purgePauseFactor = 20
+	// retryKeptEvery is the number of purges after which the publishers that the store still needed are tried again. A reclaim pass may
+	// have deleted their last records by then.
+	retryKeptEvery = 4
 )
 
 // runPurges periodically deletes what remains of removed and released publishers, until ctx ends.
@@ -28,7 +31,11 @@ func (t *Tracker) runPurges(ctx context.Context) {
 		interval = min(interval, t.cfg.Interval)
 	}
 	var kept []peer.ID
-	for pause := min(interval, firstPurgeAfter); wait.For(ctx, pause); {
+	pause := min(interval, firstPurgeAfter)
+	for round := 1; wait.For(ctx, pause); round++ {
+		if round%retryKeptEvery == 0 {
+			kept = nil
+		}
 		start := time.Now()
 		kept = t.purge(ctx, kept)
 		pause = max(interval, purgePauseFactor*time.Since(start))
