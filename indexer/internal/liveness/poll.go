@@ -113,6 +113,14 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 // Unanswered reports whether the last attempt to reach a publisher failed.
 func Unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
 
+// lastAttempt returns the time of the last attempt to reach a publisher, whether or not it failed.
+func lastAttempt(st store.PublisherState) time.Time {
+	if Unanswered(st) {
+		return st.Tried
+	}
+	return st.Contact
+}
+
 // rebaseTimes converts the times in a stored publisher state to the monotonic clock. A time in the future is replaced
 // by the current time, because polling would otherwise pause until then. The converted times still show whether the
 // last attempt failed.

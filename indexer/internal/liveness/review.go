@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -63,7 +64,10 @@ func (t *Tracker) reviewSome(ctx context.Context, ids []peer.ID, now time.Time) 
 			t.schedule.soon[id] = true
 		}
 	}
-	ids = slices.Sorted(maps.Keys(t.schedule.soon))
+	// If more polls are due than may run, those that have waited longest go first.
+	ids = slices.SortedFunc(maps.Keys(t.schedule.soon), func(a, b peer.ID) int {
+		return cmp.Or(lastAttempt(t.entries[a].st).Compare(lastAttempt(t.entries[b].st)), cmp.Compare(a, b))
+	})
 	for _, id := range ids {
 		if now.Sub(t.entries[id].pollStart) < pollTimeout {
 			l.asking++

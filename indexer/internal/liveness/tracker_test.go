@@ -170,6 +170,30 @@ func TestPollingIsBounded(t *testing.T) {
 	}
 }
 
+// TestEveryPublisherIsPolledUnderOverload lets only one round of polls run in each retry interval.
+func TestEveryPublisherIsPolledUnderOverload(t *testing.T) {
+	const rounds = 3
+	w := openWorld(t, t.TempDir(), pollStart)
+	for n := range rounds * maxPolls {
+		w.dead[w.publish(n)] = true
+	}
+	w.settle()
+	polled := make(map[peer.ID]bool)
+	for range rounds {
+		w.clock = w.clock.Add(hourly.Retry)
+		w.syncs.asked = nil
+		w.tracker.review(t.Context(), w.clock)
+		w.tracker.background.Wait()
+		for _, id := range w.syncs.asked {
+			polled[id] = true
+			w.tracker.Reached(id, errNoResponse)
+		}
+	}
+	if len(polled) != rounds*maxPolls {
+		t.Errorf("%d publishers were polled, want all %d", len(polled), rounds*maxPolls)
+	}
+}
+
 func TestPollingOfOnePublisherIsKept(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")
 	w := openWorld(t, dir, pollStart)
