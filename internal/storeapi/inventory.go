@@ -31,7 +31,8 @@ type Inventory interface {
 	Departed() []peer.ID
 
 	// Purge deletes all remaining rows of the given departed publishers, and lists, in order, those that are then unknown. It keeps the
-	// progress of a publisher to which the rows of a shared provider still refer. It reads all rows.
+	// progress of a publisher to which the rows of a shared provider still refer. It reads all rows. It deletes nothing while a whole chain
+	// awaits reprocessing.
 	Purge(ctx context.Context, publishers []peer.ID) (purged []peer.ID, err error)
 
 	// Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed

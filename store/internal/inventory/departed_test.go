@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/inventory"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -80,6 +81,20 @@ func TestDepartedPublishersLeaveNoRows(t *testing.T) {
 		}
 	}
 	storetest.Must(t, storetest.Sound(s))
+}
+
+func TestPurgeWaitsForReprocessing(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	writeChain(t, s, "stays", "stays", 0)
+	writeChain(t, s, "leaves", "leaves", 100)
+	storetest.Must(t, chains.On(s).AddRevisit("stays", rows.Revisit{All: true}))
+	if purged := depart(t, s, "leaves", "leaves"); len(purged) > 0 {
+		t.Errorf("purged %q, want none", purged)
+	}
+	storetest.Must(t, chains.On(s).RevisitWalked("stays", s.Known("stays").Revisit.Number))
+	if purged, err := inventory.On(s).Purge(t.Context(), []peer.ID{"leaves"}); err != nil || len(purged) != 1 {
+		t.Errorf("after the walk, purged %q with error %v, want the departed publisher", purged, err)
+	}
 }
 
 // TestDepartedPublisherOfASharedProviderKeepsItsEpoch checks that the ads of a returning publisher are newer than those that the rows of
