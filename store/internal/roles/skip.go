@@ -97,7 +97,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		}
 		if pos <= t.Progress(pub).Mark.Pos {
 			a.Time = o.Time
-			return t.Assign(a.WithRange(rows.Range{From: at.Ad}, pos))
+			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos))
 		}
 	} else if !known || w.Skipped {
 		// This is a handoff from the store to itself. Without content, it has missed no removal that concerns it.
