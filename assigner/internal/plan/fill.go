@@ -151,8 +151,10 @@ func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible 
 		return e.domain != l.owner.on.domain && inOthers(func(other *entry) bool { return other.domain == e.domain })
 	}
 	// Any other indexer could no longer continue another replica, unless the range were copied again.
+	// If a drained indexer has parts of several replicas, the estimate is that of all holes, and this one may well be empty.
+	isOneOfSeveral := t.isOnDrainingIndexer(p) && slices.ContainsFunc(others, func(other *lineage) bool { return other.hole != nil })
 	isOwnerWithRoom := func(e *entry) bool {
-		return e == l.owner.on && (e.isRoomyFor(bytes) || len(others) > 0 && e.Room >= e.promised+bytes)
+		return e == l.owner.on && (isOneOfSeveral || e.isRoomyFor(bytes) || len(others) > 0 && e.Room >= e.promised+bytes)
 	}
 	return slices.MinFunc(candidates, func(a, b *entry) int {
 		return cmp.Or(
@@ -286,8 +288,8 @@ func (t *tally) fillWithinZone(owner *placement) (Step, bool) {
 // joinsOtherReplica reports whether an indexer that took publisher p over from another one would then belong to two replicas.
 func (t *tally) joinsOtherReplica(e *entry, p peer.ID, previous *entry) bool {
 	cs := t.placements[p]
-	hasFilled := func(c placement) bool { return c.on == e && c.filled }
-	if previous == nil || !slices.ContainsFunc(cs, hasFilled) {
+	hasContent := func(c placement) bool { return c.on == e && len(c.stored()) > 0 }
+	if previous == nil || !slices.ContainsFunc(cs, hasContent) {
 		return false
 	}
 	return slices.ContainsFunc(t.lineages(cs), func(l *lineage) bool { return l.has(e) && !l.has(previous) })

@@ -162,3 +162,22 @@ func TestCompleteReplicaLeavesWhatItDoesNotNeed(t *testing.T) {
 		t.Errorf("got the steps %+v and %d unfilled bytes, want N to fill up to w", d.Steps, d.Unfilled.Bytes)
 	}
 }
+
+// Either of the unfrozen indexers could continue the first replica, but B has a range of the second.
+func TestSuccessorIsNoPartOfAnotherReplica(t *testing.T) {
+	indexers := []Indexer{filler("A", 0, ".."), filler("B", 9000, "..x"), filler("C", 1000, "x.."), filler("N", 1000, "")}
+	indexers[3].Stored = 5000
+	if got, want := summarize(Plan(View{Indexers: indexers, Replication: 2})), "handoff at N"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// The only empty indexer can join only one replica, so a hole that may be small must not use it up.
+func TestOwnersTryFirstIfADrainBreaksBothReplicas(t *testing.T) {
+	drained := filler("D", 50, "..x +..y")
+	drained.Draining = true
+	indexers := []Indexer{drained, filler("E", 50, "x.."), filler("F", 50, "y.."), filler("N", 1000, "")}
+	if got, want := summarize(Plan(View{Indexers: indexers, Replication: 2})), "backfill at E"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

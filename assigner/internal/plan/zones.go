@@ -63,7 +63,7 @@ type zoneRank struct {
 	// shared is 1 if the domain has older content, and is not that of the previous owner. The content probably belongs to another
 	// replica, so a backfill would be needed to separate the two.
 	shared int
-	// mixed is true if the indexer itself has filled a range of another replica. It is the only field that is set without zones.
+	// mixed is true if the indexer itself has a range of another replica. It is the only field that is set without zones.
 	mixed bool
 }
 
@@ -141,8 +141,9 @@ func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
 
 // staysSpread reports whether a move leaves publisher p at least as well spread as it is.
 func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
+	hasFilled := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == to && c.filled })
 	switch {
-	case t.joinsOtherReplica(to, p, from):
+	case hasFilled && t.joinsOtherReplica(to, p, from):
 		return false
 	case !t.usesZones(p):
 		return true
