@@ -124,7 +124,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
 	err = bulk.RequestFill(r.Publisher, request)
-	if errors.Is(err, storeapi.ErrChainBusy) && c.isStuckAtSkippedAds(r.Publisher) {
+	if errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher) {
 		// That can last for hours, so the assigner should choose another indexer, as it does if the range does not fit.
 		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
 	}
@@ -137,10 +137,16 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	return bulk.RequestFill(r.Publisher, request)
 }
 
-// isStuckAtSkippedAds reports whether the indexer cannot fetch the content that it skipped before it became an owner again.
-func (c *Copier) isStuckAtSkippedAds(publisher peer.ID) bool {
-	own, _, err := c.cfg.Store.RoleState(publisher)
-	return err == nil && (len(own.FailedSkipped) > 0 || own.Behind && c.PublisherUnavailable(publisher))
+// isReprocessingStuck reports whether the indexer cannot complete the reprocessing of a chain, for example after an unfreeze, because the
+// publisher is unavailable or has lost a block.
+func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
+	own, _, roleErr := c.cfg.Store.RoleState(publisher)
+	request, _, requestErr := c.cfg.Store.Revisit(publisher)
+	if roleErr != nil || requestErr != nil {
+		return false
+	}
+	isBlocked := len(own.FailedSkipped) > 0 || storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher).Ad.Defined()
+	return isBlocked || request.Skipped && c.PublisherUnavailable(publisher)
 }
 
 func parseFill(r fill.Request) (storeapi.FillRequest, error) {
