@@ -65,6 +65,9 @@ type Spans interface {
 	// Claims reports whether another store should get the advertisements with the given ledger keys as ranges. That is the case if the
 	// chain is divided in either store, and this one reports ranges, spans or runs that include them all.
 	Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (bool, error)
+	// RestartChain durably drops an owner's ranges and progress, as if the publisher had just been assigned. It deletes no content, so the
+	// caller must determine that there is none.
+	RestartChain(publisher peer.ID, at time.Time) error
 	// MayReclaim reports whether DropRange and ExtendRange accept a range or span. The caller must determine whether it is empty.
 	MayReclaim(publisher peer.ID, r Section) bool
 	// DropRange durably removes an empty range or span from the assignment. It deletes no content.

@@ -162,11 +162,14 @@ func (k *Keeper) Freeze(context.Context) error {
 
 // Sync implements admin.Indexer.
 func (k *Keeper) Sync(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
-	if as, _ := k.cfg.Store.Assignment(publisher); as.Role == store.RoleHolder && o.Resync && o.Depth <= 0 && !o.Ad.Defined() {
+	isFullResync := o.Resync && o.Depth <= 0 && !o.Ad.Defined() && o.Addr == nil
+	if as, assigned := k.cfg.Store.Assignment(publisher); assigned && isFullResync {
 		if k.cfg.Policy.Admit(publisher) != nil {
 			return admin.ErrNotAllowed
 		}
-		return k.cfg.Handover.ResyncHolder(ctx, publisher)
+		if reprocess, err := k.cfg.Handover.PrepareResync(ctx, publisher, as.Role); err != nil || !reprocess {
+			return err
+		}
 	}
 	opts := ingest.SyncOptions{Depth: o.Depth, StopAt: o.Ad, Resync: o.Resync}
 	if o.Addr != nil {

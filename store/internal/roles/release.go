@@ -25,6 +25,19 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
+// RestartChain implements storeapi.Spans.
+func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
+	return c.s.AdministerPeer("restart the chain of", publisher, func(t *state.Tx) error {
+		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner {
+			return engine.ErrNotFound
+		}
+		if err := release(t, publisher, nil, nil); err != nil {
+			return err
+		}
+		return open(t, publisher, at)
+	})
+}
+
 // release ends the store's role for a publisher, and resets the publisher's progress. It removes each of the given providers if isGone
 // returns true for all of the provider's publishers. It also requests reprocessing of the publishers that depend on the released content.
 func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
