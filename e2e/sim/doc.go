@@ -109,7 +109,7 @@
 //	mend M                 restore its links
 //	disk I STATE           healthy, nearly-full, full, read-only or stalled
 //	fill I D [full]        another program nearly or completely fills its disk for D; "settle" then does not unfreeze it
-//	flip I DIR             flip a bit in a table of "postings" or "rows"
+//	flip I DIR             flip a bit in a table of "postings" or "rows", or in one of the "pages" of postings
 //	unreadable I DIR       make the reads of such a table fail, until the next crash
 //	snapshot I             save its disk
 //	rollback I, restore I  return to that disk, without or with telling the indexer

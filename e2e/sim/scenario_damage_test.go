@@ -192,8 +192,7 @@ func TestDamageOfTheOnlyCopyIsReportedAndKept(t *testing.T) {
 func TestDamageIsAnnouncedBeforeMarkWhole(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
 		w.do(deadPublisher + "; cut i2 all; wait 1s")
-		w.damagePostings(w.machine("i1"))
-		w.do("repair i1")
+		w.do("flip i1 pages; flip i1 pages; flip i1 pages; repair i1")
 		for _, f := range w.running(frontendKind) {
 			if w.lookUpAll(f).err == nil {
 				t.Errorf("%s: lookups are complete without the only sound replica", f)

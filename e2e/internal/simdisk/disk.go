@@ -149,11 +149,18 @@ func (d *Disk) read(image Image, from vfs.FS, name string) error {
 	return errors.Join(err, f.Close())
 }
 
-// randomTable returns one of the tables below a subdirectory of the store. The name is empty if there is none.
+// randomTable returns one of the tables below a subdirectory of the store. The name is empty if there is none. The subdirectory "pages"
+// stands for the page files of "postings". Unlike its other tables, they always contain postings.
 func (d *Disk) randomTable(subdir string, rng *rand.Rand) (name string, content []byte, err error) {
+	prefix := ""
+	if subdir == "pages" {
+		subdir, prefix = "postings", "pages-"
+	}
 	tables := make(Image)
 	err = d.read(tables, d.mem, filepath.Join("store", subdir))
-	maps.DeleteFunc(tables, func(name string, content []byte) bool { return filepath.Ext(name) != ".sst" || len(content) == 0 })
+	maps.DeleteFunc(tables, func(name string, content []byte) bool {
+		return filepath.Ext(name) != ".sst" || len(content) == 0 || !strings.HasPrefix(filepath.Base(name), prefix)
+	})
 	if err != nil || len(tables) == 0 {
 		return "", nil, err
 	}
