@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/content/rejected"
@@ -282,143 +281,6 @@ func (rv *revisit) loadUnrecorded(ctx context.Context, s *session) (*schema.Adve
 	return nil, nil
 }
 
-// visitedAd is an ad that a reprocessing walk has reached.
-type visitedAd struct {
-	ad    cid.Cid
-	pos   store.Position // position in the publisher's chain
-	state store.AdState
-	known bool // the store has a state for the ad
-	bare  bool // the ad has no multihashes: it is a removal or a metadata update
-
-	removal bool
-}
-
-// maySelectOlder reports whether the walk must continue, because the request may include older ads. The request's flags
-// All, Skipped and Follow each select a range of the chain. maySelectOlder clears a flag once the walk has left its
-// range.
-func (rv *revisit) maySelectOlder() bool {
-	w := &rv.request
-	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
-	w.Skipped = w.Skipped && rv.above > w.Floor.Pos+1
-	w.Follow = w.Follow && rv.next != w.Until.Ad && !rv.sameAd(rv.next, w.Until.Ad)
-	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0 || rv.readmit > 0
-}
-
-// selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
-// requested by CID are handled separately, through rv.wanted.
-//
-// Follow also selects removals and updates that are already applied, because a copy from an indexer that was behind may
-// have undone them.
-func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
-	w, verdict := rv.request, at.state.Verdict
-	elsewhere := !at.known || at.state.Publisher != publisher
-	settled := verdict == store.Applied || verdict == store.Superseded || verdict == store.Rejected
-	mayUpdate := at.bare || verdict == store.MarkedDone || verdict == store.Pending || rv.hasFilled && verdict == store.SkippedFrozen
-	filled := at.pos <= w.Top.Pos
-	if rv.fill != nil {
-		// The store's other content already reflects the removals in the range, and the walk omits the ads that they supersede.
-		filled = rv.fill.reached && !at.removal
-	}
-	return w.All ||
-		w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen ||
-		w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate) ||
-		w.Fill && filled && (elsewhere || !settled)
-}
-
-// position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that
-// chain, the ad gets the position just below its successor's.
-func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
-	switch w := rv.request; {
-	case w.Follow && at.ad == w.Since.Ad:
-		return w.Since.Pos
-	case w.Fill && rv.sameAd(at.ad, w.Top.Ad):
-		return w.Top.Pos
-	case at.known && at.state.Publisher == publisher:
-		// Ads that were copied from another indexer all have the same stored position. Keep each below its successor.
-		return min(at.state.Pos, rv.above-1)
-	}
-	return rv.above - 1
-}
-
-// examine queues an ad for reprocessing if the request includes the ad and no newer removal supersedes it. If the ad is
-// a valid removal, examine adds the ad's provider and context ID to rv.removed.
-func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) error {
-	ref := store.AdRef{Ad: at.ad, Prev: ad.PreviousID, Pos: at.pos}
-	superseded, err := rv.removed.supersedes(s, ad)
-	if err != nil {
-		return err
-	}
-	readmitted := rv.readmit > 0 && at.state.Verdict == store.Rejected && at.state.Publisher == s.publisher &&
-		rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
-	if readmitted {
-		rv.readmit--
-	}
-	// The ledger must not keep the ad as skipped, because other members would conclude that this indexer is missing its content.
-	skipped := at.state.Verdict == store.SkippedFrozen && at.state.Publisher == s.publisher && rv.selects(at, s.publisher)
-	opened := false
-	if rv.wanted[ref.Ad] && rv.gap == nil {
-		if opened, err = rv.openGap(s, at, openedGap{ref: ref, ad: ad, superseded: superseded}); err != nil {
-			return err
-		}
-	}
-	switch {
-	case opened:
-	case rv.gap != nil:
-		if !superseded {
-			rv.gap.add(ref, s.i.maxHiddenAds)
-		}
-	case rv.wanted[ref.Ad], superseded && (readmitted || skipped):
-		if err := rv.requeue(s, ref, ad, superseded); err != nil {
-			return err
-		}
-		delete(rv.wanted, ref.Ad)
-	case readmitted, rv.selects(at, s.publisher) && !superseded:
-		rv.again = append(rv.again, ref)
-		if len(rv.again) >= s.i.scanBatchAds() {
-			if err := rv.flushQueued(s); err != nil {
-				return err
-			}
-		}
-	case rv.fill != nil: // the store requests the updates when it has the range
-	case rv.request.Fill && at.bare && !ad.IsRm && !superseded && at.state.Verdict == store.Applied && at.state.Publisher == s.publisher:
-		// This update may concern content that the backfill fetches. If the ad was copied from another indexer, the store does not have
-		// its effect, because a copy includes only the records with content.
-		if err := rv.queue(s, []store.AdRef{ref}, false); err != nil {
-			return err
-		}
-	}
-	if ad.IsRm {
-		// A removal that was applied stays in effect, even if the current policy would reject it.
-		if _, err := s.validateAd(ad); err == nil || at.state.Verdict == store.Applied {
-			return rv.removed.add(s, ad)
-		}
-	}
-	return nil
-}
-
-// flushQueued writes the queued ads to disk.
-func (rv *revisit) flushQueued(s *session) error {
-	if err := rv.queue(s, rv.again, rv.pending); err != nil {
-		return err
-	}
-	rv.again = rv.again[:0]
-	return nil
-}
-
-// requeue queues a rejected or skipped ad to be applied again. If a newer removal of its context exists, it records the ad as
-// superseded instead.
-func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement, superseded bool) error {
-	if !superseded {
-		return rv.queue(s, []store.AdRef{ref}, true)
-	}
-	provider, err := ad.ProviderID()
-	if err != nil {
-		provider = s.publisher
-	}
-	j := job{PendingAd: store.PendingAd{AdRef: ref}, ad: &schema.Advertisement{}}
-	return s.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Superseded})
-}
-
 // end finishes the reprocessing request. If err is not nil or a requested ad was not found, it stores the problem as
 // the publisher's last error.
 func (rv *revisit) end(s *session, err error) error {
@@ -489,20 +351,4 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 	s.w.dropRevisit()
 	s.w.revisit = &revisit{missing: rv.next}
 	return true
-}
-
-// queue adds ads to the reprocessing backlog on disk, and notifies the feed. It adds nothing if the walk is outdated.
-func (rv *revisit) queue(s *session, refs []store.AdRef, pending bool) error {
-	if len(refs) == 0 {
-		return nil
-	}
-	ads := make([]storeapi.QueuedAd, len(refs))
-	for i, ref := range refs {
-		ads[i] = storeapi.QueuedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
-	}
-	if err := s.i.reprocessing().Queue(s.publisher, rv.request.Number, ads, pending); err != nil {
-		return err
-	}
-	s.feed.noteOnDisk(refs...)
-	return nil
 }
