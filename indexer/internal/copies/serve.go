@@ -277,9 +277,11 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 			}
 			continue
 		}
-		if restoring, err := h.isRestoring(p.Publisher); err != nil {
+		restoring, err := h.isRestoring(p.Publisher)
+		if err != nil {
 			return a, err
-		} else if restoring {
+		}
+		if restoring {
 			continue
 		}
 		noteEmpty := func() {
