@@ -57,6 +57,15 @@ func (w *world) audit() {
 	}
 }
 
+// reportAll reports each of the violations.
+func (w *world) reportAll(violations []violation) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, v := range violations {
+		w.report(v)
+	}
+}
+
 // awaitNone waits until there are no defects, and reports those that remain for too long.
 func (w *world) awaitNone(find func() []violation) {
 	for start := time.Now(); ; time.Sleep(5*time.Second + time.Since(start)/5) {
@@ -65,11 +74,7 @@ func (w *world) awaitNone(find func() []violation) {
 			return
 		}
 		if time.Since(start) > *recoverWithin {
-			w.locked(func() {
-				for _, v := range defects {
-					w.report(v)
-				}
-			})
+			w.reportAll(defects)
 			return
 		}
 	}

@@ -159,11 +159,7 @@ func (w *world) settle() {
 			return
 		}
 		if time.Since(start) > *recoverWithin {
-			w.locked(func() {
-				for _, v := range defects {
-					w.report(v)
-				}
-			})
+			w.reportAll(defects)
 			return
 		}
 		if time.Now().After(nextRemedy) && w.followRemedy() {
