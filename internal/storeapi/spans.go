@@ -11,9 +11,6 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// BorrowedReason is the reason in the ledger entry of an advertisement whose content the store has left to a previous owner.
-const BorrowedReason = "a previous owner has its content"
-
 // MaxBorrowed is the maximum number of ranges that the owner of a publisher leaves to previous owners.
 const MaxBorrowed = 256
 

@@ -79,7 +79,8 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
-			out[n].Early = (out[n].Indexed || st.Durable && st.Reason == storeapi.BorrowedReason) && mark.isEarly(st.Pos)
+			isBorrowed := st.Durable && storeapi.OutcomeOf(st.Verdict, st.Reason) == storeapi.OutcomeBorrowed
+			out[n].Early = (out[n].Indexed || isBorrowed) && mark.isEarly(st.Pos)
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}

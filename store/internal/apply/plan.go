@@ -85,7 +85,8 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, reprocessing bool)
 	}
 	if borrows, err := w.borrows(t, reprocessing); err != nil || borrows {
 		// The store may get older content of the same record later, so it keeps the metadata even without content.
-		return Plan{Effect: records.Effect{Kind: records.EffectMetadata, Verdict: rows.MarkedDone, Reason: storeapi.BorrowedReason}}, err
+		verdict, reason := storeapi.OutcomeBorrowed.Verdict()
+		return Plan{Effect: records.Effect{Kind: records.EffectMetadata, Verdict: rows.Verdict(verdict), Reason: reason}}, err
 	}
 	if !takes {
 		p.Effect.Kind, p.Effect.Verdict = records.EffectMetadata, rows.SkippedFrozen

@@ -12,7 +12,7 @@ import (
 
 // This file ends the requests that fill one range of a chain (rows.Fill).
 
-// EndFill records the end of a publisher's fill, and the spans that it has stored. The caller must clear Revisit.Fill afterwards.
+// EndFill records the end of a publisher's fill, and the spans that it has stored. The caller must clear Requests.Fill afterwards.
 func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	a := t.Publisher(pub).Assignment
 	if a.Fill == nil {
@@ -31,7 +31,7 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 
 // endFetchedFill is called when a fill from the publisher has no more ads queued. The walk has left out the newer ads, which may
 // have changed the metadata of the fetched content, so it returns a request for their updates.
-func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Revisit, err error) {
+func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Requests, err error) {
 	fill := t.Publisher(pub).Assignment.Fill
 	if fill.First == 0 { // the chain does not contain the range
 		return updates, EndFill(t, pub)
@@ -41,23 +41,23 @@ func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Revi
 }
 
 // updatesAfter returns a request for the removals and updates between an ad and the mark. It is empty if the ad is not below the mark.
-func updatesAfter(t *state.Tx, pub peer.ID, ad rows.AdRef) rows.Revisit {
+func updatesAfter(t *state.Tx, pub peer.ID, ad rows.AdRef) rows.Requests {
 	mark := t.Progress(pub).Mark
 	if mark.Pos <= ad.Pos {
-		return rows.Revisit{}
+		return rows.Requests{}
 	}
-	return rows.Revisit{Follow: true, Since: rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}, Until: ad}
+	return rows.RequestFollow(rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}, ad)
 }
 
 // InterruptFetch ends a fill from the publisher, because the store is about to accept no more content. The ads that it has applied at
 // either end of the range become spans, so that the pool needs to fill only the rest.
 func InterruptFetch(t *state.Tx, pub peer.ID) error {
-	w, fill := t.Revisit(pub), t.Publisher(pub).Assignment.Fill
-	if fill == nil || w.Copied {
+	w, fill := t.Requests(pub), t.Publisher(pub).Assignment.Fill
+	if fill == nil || !w.IsFetching() {
 		return nil
 	}
-	onlyFill := !w.All && !w.Skipped && !w.Follow && len(w.Ads) == 0
-	next := w
+	onlyFill := w.All == nil && w.Skipped == nil && w.Follow == nil && len(w.Ads) == 0
+	top, next := w.Fill.Top, w
 	var stored []rows.Span
 	if onlyFill && t.Progress(pub).Again > 0 {
 		oldest, err := ListRefs(t.Batch, rows.PrefixAgain, pub, 0, 1)
@@ -65,17 +65,17 @@ func InterruptFetch(t *state.Tx, pub peer.ID) error {
 		if err := errors.Join(err, newestErr); err != nil || len(oldest) == 0 {
 			return err
 		}
-		if w.Walked && fill.First != 0 && fill.First < oldest[0].Pos {
+		if w.Phase == rows.Applying && fill.First != 0 && fill.First < oldest[0].Pos {
 			start := rows.Range{From: fill.From, To: oldest[0].Prev}
 			stored = append(stored, rows.Span{Range: start, First: fill.First, Last: oldest[0].Pos - 1})
 		}
-		if newest.Pos < w.Top.Pos {
-			stored = append(stored, rows.Span{Range: rows.Range{From: newest.Ad, To: w.Top.Ad}, First: newest.Pos + 1, Last: w.Top.Pos})
+		if newest.Pos < top.Pos {
+			stored = append(stored, rows.Span{Range: rows.Range{From: newest.Ad, To: top.Ad}, First: newest.Pos + 1, Last: top.Pos})
 		}
 		if len(stored) > 0 {
 			next = updatesAfter(t, pub, rows.AdRef{Ad: stored[0].To, Pos: stored[0].Last})
 		}
 	}
-	next.Fill, next.Top, next.Walked, next.Number = false, rows.AdRef{}, false, w.Number+1
-	return errors.Join(EndFill(t, pub, stored...), t.SetRevisit(pub, next))
+	next.Fill, next.Number = nil, w.Number
+	return errors.Join(EndFill(t, pub, stored...), t.SetRequests(pub, next.Restarted()))
 }

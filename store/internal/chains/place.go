@@ -76,7 +76,7 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 			after = a.Run()[0].From
 		}
 		accepted := t.Takes(pub) || from.Pos <= t.StoppedAt(pub)
-		if last == from.Pos && accepted && !rows.BearsOnMark(t.Revisit(pub)) { // the store has the whole branch
+		if last == from.Pos && accepted && !t.Requests(pub).BearsOnMark() { // the store has the whole branch
 			name = rows.ChainOf(pub, after, from.Ad)
 		}
 		p.Runs = p.Runs.Leave(pos, last, to.Pos, name)

@@ -217,7 +217,7 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 		if err != nil {
 			return err
 		}
-		if st.Verdict == rows.Applied || st.Reason == storeapi.BorrowedReason {
+		if storeapi.OutcomeOf(st.Verdict, st.Reason).CountsAsApplied() {
 			newest = ad.Ad
 		}
 		if searched++; newest.Defined() || searched == maxSearchedAds {

@@ -35,7 +35,7 @@ func (r *reprocessing) Queue(publisher peer.ID, request uint64, ads []storeapi.Q
 		return err
 	}
 	return r.s.Change("schedule reprocessing for ads of", publisher, func(t *state.Tx) error {
-		if t.Revisit(publisher).Number != request {
+		if t.Requests(publisher).Number != request {
 			return nil
 		}
 		return addAgain(t, publisher, refs, setPending)
@@ -122,8 +122,8 @@ func (r *reprocessing) Gap(publisher peer.ID) storeapi.ReprocessingGap {
 	if !ok {
 		return storeapi.ReprocessingGap{}
 	}
-	gap, request := stored.(storeapi.ReprocessingGap), r.s.Known(publisher).Revisit
-	if rows.EmptyRevisit(request) || request.Walked || request.Number != gap.Request {
+	gap, request := stored.(storeapi.ReprocessingGap), r.s.Known(publisher).Requests
+	if request.IsEmpty() || request.Phase != rows.Walking || request.Number != gap.Request {
 		return storeapi.ReprocessingGap{}
 	}
 	return gap

@@ -13,74 +13,32 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A reprocessing request (rows.Revisit) remains stored until all of its queued ads have been applied. While a request
-// for skipped ads is stored, the store reports the ad just before them (Revisit.Floor) as the publisher's progress.
-// Other components therefore never see progress that includes an ad whose content is missing.
-//
-//	request ──► a walk queues ads (AddAgain) ──► RevisitWalked ──► queue is empty: completeRevisit
-//	   ▲                                                                    │
-//	   └────────── MissAgain: some ads could not be reprocessed ────────────┘
-
-// mergeRequest merges a newer reprocessing request into the existing request w. The merged request gets a new number
-// and needs a new chain walk.
-func mergeRequest(w *rows.Revisit, newer rows.Revisit) {
-	switch {
-	case !newer.All:
-	case !w.All:
-		w.All, w.Depth = true, newer.Depth
-	case w.Depth == 0 || newer.Depth == 0:
-		w.Depth = 0
-	default:
-		w.Depth = max(w.Depth, newer.Depth)
-	}
-	if newer.All {
-		w.Missed, w.Lost = false, false
-	}
-	w.Ads = slices.Clip(w.Ads) // prevents append from modifying the array that the previous request still uses
-	for _, ad := range newer.Ads {
-		if !slices.Contains(w.Ads, ad) {
-			w.Ads = append(w.Ads, ad)
-		}
-	}
-	if newer.Skipped && (!w.Skipped || newer.Floor.Pos < w.Floor.Pos) {
-		w.Skipped, w.Floor = true, newer.Floor
-	}
-	if newer.Fill {
-		w.Fill, w.Copied, w.Top = true, newer.Copied, newer.Top
-	}
-	if newer.Follow {
-		if !w.Follow { // if an earlier Follow request is unfinished, keep its lower bound
-			w.Until = newer.Until
-		}
-		w.Follow, w.Since = true, newer.Since
-	}
-	w.Walked = false
-	w.Number++
-}
+// This file moves the reprocessing requests of a publisher through their phases; see rows.Requests.
 
 // AddRevisit implements store.Store.AddRevisit.
 func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	if err := rows.CheckRevisit(request); err != nil {
 		return err
 	}
-	return c.s.Change("save reprocessing request for", publisher, func(t *state.Tx) error { return NoteRevisit(t, publisher, request) })
+	return c.s.Change("save reprocessing request for", publisher, func(t *state.Tx) error {
+		return AddRequests(t, publisher, rows.RequestsOf(request))
+	})
 }
 
-// NoteRevisit is like AddRevisit, but runs within a transaction.
-func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
-	if request.All {
+// AddRequests is like AddRevisit, but runs within a transaction.
+func AddRequests(t *state.Tx, publisher peer.ID, newer rows.Requests) error {
+	if newer.All != nil {
 		// Postings may have been lost, including those of partially written ads. Delete the resume points, so that
 		// those ads start over.
 		if err := DropCursors(t, publisher, rows.MaxPosition); err != nil {
 			return err
 		}
 	}
-	w := t.Revisit(publisher)
-	mergeRequest(&w, request)
-	if err := rows.CheckRevisit(w); err != nil {
+	w := t.Requests(publisher).Add(newer)
+	if err := rows.CheckRevisit(w.Revisit()); err != nil {
 		return err
 	}
-	return t.SetRevisit(publisher, w)
+	return t.SetRequests(publisher, w)
 }
 
 // Revisit implements store.Store.Revisit.
@@ -89,14 +47,14 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 		return request, false, err
 	}
 	defer c.s.Exit()
-	request = c.s.Known(publisher).Revisit
-	return request, !rows.EmptyRevisit(request), nil
+	w := c.s.Known(publisher).Requests
+	return w.Revisit(), !w.IsEmpty(), nil
 }
 
 // Revisits implements store.Store.Revisits.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
 	err = c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
-		if !rows.EmptyRevisit(p.Revisit) && !onlyLostAdsRemain(p) {
+		if !p.Requests.IsEmpty() && !onlyLostAdsRemain(p) {
 			ids = append(ids, id)
 		}
 	})
@@ -114,7 +72,9 @@ func (c *Store) Reapplying() (int, error) {
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
 	return left, c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
-		if lost := onlyLostAdsRemain(p); p.Progress.Again > 0 || p.Revisit.All && (!lost || c.s.Index.LostShare() > 0) {
+		lost := onlyLostAdsRemain(p)
+		stillMatters := !lost || c.s.Index.LostShare() > 0
+		if p.Progress.Again > 0 || p.Requests.All != nil && stillMatters {
 			left[id] = lost
 		}
 	})
@@ -137,39 +97,44 @@ func (c *Store) forEachUnfinished(fn func(peer.ID, *state.Publisher)) error {
 // onlyLostAdsRemain reports whether a publisher's reprocessing request is complete, except for ads that the publisher
 // no longer serves.
 func onlyLostAdsRemain(p *state.Publisher) bool {
-	return p.Revisit.Lost && p.Revisit.Walked && p.Progress.Again == 0
+	return p.Requests.HasLostAds() && p.Requests.Phase == rows.Applying && p.Progress.Again == 0
 }
 
 // RevisitWalked implements store.Store.RevisitWalked.
 func (c *Store) RevisitWalked(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Revisit) { w.Ads, w.Walked = nil, true })
+	return c.endRevisit(publisher, number, func(w *rows.Requests) { w.Ads, w.Phase = nil, rows.Applying })
 }
 
 // RevisitGivenUp implements store.Store.RevisitGivenUp.
 func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Revisit) {
-		w.Skipped, w.Floor = false, rows.Stand{}
-		if !w.Copied {
-			w.Fill, w.Top = false, rows.AdRef{}
+	return c.endRevisit(publisher, number, func(w *rows.Requests) {
+		w.Ads, w.Skipped = nil, nil
+		if w.IsFetching() {
+			w.Fill = nil
 		}
-		w.Lost = w.Lost || w.All
-		w.Ads, w.Walked = nil, w.Follow || w.Lost
+		if w.All != nil {
+			*w = w.WithShortfall(rows.AdsLost)
+		}
+		w.Phase = rows.Walking
+		if w.All != nil || w.Follow != nil { // these end when their queued ads are applied
+			w.Phase = rows.Applying
+		}
 	})
 }
 
 // DropRevisit implements store.Store.DropRevisit.
 func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Revisit) { *w = rows.Revisit{} })
+	return c.endRevisit(publisher, number, func(w *rows.Requests) { *w = rows.Requests{} })
 }
 
-func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.Revisit)) error {
+func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.Requests)) error {
 	return c.s.Change("finish reprocessing of", publisher, func(t *state.Tx) error {
-		w := t.Revisit(publisher)
-		if w.Number != number || rows.EmptyRevisit(w) {
+		w := t.Requests(publisher)
+		if w.Number != number || w.IsEmpty() {
 			return nil
 		}
 		change(&w)
-		if err := t.SetRevisit(publisher, w); err != nil {
+		if err := t.SetRequests(publisher, w); err != nil {
 			return err
 		}
 		return advanceRevisit(t, publisher)
@@ -195,32 +160,32 @@ func advanceRevisit(t *state.Tx, pub peer.ID) error {
 // completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
 func completeRevisit(t *state.Tx, pub peer.ID) error {
-	w := t.Revisit(pub)
-	if !w.Walked {
+	w := t.Requests(pub)
+	if w.Phase == rows.Walking {
 		return nil
 	}
-	left := rows.Revisit{Number: w.Number + 1}
+	var left rows.Requests
 	var err error
 	switch a := t.Publisher(pub).Assignment; {
-	case !w.Fill:
-	case w.Copied:
-		left.Fill, left.Copied, left.Top = true, true, w.Top
+	case w.Fill == nil:
+	case w.IsCopying():
+		left.Fill = w.Fill
 	case a.Fill != nil:
-		left, err = endFetchedFill(t, pub, w.Top)
-		left.Number = w.Number + 1
+		left, err = endFetchedFill(t, pub, w.Fill.Top)
 	case a.Role == rows.RoleOwner && len(a.Ranges) > 0:
-		err = completeBackfill(t, a, w.Top.Ad)
+		err = completeBackfill(t, a, w.Fill.Top.Ad)
 	}
 	if err != nil {
 		return err
 	}
+	left.Number = w.Number + 1
 	switch {
-	case w.Missed:
-		left.All, left.Depth = true, w.Depth
-	case w.Lost && t.State.Index.LostShare() > 0:
-		left.All, left.Depth, left.Lost, left.Walked = true, w.Depth, true, true
+	case w.All != nil && w.All.Shortfall == rows.AdsMissed:
+		left.All = &rows.AllRequest{Depth: w.All.Depth}
+	case w.HasLostAds() && t.State.Index.LostShare() > 0:
+		left.All, left.Phase = w.All, rows.Applying
 	}
-	return t.SetRevisit(pub, left)
+	return t.SetRequests(pub, left)
 }
 
 // completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that
@@ -260,13 +225,15 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, entriesGone bool) (bool,
 	if err != nil || !known || entry.Verdict != rows.Applied {
 		return false, err
 	}
-	w := t.Revisit(pub)
-	if !w.All {
-		// There may be no request, because earlier releases could delete it while ads were still queued.
-		w.All, w.Walked = true, w.Walked || rows.EmptyRevisit(w)
+	w := t.Requests(pub)
+	if w.IsEmpty() { // earlier releases could delete the request while ads were still queued
+		w.Phase = rows.Applying
 	}
-	w.Missed, w.Lost = w.Missed || !entriesGone, w.Lost || entriesGone
-	if err := t.SetRevisit(pub, w); err != nil {
+	shortfall := rows.AdsMissed
+	if entriesGone {
+		shortfall = rows.AdsLost
+	}
+	if err := t.SetRequests(pub, w.WithShortfall(shortfall)); err != nil {
 		return false, err
 	}
 	if _, err := DropCursor(t, pub, ad.Pos); err != nil {
@@ -309,7 +276,7 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(t.Delete(k), NoteRevisit(t, p, rows.Revisit{All: true}))
+		return errors.Join(t.Delete(k), AddRequests(t, p, rows.RequestAll()))
 	})
 }
 
@@ -317,8 +284,8 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 // withContent is true. It drops that part of the reprocessing request and of its queue, and restarts the rest. Newer ads stay queued,
 // because those removals cannot concern them.
 func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
-	w := t.Revisit(pub)
-	if rows.EmptyRevisit(w) || onlyLostAdsRemain(t.Publisher(pub)) {
+	w := t.Requests(pub)
+	if w.IsEmpty() || onlyLostAdsRemain(t.Publisher(pub)) {
 		return nil
 	}
 	if !withContent {
@@ -326,24 +293,22 @@ func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) 
 			return err
 		}
 	}
-	w.Follow, w.Since, w.Until = false, rows.AdRef{}, rows.AdRef{}
-	w.Copied = w.Copied && w.Fill
-	if w.Skipped && withContent {
-		w.Floor = at
+	w = w.Restarted()
+	w.Follow = nil
+	if w.Skipped != nil && withContent {
+		w.Skipped = &rows.SkippedRequest{Floor: at}
 	}
-	w.Walked = false
-	w.Number++
 	newer, err := ListRefs(t.Batch, rows.PrefixAgain, pub, at.Pos, clampLimit(math.MaxInt32, t.Progress(pub).Again))
 	if err != nil {
 		return err
 	}
 	t.ChangeProgress(pub).Again = uint64(len(newer))
 	start, end := rows.PeerKey(rows.PrefixAgain, pub), rows.PeerPosKey(rows.PrefixAgain, pub, at.Pos+1)
-	return errors.Join(t.Batch.DeleteRange(start, end, nil), t.SetRevisit(pub, w))
+	return errors.Join(t.Batch.DeleteRange(start, end, nil), t.SetRequests(pub, w))
 }
 
 // AbandonSkipped ends the request for the skipped ads up to the given one. They stay skipped, so the caller must exclude them from the
-// store's ranges. The request must not include Revisit.Follow.
+// store's ranges. There must be no rows.FollowRequest.
 func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	if err := skipQueuedAgain(t, pub, upTo.Pos); err != nil {
 		return err
@@ -351,12 +316,12 @@ func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	if err := EndRevisitBelow(t, pub, upTo, true); err != nil {
 		return err
 	}
-	w, progress := t.Revisit(pub), t.Progress(pub)
+	w, progress := t.Requests(pub), t.Progress(pub)
 	if upTo.Pos < progress.Mark.Pos || progress.Above > 0 || progress.Again > 0 {
 		return nil
 	}
-	w.Skipped, w.Floor = false, rows.Stand{} // no walk is needed, so the publisher need not respond
-	return t.SetRevisit(pub, w)
+	w.Skipped = nil // no walk is needed, so the publisher need not respond
+	return t.SetRequests(pub, w)
 }
 
 // skipQueuedAgain records queued ads as skipped, if they are at or below a position and the store still needs their content. A queued

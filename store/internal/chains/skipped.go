@@ -14,18 +14,19 @@ import (
 // them are still missing once the store accepts content again.
 
 // queueIsSkippedContent reports whether the reprocessing queue has all skipped ads that are still missing, and no ad that is applied.
-func queueIsSkippedContent(w rows.Revisit) bool {
-	return w.Skipped && w.Walked && !w.All && !w.Fill && !w.Follow
+func queueIsSkippedContent(w rows.Requests) bool {
+	hasOthers := w.All != nil || w.Fill != nil || w.Follow != nil
+	return w.Skipped != nil && !hasOthers && w.Phase == rows.Applying
 }
 
-// raiseFloor advances Revisit.Floor, and with it the reported progress, to just below the oldest skipped ad that is still missing.
+// raiseFloor advances the request's floor, and with it the reported progress, to just below the oldest skipped ad that is still missing.
 // One ad that cannot be fetched would otherwise hide all older ones that have been applied.
 func raiseFloor(t *state.Tx, pub peer.ID) error {
-	w, progress := t.Revisit(pub), t.Progress(pub)
-	if !queueIsSkippedContent(w) || w.Floor.Pos >= progress.Mark.Pos {
+	w, progress := t.Requests(pub), t.Progress(pub)
+	if !queueIsSkippedContent(w) || w.Skipped.Floor.Pos >= progress.Mark.Pos {
 		return nil
 	}
-	oldest, err := ListRefs(t.Batch, rows.PrefixAgain, pub, w.Floor.Pos, 1)
+	oldest, err := ListRefs(t.Batch, rows.PrefixAgain, pub, w.Skipped.Floor.Pos, 1)
 	if err != nil || len(oldest) == 0 {
 		return err
 	}
@@ -35,7 +36,7 @@ func raiseFloor(t *state.Tx, pub peer.ID) error {
 			return nil
 		}
 		entry, known, err := LedgerEntry(t, pub, oldest[0].Prev)
-		if err != nil || !known || entry.Pos <= w.Floor.Pos || entry.Pos >= oldest[0].Pos {
+		if err != nil || !known || entry.Pos <= w.Skipped.Floor.Pos || entry.Pos >= oldest[0].Pos {
 			return err
 		}
 		floor = rows.Stand{Ad: oldest[0].Prev, Pos: entry.Pos, Height: t.Publisher(pub).Runs.At(entry.Pos).Height}
@@ -43,17 +44,17 @@ func raiseFloor(t *state.Tx, pub peer.ID) error {
 	if floor.Height == 0 {
 		return nil // the ad is on an abandoned branch, or the heights are unknown
 	}
-	w.Floor = floor
-	return t.SetRevisit(pub, w)
+	w.Skipped = &rows.SkippedRequest{Floor: floor}
+	return t.SetRequests(pub, w)
 }
 
 // FailedSkipped returns the skipped ads that are still missing, oldest first. It returns nil unless they are all known, the store has
 // failed to fetch each of them, and there are at most limit.
-func FailedSkipped(r engine.Reader, pub peer.ID, w rows.Progress, request rows.Revisit, limit uint64) ([]rows.AdRef, error) {
+func FailedSkipped(r engine.Reader, pub peer.ID, w rows.Progress, request rows.Requests, limit uint64) ([]rows.AdRef, error) {
 	if !queueIsSkippedContent(request) || w.Again > limit {
 		return nil, nil
 	}
-	queued, err := listAds(r, rows.PrefixAgain, pub, request.Floor.Pos, int(w.Again))
+	queued, err := listAds(r, rows.PrefixAgain, pub, request.Skipped.Floor.Pos, int(w.Again))
 	var failed []rows.AdRef
 	for _, ad := range queued {
 		if ad.Trouble.Attempts == 0 {

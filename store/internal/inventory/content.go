@@ -73,5 +73,5 @@ func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() 
 // requests remain until the queue is empty.
 func (c Store) Retrying(publisher peer.ID) bool {
 	p := c.s.Known(publisher)
-	return len(p.Revisit.Ads) > 0 || p.Progress.Again > 0 && rows.EmptyRevisit(p.Revisit)
+	return len(p.Requests.Ads) > 0 || p.Progress.Again > 0 && p.Requests.IsEmpty()
 }

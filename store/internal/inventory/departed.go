@@ -40,7 +40,7 @@ type purge struct {
 // Purge implements storeapi.Inventory.
 func (c Store) Purge(ctx context.Context, publishers []peer.ID) (purged []peer.ID, err error) {
 	// A chain that has the same ads as a released one is reprocessed, and that walk needs the released publisher's ledger.
-	if len(c.publishers(func(p *state.Publisher) bool { return p.Revisit.All && !p.Revisit.Walked })) > 0 {
+	if len(c.publishers(func(p *state.Publisher) bool { return p.Requests.All != nil && p.Requests.Phase == rows.Walking })) > 0 {
 		return nil, nil
 	}
 	p := purge{s: c.s, epochs: make(map[peer.ID]rows.Position), names: make(map[uint32]peer.ID)}

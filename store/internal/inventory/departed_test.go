@@ -91,7 +91,7 @@ func TestPurgeWaitsForReprocessing(t *testing.T) {
 	if purged := depart(t, s, "leaves", "leaves"); len(purged) > 0 {
 		t.Errorf("purged %q, want none", purged)
 	}
-	storetest.Must(t, chains.On(s).RevisitWalked("stays", s.Known("stays").Revisit.Number))
+	storetest.Must(t, chains.On(s).RevisitWalked("stays", s.Known("stays").Requests.Number))
 	if purged, err := inventory.On(s).Purge(t.Context(), []peer.ID{"leaves"}); err != nil || len(purged) != 1 {
 		t.Errorf("after the walk, purged %q with error %v, want the departed publisher", purged, err)
 	}

@@ -27,16 +27,16 @@ import (
 // The copy must not restore removed content. The source has applied the removals up to its own progress mark, and the
 // target remembers all removals that it applies after the request was made. If the source's mark was behind the
 // target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
-// Revisit.Follow).
+// rows.FollowRequest).
 
 // FillOffChain implements storeapi.Bulk.
 func (c Store) FillOffChain(publisher peer.ID) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		w := t.Progress(publisher)
-		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner || !w.Mark.Ad.Defined() || t.Revisit(publisher).Fill {
+		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner || !w.Mark.Ad.Defined() || t.Requests(publisher).Fill != nil {
 			return engine.ErrStop
 		}
-		return chains.NoteRevisit(t, publisher, rows.Revisit{Fill: true, Copied: true, Top: rows.AdRef{Ad: w.Mark.Ad, Pos: w.Epoch + 2}})
+		return chains.AddRequests(t, publisher, rows.RequestFill(rows.AdRef{Ad: w.Mark.Ad, Pos: w.Epoch + 2}, rows.FromIndexer))
 	})
 }
 
@@ -70,8 +70,8 @@ func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 // Filled implements storeapi.Bulk.
 func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, since cid.Cid, at uint64) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
-		a, w := t.Publisher(publisher).Assignment, t.Revisit(publisher)
-		if a.Role != rows.RoleOwner && a.Fill == nil || !w.Fill || !w.Copied || !w.Top.Ad.Equals(top) {
+		a, w := t.Publisher(publisher).Assignment, t.Requests(publisher)
+		if a.Role != rows.RoleOwner && a.Fill == nil || !w.IsCopyingTo(top) {
 			return engine.ErrStop
 		}
 		if a.Fill != nil {
@@ -79,7 +79,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 		}
 		a = a.Filled(p.From)
 		a.InPlace = false
-		w.Fill, w.Top = false, rows.AdRef{}
+		w.Fill = nil
 		w.Number++
 		if !a.Whole() {
 			if err := continueBackfill(t, &a, &w, p.From); err != nil {
@@ -93,17 +93,17 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 			known := t.ChangePublisher(publisher)
 			known.Runs = known.Runs.WithLeft(namesOf[rows.ChainID](p.LeftNames))
 		}
-		if p.Behind && w.Follow {
+		if p.Behind && w.Follow != nil {
 			if err := extendFollow(t, publisher, &w, p.Mark); err != nil {
 				return err
 			}
 		}
-		if err := t.SetRevisit(publisher, w); err != nil {
+		if err := t.SetRequests(publisher, w); err != nil {
 			return err
 		}
 		if p.Behind && since.Defined() {
-			between := rows.Revisit{Follow: true, Since: rows.AdRef{Ad: since, Pos: rows.Position(at)}, Until: rows.AdRef{Ad: p.Mark}}
-			if err := chains.NoteRevisit(t, publisher, between); err != nil {
+			between := rows.RequestFollow(rows.AdRef{Ad: since, Pos: rows.Position(at)}, rows.AdRef{Ad: p.Mark})
+			if err := chains.AddRequests(t, publisher, between); err != nil {
 				return err
 			}
 		}
@@ -113,8 +113,8 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 
 // filledSpan implements Filled for a request that asks for one range. since is the checkpoint that the store had at the start of the copy.
 func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef) error {
-	w, slot := t.Revisit(pub), t.Publisher(pub).Assignment.Fill.Slot
-	top := w.Top
+	w, slot := t.Requests(pub), t.Publisher(pub).Assignment.Fill.Slot
+	top := w.Fill.Top
 	span := rows.Span{Range: rows.Range{From: p.From, To: top.Ad}, First: top.Pos, Last: top.Pos, Copied: true}
 	if top.Pos != slot+1 {
 		span.First = rows.FirstBelow(top.Pos, t.Progress(pub).Epoch)
@@ -131,17 +131,17 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	if err := borrowIfUnread(t, pub, span); err != nil {
 		return err
 	}
-	w.Fill, w.Top = false, rows.AdRef{}
+	w.Fill = nil
 	w.Number++
 	// The store remembers the removals beyond its checkpoint, so it has already applied those to the copy.
 	missedRemovals := p.Behind && since.Pos > top.Pos
-	if missedRemovals && w.Follow {
-		w.Until = rows.AdRef{} // it is unknown which of the two bounds is older
+	if missedRemovals && w.Follow != nil {
+		w.Follow = &rows.FollowRequest{Since: w.Follow.Since} // it is unknown which of the two bounds is older
 	}
-	if err := errors.Join(chains.EndFill(t, pub, span), t.SetRevisit(pub, w)); err != nil || !missedRemovals {
+	if err := errors.Join(chains.EndFill(t, pub, span), t.SetRequests(pub, w)); err != nil || !missedRemovals {
 		return err
 	}
-	return chains.NoteRevisit(t, pub, rows.Revisit{Follow: true, Since: since, Until: rows.AdRef{Ad: p.Mark}})
+	return chains.AddRequests(t, pub, rows.RequestFollow(since, rows.AdRef{Ad: p.Mark}))
 }
 
 // borrowIfUnread keeps an owner from storing a copied span again when it can finally read those ads. The owner borrows the range
@@ -182,9 +182,9 @@ const unplacedTail rows.Position = 1 << 28
 
 // continueBackfill makes w request the ads that are still missing after a copy, and sets a.Tail to the position of the
 // newest of them. The copied part starts just after the ad from, and a must already include it.
-func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Revisit, from cid.Cid) error {
+func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Requests, from cid.Cid) error {
 	epoch := t.Progress(a.Publisher).Epoch
-	copiedTop := t.Revisit(a.Publisher).Top.Pos
+	copiedTop := t.Requests(a.Publisher).Fill.Top.Pos
 	belowCopy := epoch + (copiedTop-epoch)/4*3 // reserves positions for the ads of the copied part
 	next := a.Run()[0].From
 	a.Tail = belowCopy
@@ -209,33 +209,32 @@ func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Revisit, from cid
 		case !endKnown:
 			// The range was ingested before the publisher's progress was reset, so no usable position is below it. Reapply
 			// its ads at new positions instead.
-			if !w.Follow {
-				w.Follow, w.Since = true, rows.AdRef{Ad: from, Pos: belowCopy}
-				w.Until = rows.AdRef{Ad: next}
-			} else if w.Until.Ad.Defined() {
-				w.Until = rows.AdRef{Ad: next}
+			if w.Follow == nil {
+				w.Follow = &rows.FollowRequest{Since: rows.AdRef{Ad: from, Pos: belowCopy}, Until: rows.AdRef{Ad: next}}
+			} else if w.Follow.Until.Ad.Defined() {
+				w.Follow = &rows.FollowRequest{Since: w.Follow.Since, Until: rows.AdRef{Ad: next}}
 			}
-			w.Walked = false
+			w.Phase = rows.Walking
 		}
 	}
-	w.Fill, w.Top = true, rows.AdRef{Ad: next, Pos: max(a.Tail, epoch+2)}
+	w.Fill = &rows.FillRequest{Top: rows.AdRef{Ad: next, Pos: max(a.Tail, epoch+2)}, Source: rows.FromIndexer}
 	return nil
 }
 
 // extendFollow moves the lower bound of the unfinished Follow request w back to sourceMark, if the ledger shows that
 // sourceMark is older. Successive copies bring ever older parts of the chain, and their sources may be further behind.
-func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Revisit, sourceMark cid.Cid) error {
-	if !w.Until.Ad.Defined() || !sourceMark.Defined() {
-		w.Until = rows.AdRef{} // the start of the chain
+func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Requests, sourceMark cid.Cid) error {
+	if !w.Follow.Until.Ad.Defined() || !sourceMark.Defined() {
+		w.Follow = &rows.FollowRequest{Since: w.Follow.Since} // back to the start of the chain
 		return nil
 	}
-	bound, boundKnown, err := chains.LedgerEntry(t, publisher, w.Until.Ad)
+	bound, boundKnown, err := chains.LedgerEntry(t, publisher, w.Follow.Until.Ad)
 	if err != nil {
 		return err
 	}
 	mark, markKnown, err := chains.LedgerEntry(t, publisher, sourceMark)
 	if boundKnown && markKnown && mark.Pos < bound.Pos {
-		w.Until = rows.AdRef{Ad: sourceMark}
+		w.Follow = &rows.FollowRequest{Since: w.Follow.Since, Until: rows.AdRef{Ad: sourceMark}}
 	}
 	return err
 }
@@ -248,13 +247,15 @@ func (c Store) BackfillByCopy(publishers []peer.ID) []error {
 // FillByCopy implements storeapi.Bulk.
 func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
 	return c.s.Change("choose backfill source for the chain of", publisher, func(t *state.Tx) error {
-		w := t.Revisit(publisher)
-		if !w.Fill || !w.Top.Ad.Equals(top) || w.Copied == copied {
+		w := t.Requests(publisher)
+		if w.Fill == nil || w.Fill.Top.Ad != top || w.IsCopying() == copied {
 			return nil
 		}
-		w.Copied, w.Walked = copied, false
-		w.Number++
-		return t.SetRevisit(publisher, w)
+		source := rows.FromPublisher
+		if copied {
+			source = rows.FromIndexer
+		}
+		return chains.AddRequests(t, publisher, rows.RequestFill(w.Fill.Top, source))
 	})
 }
 
@@ -272,10 +273,11 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 				}
 				continue
 			}
-			top := t.Revisit(e.Publisher)
-			if !top.Fill || !top.Copied {
+			requests := t.Requests(e.Publisher)
+			if !requests.IsCopying() {
 				continue
 			}
+			top := requests.Fill.Top
 			n, err := t.MakeNumber(e.Publisher)
 			if err != nil {
 				return err
@@ -284,7 +286,7 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			if err != nil {
 				return err
 			}
-			pos := top.Top.Pos - 1
+			pos := top.Pos - 1
 			lackedContent := w.Verdict == rows.MarkedDone || w.Verdict == rows.SkippedFrozen
 			fill := t.Publisher(e.Publisher).Assignment.Fill
 			skippedAhead := fill != nil && w.Verdict == rows.Pending && w.Pos <= t.Progress(e.Publisher).Mark.Pos
@@ -295,7 +297,7 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			case known:
 				continue
 			case fill == nil:
-			case top.Top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
+			case top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
 				continue // the ad may be in a section that a walk has yet to read, and the entry would stop that walk
 			default:
 				pos = fill.Slot

@@ -209,7 +209,7 @@ func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedC
 func dropLoaded(t *state.Tx, u storeapi.UnfinishedCopy, ids []uint64, loaded func(rows.Generation) bool) error {
 	pub, pos := u.Publisher, rows.Position(u.Pos)
 	_, stored, err := sectionOf(t, pub, u.Top)
-	if err != nil || stored || t.Revisit(pub).Fill || t.Publisher(pub).Assignment.InSpan(pos) || pos <= t.Progress(pub).Epoch {
+	if err != nil || stored || t.Requests(pub).Fill != nil || t.Publisher(pub).Assignment.InSpan(pos) || pos <= t.Progress(pub).Epoch {
 		return err
 	}
 	entry, known, err := chains.LedgerEntry(t, pub, u.Top)

@@ -25,8 +25,8 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storea
 			w := t.Progress(publisher)
 			p.Behind = !known || entry.Pos > w.Mark.Pos
 			p.Mark = w.Mark.Ad
-			if t.Revisit(publisher).Follow {
-				p.Behind, p.Mark = true, t.Revisit(publisher).Until.Ad
+			if follow := t.Requests(publisher).Follow; follow != nil {
+				p.Behind, p.Mark = true, follow.Until.Ad
 			}
 			return err
 		})

@@ -192,9 +192,9 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 // missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirMark is the checkpoint of the
 // requesting store. This store need not have reached it: it is enough to have read the ads in between, because a walk applies removals.
 func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bool, appliedTo cid.Cid, err error) {
-	w, request := t.Progress(pub), t.Revisit(pub)
+	w, request := t.Progress(pub), t.Requests(pub)
 	end, _, err := chains.LedgerEntry(t, pub, top)
-	if err != nil || request.Follow {
+	if err != nil || request.Follow != nil {
 		return true, top, err
 	}
 	appliedTo = top

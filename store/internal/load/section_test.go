@@ -273,7 +273,7 @@ func TestOnlyAnUnfinishedCopyIsDeleted(t *testing.T) {
 	finished := storeapi.UnfinishedCopy{Publisher: "pub", Top: c[8].Ad, Pos: uint64(holder.Known("pub").Assignment.Spans[0].Last)}
 
 	storetest.Must(t, load.On(holder).RequestFill("pub", storeapi.FillRequest{Top: c[3].Ad}))
-	unfinished := storeapi.UnfinishedCopy{Publisher: "pub", Top: c[3].Ad, Pos: uint64(holder.Known("pub").Revisit.Top.Pos)}
+	unfinished := storeapi.UnfinishedCopy{Publisher: "pub", Top: c[3].Ad, Pos: uint64(holder.Known("pub").Requests.Fill.Top.Pos)}
 	part, _, err := load.On(source).SectionTo("pub", c[3].Ad, c[3].Ad, nil)
 	storetest.Must(t, err)
 	loadPart(t, source, holder, c[3].Ad, part)

@@ -94,7 +94,7 @@ func restartedHolder(t *testing.T, height int) (testChain, *state.State) {
 
 func TestHolderThatReadsARemovalAgainKeepsNewerContent(t *testing.T) {
 	c, holder := restartedHolder(t, 2)
-	if request := holder.Known("pub").Revisit; request.Follow && request.Until.Ad != c[2].Ad {
+	if request := holder.Known("pub").Requests; request.Follow != nil && request.Follow.Until.Ad != c[2].Ad {
 		t.Error("the store would apply the removals before ad 2 again")
 	}
 	c.walk(t, holder, 2, 11)

@@ -102,8 +102,8 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	}
 	if p.source.Follows { // see mayInherit
 		mark := t.Progress(publisher).Mark
-		request := rows.Revisit{Follow: true, Since: rows.AdRef{Ad: to.Ad, Pos: to.pos}, Until: rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}}
-		if err := chains.NoteRevisit(t, publisher, request); err != nil {
+		request := rows.RequestFollow(rows.AdRef{Ad: to.Ad, Pos: to.pos}, rows.AdRef{Ad: mark.Ad, Pos: mark.Pos})
+		if err := chains.AddRequests(t, publisher, request); err != nil {
 			return err
 		}
 	}
@@ -273,7 +273,7 @@ func (m *merge) finishTail(p *plan) error {
 			return err
 		}
 		if s.borrowed {
-			s.Verdict, s.Reason = uint8(rows.MarkedDone), storeapi.BorrowedReason
+			s.Verdict, s.Reason = storeapi.OutcomeBorrowed.Verdict()
 		}
 		_, err = chains.DropCursor(t, publisher, s.pos)
 		return errors.Join(err, chains.DropAgainAt(t, publisher, s.pos), p.setOutcome(t, s, rows.Verdict(s.Verdict)))
@@ -282,7 +282,7 @@ func (m *merge) finishTail(p *plan) error {
 
 // endSkipped ends the request for the ads that were skipped during a freeze or after a handoff, if the merge has supplied them all.
 func (m *merge) endSkipped(p *plan) error {
-	if !p.expected.Takes || !p.before.Revisit.Skipped {
+	if !p.expected.Takes || p.before.Requests.Skipped == nil {
 		return nil
 	}
 	complete := p.floor // the target has all content up to this position
@@ -303,9 +303,9 @@ func (m *merge) endSkipped(p *plan) error {
 		return err
 	}
 	return m.update(p, func(t *state.Tx) error {
-		request := t.Revisit(p.source.Publisher)
-		request.Skipped, request.Floor = false, rows.Stand{}
+		request := t.Requests(p.source.Publisher)
+		request.Skipped = nil
 		request.Number++
-		return t.SetRevisit(p.source.Publisher, request)
+		return t.SetRequests(p.source.Publisher, request)
 	})
 }

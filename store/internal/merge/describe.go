@@ -43,13 +43,14 @@ func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok boo
 // summarize returns the summary of a chain. keeps is false if the store has no role, or has removed the publisher's content.
 func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ storeapi.ChainSummary, keeps bool, err error) {
 	liveness, _, err := engine.Get[rows.PublisherState](r, publisher)
-	role, request := p.Assignment.Role, p.Revisit
+	role, request := p.Assignment.Role, p.Requests
 	removed := liveness.Phase == rows.PhaseRemoved || liveness.Phase == rows.PhaseReturning
 	if err != nil || removed || role != rows.RoleOwner && role != rows.RoleHolder {
 		return storeapi.ChainSummary{}, false, err
 	}
 	other := fnv.New64a()
-	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, request.All, request.Fill, request.Skipped, p.Progress.Again)
+	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, p.Progress.Again)
+	fmt.Fprint(other, request.All != nil, request.Fill != nil, request.Skipped != nil)
 	return storeapi.ChainSummary{
 		Publisher: publisher,
 		Stand:     c.standOf(p).Ad,
@@ -58,7 +59,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 		Pending:   p.Progress.Pending,
 		Gaps:      p.Progress.Scans,
 		Takes:     role == rows.RoleOwner && !c.s.Frozen.Load(),
-		Follows:   request.Follow,
+		Follows:   request.Follow != nil,
 		Life:      uint64(p.Progress.Epoch) + liveness.Removals + c.s.Incarnation,
 		Other:     other.Sum64(),
 	}, true, nil
@@ -66,7 +67,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 
 // standOf returns the point up to which the store has a publisher's content.
 func (c Store) standOf(p *state.Publisher) rows.Stand {
-	stand := rows.StandOf(p.Progress, p.Revisit)
+	stand := rows.StandOf(p.Progress, p.Requests)
 	switch {
 	case p.Assignment.Role == rows.RoleHolder:
 		return p.Assignment.Stop
@@ -184,13 +185,13 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		return 0, err
 	}
 	floor, floorKnown, err := chains.LedgerEntry(t, d.Publisher, floorAd)
-	switch request := p.Revisit; {
+	switch request := p.Requests; {
 	case err != nil:
 		return 0, err
 	case floorAd.Defined() && !floorKnown, len(p.Assignment.Ranges) == 0, target.Takes && lacksContentBefore(p.Assignment, stand):
 		d.Obstacle = otherRange
 		return 0, nil
-	case request.Follow && !mayInherit(target, request), request.All && !request.Lost:
+	case request.Follow != nil && !mayInherit(target, *request.Follow), request.IsRepairing():
 		d.Obstacle = reprocessing
 		return 0, nil
 	case floorAd.Defined():
@@ -233,7 +234,7 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 //
 // A target that has taken over such a request cannot merge content from that source later. One that accepts no content therefore waits,
 // unless it has already skipped some, which prevents that merge anyway.
-func mayInherit(target storeapi.ChainSummary, request rows.Revisit) bool {
+func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
 	}

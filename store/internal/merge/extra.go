@@ -108,7 +108,7 @@ func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has boo
 		for _, key := range theirs.Keys {
 			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
 			// A comparison counts this store only if other stores have the content that it has borrowed.
-			if err != nil || !known || !tookEffect(entry.Verdict) && entry.Reason != storeapi.BorrowedReason {
+			if err != nil || !known || !tookEffect(entry.Verdict) && entry.Outcome() != storeapi.OutcomeBorrowed {
 				return err
 			}
 		}

@@ -27,7 +27,7 @@ func (p *plan) valuePosition(pos uint64) rows.Position {
 	if own := p.inTail(pos); own != 0 || p.checkpoint == nil || pos == 0 {
 		return own
 	}
-	if pos > p.source.Floor || p.before.Revisit.Follow {
+	if pos > p.source.Floor || p.before.Requests.Follow != nil {
 		return p.checkpoint.pos
 	}
 	return 0

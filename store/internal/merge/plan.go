@@ -219,13 +219,14 @@ func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLed
 
 // catchUpObstacle returns why the target cannot move its mark to the source's checkpoint, or "".
 func (p *plan) catchUpObstacle() string {
-	own, request := p.before.Assignment, p.before.Revisit
+	own, request := p.before.Assignment, p.before.Requests
+	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
 	switch {
-	case p.source.From.Defined() && (request.Fill || own.HasFilledSpans() || len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From):
+	case p.source.From.Defined() && (request.Fill != nil || own.HasFilledSpans() || startsElsewhere):
 		return otherRange
-	case request.Fill && !own.Whole(),
+	case request.Fill != nil && !own.Whole(),
 		// The target would not remember the removals that it passes, so a queued ad could bring back removed content.
-		p.before.Progress.Again > 0 && (request.All || !request.Skipped && !request.Follow):
+		p.before.Progress.Again > 0 && (request.All != nil || request.Skipped == nil && request.Follow == nil):
 		return reprocessing
 	case !p.expected.Takes && p.before.Progress.Again > maxRejected:
 		return tooLarge
@@ -325,7 +326,7 @@ func (m *merge) findUnfetched(p *plan, passed []step) error {
 // hasAppliedAll reports whether the target has all that the source has between the floor and its checkpoint. That is the case if only a
 // skipped or rejected ad has moved the source's mark. passed ends with the checkpoint, and floorHeight is the height of the floor.
 func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
-	if !p.expected.Takes || p.source.Follows || p.before.Revisit.Follow || p.before.Progress.Again > 0 {
+	if !p.expected.Takes || p.source.Follows || p.before.Requests.Follow != nil || p.before.Progress.Again > 0 {
 		return false
 	}
 	own := p.before.Runs.LeftNames()
@@ -424,7 +425,7 @@ func (p *plan) markBorrowed() {
 func (p *plan) planLoans() {
 	for i, s := range slices.Backward(p.tail) {
 		lacks := s.own == 0 || s.own == rows.Pending || s.own == givenUp
-		isElsewhere := s.Reason == storeapi.BorrowedReason || p.omits(s)
+		isElsewhere := storeapi.OutcomeOf(s.Verdict, s.Reason) == storeapi.OutcomeBorrowed || p.omits(s)
 		if !p.expected.Takes || s.borrowed || s.Gap || !lacks || !isElsewhere {
 			continue
 		}

@@ -75,7 +75,7 @@ func (c *Change) effect(w Written, e Effect) error {
 		}
 	}
 	rec := &c.Rec
-	if e.Verdict != rows.Applied && e.Reason != storeapi.BorrowedReason && !rec.Held() {
+	if !storeapi.OutcomeOf(e.Verdict, e.Reason).CountsAsApplied() && !rec.Held() {
 		return nil
 	}
 	if rec.Accepts(c.Ad.Publisher, c.Ad.Pos, c.Again) {

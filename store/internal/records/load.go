@@ -18,11 +18,11 @@ import (
 // has removed the record, or if the backfill that the record belongs to is no longer requested.
 //
 // The record is treated as if a single old ad had written it. If the publisher has a backfill request, that ad has the
-// position of the newest requested ad (Revisit.Top). Otherwise it has the position of the publisher's progress mark.
+// position of the newest requested ad (rows.FillRequest.Top). Otherwise it has the position of the publisher's progress mark.
 // Newer ads therefore take precedence, whether they are applied before or after the load.
 func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err error) {
-	fill := t.Revisit(r.Publisher)
-	if r.Top.Defined() && !(fill.Fill && fill.Copied && fill.Top.Ad.Equals(r.Top)) {
+	requests := t.Requests(r.Publisher)
+	if r.Top.Defined() && !requests.IsCopyingTo(r.Top) {
 		return 0, false, nil
 	}
 	if !t.Takes(r.Publisher) && !(r.Top.Defined() && t.Fills(r.Publisher)) {
@@ -31,8 +31,8 @@ func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err erro
 	w := t.Progress(r.Publisher)
 	ad := Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
 	ad.Pos = max(w.Mark.Pos, w.Epoch, 1)
-	if fill.Fill {
-		ad.Pos = fill.Top.Pos
+	if requests.Fill != nil {
+		ad.Pos = requests.Fill.Top.Pos
 	}
 	if err := errors.Join(rows.CheckPeer("publisher", r.Publisher), CheckRecord(ad)); err != nil {
 		return 0, false, err

@@ -304,10 +304,10 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	// Read the assignment and the reprocessing request from the durable state. They determine FrozenAt and
 	// SkippedAbove, on which other indexers rely.
 	var a rows.Assignment
-	var revisit rows.Revisit
+	var requests rows.Requests
 	err = errors.Join(err, s.Syncer.Read(func(r engine.Reader) (err error) {
 		if a, _, err = engine.Get[rows.Assignment](r, p.Publisher); err == nil {
-			revisit, _, err = engine.Get[rows.Revisit](r, p.Publisher)
+			requests, _, err = engine.Get[rows.Requests](r, p.Publisher)
 		}
 		return err
 	}))
@@ -327,12 +327,12 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
 	case frozen:
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, frozenAt
-	case revisit.Skipped:
-		p.SkippedAbove = &revisit.Floor
-	case known.Revisit.Skipped:
+	case requests.Skipped != nil:
+		p.SkippedAbove = &requests.Skipped.Floor
+	case known.Requests.Skipped != nil:
 		// The store has just been unfrozen. The request to fetch the skipped ads is not durable yet, so take it from
 		// the in-memory state.
-		p.SkippedAbove = new(known.Revisit.Floor)
+		p.SkippedAbove = new(known.Requests.Skipped.Floor)
 	}
 	if a.Role != rows.RoleHolder { // a former owner reports no skipped ads, because the new owner ingests them
 		p.LeftOut = known.LeftOut

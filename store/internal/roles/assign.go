@@ -112,20 +112,22 @@ func (c *Store) Unassign(publisher peer.ID) error {
 
 // Backfill implements store.Store.Backfill.
 func (c *Store) Backfill(publisher peer.ID) error {
-	return c.extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error { return backfill(t, publisher, false) })[0]
+	return c.extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		return backfill(t, publisher, rows.FromPublisher)
+	})[0]
 }
 
 // BackfillByCopy implements storeapi.Bulk.
 func (c *Store) BackfillByCopy(publishers []peer.ID) []error {
-	return c.extendRanges("fill", publishers, func(t *state.Tx, n int) error { return backfill(t, publishers[n], true) })
+	return c.extendRanges("fill", publishers, func(t *state.Tx, n int) error { return backfill(t, publishers[n], rows.FromIndexer) })
 }
 
-func backfill(t *state.Tx, publisher peer.ID, byCopy bool) error {
+func backfill(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	a := t.Publisher(publisher).Assignment
 	switch {
 	case a.Role != rows.RoleOwner || len(a.Ranges) == 0:
 		return engine.ErrNotFound
-	case a.Whole() || t.Revisit(publisher).Fill:
+	case a.Whole() || t.Requests(publisher).Fill != nil:
 		return engine.ErrStop
 	}
 	top := rows.AdRef{Ad: a.Run()[0].From, Pos: a.Tail}
@@ -136,7 +138,7 @@ func backfill(t *state.Tx, publisher peer.ID, byCopy bool) error {
 		}
 		top.Pos = entry.Pos
 	}
-	return chains.NoteRevisit(t, publisher, rows.Revisit{Fill: true, Copied: byCopy, Top: top})
+	return chains.AddRequests(t, publisher, rows.RequestFill(top, source))
 }
 
 // revisitSkipped requests reprocessing of the ads that were skipped after the given point in a publisher's chain. It
@@ -149,5 +151,5 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	p := t.ChangePublisher(id)
 	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
 	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0
-	return chains.NoteRevisit(t, id, rows.Revisit{Skipped: true, Floor: at})
+	return chains.AddRequests(t, id, rows.RequestSkipped(at))
 }

@@ -39,7 +39,7 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 	if err != nil || w.Above == 0 {
 		return err
 	}
-	request, _, err := engine.Get[rows.Revisit](r, pub)
+	request, _, err := engine.Get[rows.Requests](r, pub)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 	if err != nil {
 		return err
 	}
-	mayHaveSkipped := frozen || a.Role != rows.RoleOwner || request.Skipped || w.Again > 0
+	mayHaveSkipped := frozen || a.Role != rows.RoleOwner || request.Skipped != nil || w.Again > 0
 	var run Run
 	stopped := false
 	flush := func() (err error) {

@@ -89,13 +89,13 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	// The store will ingest no more content from this publisher, so cancel any request to fetch skipped ads or to
-	// backfill. Keep a request that only applies removals and updates (Revisit.Follow).
-	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
-		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
-		w.Number++
-		return a, t.SetRevisit(pub, w)
+	// fill. The other requests also apply removals and updates, which a holder still needs.
+	w := t.Requests(pub)
+	if w.IsEmpty() {
+		return a, nil
 	}
-	return a, nil
+	w.Skipped, w.Fill = nil, nil
+	return a, t.SetRequests(pub, w.Restarted())
 }
 
 // noteAbove updates Assignment.Above when the store freezes or unfreezes, if the store owns the publisher. On a freeze,
@@ -119,7 +119,7 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 // doneAbove looks for ads that may be applied although they are newer than the publisher's reported progress. It returns
 // the value of Assignment.Above: one such ad and the newest, or nil if there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
-	if t.Publisher(pub).OnlySkipped && t.Revisit(pub).Skipped {
+	if t.Publisher(pub).OnlySkipped && t.Requests(pub).Skipped != nil {
 		return nil, nil
 	}
 	mark := t.Progress(pub).Mark
@@ -131,7 +131,7 @@ func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 		return []cid.Cid{mark.Ad, cmp.Or(newest.Ad, mark.Ad)}, nil
 	}
 	limit := 1
-	if t.Revisit(pub).Skipped {
+	if t.Requests(pub).Skipped != nil {
 		limit = maxCountedAds // some of the ads may have no content here
 	}
 	done, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, limit)

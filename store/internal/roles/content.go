@@ -29,16 +29,19 @@ func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) 
 
 // Fetches reports whether an ad is queued for a range that the store fills from the publisher.
 func Fetches(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
-	w := t.Revisit(publisher)
-	return again && t.Fills(publisher) && !w.Copied && pos <= w.Top.Pos
+	w := t.Requests(publisher)
+	return again && t.Fills(publisher) && w.IsFetching() && pos <= w.Fill.Top.Pos
 }
 
-// follows is like rows.Follows. A request for one range does not make the store want other older content, as a backfill does. Skipped
-// content is always wanted.
+// follows reports whether the store needs only the removals and updates of the queued ad at pos, because another indexer has its content.
 func follows(p *state.Publisher, pos rows.Position) bool {
-	w := p.Revisit
-	w.Fill = w.Fill && p.Assignment.Fill == nil
-	return rows.Follows(w, pos) && !(w.Skipped && pos > w.Floor.Pos)
+	w := p.Requests
+	if w.Follow == nil || pos <= w.Follow.Until.Pos || pos > w.Follow.Since.Pos {
+		return false
+	}
+	isBackfilling := w.Fill != nil && p.Assignment.Fill == nil // unlike the fill of one range, a backfill wants all older content
+	isSkipped := w.Skipped != nil && pos > w.Skipped.Floor.Pos
+	return !isBackfilling && !isSkipped
 }
 
 // Passed implements store.Store.Passed.
@@ -55,13 +58,13 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 //     skipped ads only when it resumes accepting content, so it would miss this one.
 //
 // ErrTaken is not returned if the previous owner has the ad's content. That is the case for ads covered by
-// Revisit.Follow, and for ads at or below the progress mark that are not queued for reprocessing.
+// a rows.FollowRequest, and for ads at or below the progress mark that are not queued for reprocessing.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 	skips, takes := e.HeldOnly || e.Verdict == rows.SkippedFrozen, t.Takes(ad.Publisher)
 	if e.Kind == records.EffectContent && !takes && !Fetches(t, ad.Publisher, ad.Pos, true) {
 		return engine.ErrFrozen
 	}
-	borrows := e.Reason == storeapi.BorrowedReason
+	borrows := storeapi.OutcomeOf(e.Verdict, e.Reason) == storeapi.OutcomeBorrowed
 	if !skips && !borrows || !takes && !t.Fills(ad.Publisher) {
 		return nil
 	}

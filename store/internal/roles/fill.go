@@ -85,13 +85,13 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 }
 
 func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
-	a, w, progress := t.Publisher(pub).Assignment, t.Revisit(pub), t.Progress(pub)
+	a, w, progress := t.Publisher(pub).Assignment, t.Requests(pub), t.Progress(pub)
 	switch {
 	case !hasRole(a):
 		return engine.ErrNotFound
-	case a.Fill != nil && w.Top.Ad == request.Top:
+	case a.Fill != nil && w.Fill != nil && w.Fill.Top.Ad == request.Top:
 		return engine.ErrStop
-	case w.Fill || w.Skipped || w.All && !w.Lost:
+	case w.Fill != nil || w.Skipped != nil || w.IsRepairing():
 		return storeapi.ErrChainBusy
 	case slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Filled && s.To == request.Top }):
 		// The assigner has not recognized the result of an earlier request. Another copy would store the same content again.
@@ -123,24 +123,24 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		}
 	}
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
-	return errors.Join(t.Assign(a), chains.NoteRevisit(t, pub, rows.Revisit{Fill: true, Copied: true, Top: top}))
+	return errors.Join(t.Assign(a), chains.AddRequests(t, pub, rows.RequestFill(top, rows.FromIndexer)))
 }
 
 // FillOf implements storeapi.Spans.
 func (c Fills) FillOf(publisher peer.ID) (request storeapi.FillRequest, ok bool) {
 	p := c.s.Known(publisher)
 	fill := p.Assignment.Fill
-	if fill == nil {
+	if fill == nil || p.Requests.Fill == nil {
 		return request, false
 	}
-	return storeapi.FillRequest{Top: p.Revisit.Top.Ad, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom}, true
+	return storeapi.FillRequest{Top: p.Requests.Fill.Top.Ad, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom}, true
 }
 
 // FillWalked implements storeapi.Spans.
 func (c Fills) FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error {
 	return c.s.Change("record the start of a range of", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
-		if a.Fill == nil || t.Revisit(publisher).Number != number {
+		if a.Fill == nil || t.Requests(publisher).Number != number {
 			return nil
 		}
 		fill := *a.Fill
@@ -153,7 +153,7 @@ func (c Fills) FillWalked(publisher peer.ID, number uint64, from cid.Cid, first 
 // CancelFill implements storeapi.Spans.
 func (c Fills) CancelFill(publisher peer.ID, top cid.Cid) error {
 	return c.s.AdministerPeer("cancel the backfill of", publisher, func(t *state.Tx) error {
-		if t.Revisit(publisher).Top.Ad != top {
+		if fill := t.Requests(publisher).Fill; fill == nil || fill.Top.Ad != top {
 			return engine.ErrStop
 		}
 		return cancelFill(t, publisher)
@@ -165,13 +165,12 @@ func cancelFill(t *state.Tx, pub peer.ID) error {
 	if err := chains.InterruptFetch(t, pub); err != nil {
 		return err
 	}
-	w := t.Revisit(pub)
-	if !w.Fill {
+	w := t.Requests(pub)
+	if w.Fill == nil {
 		return nil
 	}
-	w.Fill, w.Top, w.Copied, w.Walked = false, rows.AdRef{}, w.Follow, false
-	w.Number++
-	return t.SetRevisit(pub, w)
+	w.Fill = nil
+	return t.SetRequests(pub, w.Restarted())
 }
 
 // Borrows implements storeapi.Spans.

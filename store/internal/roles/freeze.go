@@ -36,12 +36,10 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true), chains.InterruptFetch(t, id))
-			// During the freeze, the store skips the content of reprocessed ads too. Mark the reprocessing request as
-			// not walked, so that its ads are queued again after the freeze.
-			if w := t.Revisit(id); rows.BearsOnMark(w) {
-				w.Walked = false
-				w.Number++
-				err = errors.Join(err, t.SetRevisit(id, w))
+			// During the freeze, the store skips the content of reprocessed ads too. Restart the requests, so that
+			// their ads are queued again after the freeze.
+			if w := t.Requests(id); w.BearsOnMark() {
+				err = errors.Join(err, t.SetRequests(id, w.Restarted()))
 			}
 			if err != nil {
 				return err

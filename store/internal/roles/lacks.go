@@ -50,5 +50,7 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 		// indexers provide them.
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
-	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))
+	requests := rows.RequestSkipped(floor)
+	requests.Ads = ads
+	return errors.Join(t.Assign(a), chains.AddRequests(t, a.Publisher, requests))
 }

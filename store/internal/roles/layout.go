@@ -28,7 +28,7 @@ type chainRows struct {
 	r          engine.Reader
 	assignment rows.Assignment
 	progress   rows.Progress
-	request    rows.Revisit
+	request    rows.Requests
 	scans      []rows.Scan
 }
 
@@ -56,12 +56,12 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	switch {
 	case !ingests:
 		l.Complete = len(a.Above) == 0 || a.Claimed || c.progress.Multihashes == 0
-	case c.request.Skipped: // only the ledger shows which of the done ads have content
+	case c.request.Skipped != nil: // only the ledger shows which of the done ads have content
 		l.Complete = c.progress.Multihashes == 0
 	default:
 		l.Runs, l.Complete, err = c.appendTailRuns(l.Runs)
 	}
-	isFetchingOlderAds := c.request.Fill && c.progress.Again > 0
+	isFetchingOlderAds := c.request.Fill != nil && c.progress.Again > 0
 	l.Complete = l.Complete && !isFetchingOlderAds
 	return l, err
 }

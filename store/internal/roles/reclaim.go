@@ -60,7 +60,7 @@ func (c Fills) ExtendRange(publisher peer.ID, r storeapi.Section, from cid.Cid) 
 // needs it even without content.
 func withoutRange(p *state.Publisher, r rows.Range) (_ rows.Assignment, ok bool) {
 	before, after := p.Assignment, p.Assignment
-	if !hasRole(before) || len(before.Loans) > 0 || !rows.EmptyRevisit(p.Revisit) {
+	if !hasRole(before) || len(before.Loans) > 0 || !p.Requests.IsEmpty() {
 		return after, false
 	}
 	if i := indexOfSpan(before, r); i >= 0 {

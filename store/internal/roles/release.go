@@ -101,7 +101,7 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	// positions that are not stored yet. Those are at most resetStride above the highest stored position.
 	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes, LastPeerAtRelease: w.LastPeerAtRelease}
 	t.After(func() { t.State.Rejections.StartEpoch(pub, uint64(w.Epoch)) })
-	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
+	return errors.Join(chains.DropCursors(t, pub, top), t.SetRequests(pub, rows.Requests{}))
 }
 
 // resetStride is the number of positions to leave unused when a publisher's progress is reset, so that older ads can be

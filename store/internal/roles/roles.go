@@ -100,7 +100,7 @@ func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
 				continue
 			}
 			accepts := p.Assignment.Role == rows.RoleOwner && !v.Frozen()
-			caughtUp := !rows.BearsOnMark(p.Revisit) && p.Progress.Pending <= steadyPending && p.Progress.Scans == 0
+			caughtUp := !p.Requests.BearsOnMark() && p.Progress.Pending <= steadyPending && p.Progress.Scans == 0
 			counts[id] = PutCount{Multihashes: p.Progress.Multihashes, Steady: accepts && caughtUp}
 		}
 	})
@@ -115,7 +115,7 @@ type RoleState struct {
 	Gaps    int // number of chain walks that are blocked by a failure
 	Walks   int // number of unfinished chain walks, including the blocked ones
 	Filling bool
-	// Following is true if the store has yet to apply removals and updates that are older than Stand; see rows.Follows.
+	// Following is true if the store has yet to apply removals and updates that are older than Stand; see rows.FollowRequest.
 	Following bool
 	// Behind is true if the store has skipped ads and still has to reprocess them. Stand is then older than those ads.
 	Behind bool
@@ -241,14 +241,14 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if err != nil {
 		return RoleState{}, err
 	}
-	request, _, err := engine.Get[rows.Revisit](r, a.Publisher)
+	request, _, err := engine.Get[rows.Requests](r, a.Publisher)
 	if err != nil {
 		return RoleState{}, err
 	}
 	known := s.Known(a.Publisher)
 	parts := storeapi.FormatNames(known.Runs.LeftNames())
 	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
-		Walks: int(w.Scans), Filling: request.Fill, Following: request.Follow,
+		Walks: int(w.Scans), Filling: request.Fill != nil, Following: request.Follow != nil,
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,
 		LastError: known.Info.LastError}
 	st.Behind = st.Pos < w.Mark.Pos
@@ -272,12 +272,12 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 && st.AlsoHeight == 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
-	if request.Skipped && a.Role == rows.RoleOwner && !s.Frozen.Load() {
+	if request.Skipped != nil && a.Role == rows.RoleOwner && !s.Frozen.Load() {
 		if err := st.subtractSkipped(s, r, w, request); err != nil {
 			return RoleState{}, err
 		}
 	}
-	if a.Role == rows.RoleOwner && !s.Frozen.Load() && !request.Skipped && !st.Behind {
+	if a.Role == rows.RoleOwner && !s.Frozen.Load() && request.Skipped == nil && !st.Behind {
 		if st.AboveHeight, err = chains.NewestDoneHeight(r, a.Publisher, w, maxCountedAds); err != nil {
 			return RoleState{}, err
 		}
@@ -356,7 +356,7 @@ func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.S
 }
 
 // subtractSkipped corrects the counts of an owner that has yet to fetch skipped ads, as far as the missing ads can be determined.
-func (st *RoleState) subtractSkipped(s *state.State, r engine.Reader, w rows.Progress, request rows.Revisit) error {
+func (st *RoleState) subtractSkipped(s *state.State, r engine.Reader, w rows.Progress, request rows.Requests) error {
 	failed, err := chains.FailedSkipped(r, st.Publisher, w, request, maxCountedAds)
 	if err != nil {
 		return err

@@ -58,7 +58,7 @@ func checkMaySkip(p *state.Publisher) error {
 	switch {
 	case p.Assignment.Role != rows.RoleOwner:
 		return engine.ErrNotFound
-	case p.Revisit.Fill || p.Revisit.All:
+	case p.Requests.Fill != nil || p.Requests.All != nil:
 		return storeapi.ErrChainBusy
 	}
 	return nil
@@ -89,7 +89,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		return engine.ErrStop
 	}
 	a = closedAt(a, stand)
-	if w := t.Revisit(pub); known && w.Skipped && !w.Follow && !isEmpty {
+	if w := t.Requests(pub); known && w.Skipped != nil && w.Follow == nil && !isEmpty {
 		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
 		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}
 		if err := chains.AbandonSkipped(t, pub, at); err != nil {
@@ -99,7 +99,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 			a.Time = o.Time
 			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos))
 		}
-	} else if !known || w.Skipped {
+	} else if !known || w.Skipped != nil {
 		// This is a handoff from the store to itself. Without content, it has missed no removal that concerns it.
 		if isEmpty {
 			if err := resetProgress(t, pub); err != nil {
@@ -121,8 +121,8 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		return scan.Pos <= to.Pos && (len(a.Ranges) > 0 || slices.ContainsFunc(a.Spans, precedes))
 	}
 	if slices.ContainsFunc(scans, followsContent) {
-		unread := rows.Revisit{Follow: true, Since: to, Until: rows.AdRef{Ad: stand.Ad, Pos: stand.Pos}}
-		if err := chains.NoteRevisit(t, pub, unread); err != nil {
+		unread := rows.RequestFollow(to, rows.AdRef{Ad: stand.Ad, Pos: stand.Pos})
+		if err := chains.AddRequests(t, pub, unread); err != nil {
 			return err
 		}
 	}

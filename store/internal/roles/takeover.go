@@ -129,8 +129,8 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if known || t.Publisher(pub).Assignment.HasFilledSpans() && t.Progress(pub).Height > at.Height {
 			until = at.Ad // the content already reflects the removals up to there
 		}
-		if w := t.Revisit(pub); w.Follow {
-			until = w.Until.Ad
+		if w := t.Requests(pub); w.Follow != nil {
+			until = w.Follow.Until.Ad
 		}
 		if err := resetProgress(t, pub); err != nil {
 			return at, err
@@ -147,8 +147,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	if !knows {
 		return at, nil
 	}
-	return at, chains.NoteRevisit(t, pub,
-		rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
+	return at, chains.AddRequests(t, pub, rows.RequestFollow(rows.AdRef{Ad: at.Ad, Pos: at.Pos}, rows.AdRef{Ad: until}))
 }
 
 // precedesUnreadAds reports whether the store knows the ad at pos only because it has filled a range that is older than the point from
@@ -164,8 +163,8 @@ func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) 
 	at.Pos = pos
 	w := t.ChangeProgress(pub)
 	if pos > w.Mark.Pos {
-		between := rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: pos}, Until: rows.AdRef{Ad: w.Mark.Ad, Pos: w.Mark.Pos}}
-		if err := chains.NoteRevisit(t, pub, between); err != nil {
+		between := rows.RequestFollow(rows.AdRef{Ad: at.Ad, Pos: pos}, rows.AdRef{Ad: w.Mark.Ad, Pos: w.Mark.Pos})
+		if err := chains.AddRequests(t, pub, between); err != nil {
 			return at, err
 		}
 		if err := chains.PlaceMark(t, pub, rows.AdRef{Ad: at.Ad, Pos: pos}); err != nil {

@@ -7,27 +7,28 @@ import (
 	"unicode/utf8"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // Verdict is the outcome of an advertisement.
 type Verdict uint8
 
 const (
-	_ Verdict = iota
 	// Pending means that a chain walk has found the ad, and it is waiting to be applied.
-	Pending
+	Pending = Verdict(storeapi.OutcomePending)
 	// Applied means that the ad's effect is in the store.
-	Applied
+	Applied = Verdict(storeapi.OutcomeApplied)
 	// Superseded means that the ad was skipped because a newer ad removes its context.
-	Superseded
+	Superseded = Verdict(storeapi.OutcomeSuperseded)
 	// Rejected means that the ad is permanently unusable. The reason is stored.
-	Rejected
+	Rejected = Verdict(storeapi.OutcomeRejected)
 	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
 	// were not stored. If its record already existed, the metadata was updated.
-	SkippedFrozen
+	SkippedFrozen = Verdict(storeapi.OutcomeSkippedFrozen)
 	// MarkedDone means that the ad was not applied by this store, but is considered done because the progress
 	// mark was set above it.
-	MarkedDone
+	MarkedDone = Verdict(storeapi.OutcomeMarkedDone)
 )
 
 var verdictNames = [...]string{"unknown", "pending", "applied", "superseded", "rejected", "skipped-frozen", "marked-done"}
@@ -49,6 +50,9 @@ type Ledger struct {
 	Time      time.Time
 	Reason    string
 }
+
+// Outcome returns the outcome that the entry records.
+func (w Ledger) Outcome() storeapi.Outcome { return storeapi.OutcomeOf(w.Verdict, w.Reason) }
 
 // ledgerEpoch is 2025-01-01 in Unix milliseconds. Ledger times are encoded relative to it.
 const ledgerEpoch = 1_735_689_600_000

@@ -6,6 +6,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
+// This file has the stored and exported form of Requests. The store converts it on entry, and works only with Requests.
+
 // MaxRevisitAds is the maximum length of Revisit.Ads.
 const MaxRevisitAds = 1024
 
@@ -35,8 +37,8 @@ type Revisit struct {
 	Fill bool
 	Top  AdRef
 	// Copied is true if the content for the backfill is copied from another indexer (see FillByCopy), instead of being
-	// fetched from the publisher. If that indexer is behind this one, the copy may restore removed records. Follow is
-	// then set, to apply the removals again.
+	// fetched from the publisher. It is set only together with Fill. If that indexer is behind this one, the copy may
+	// restore removed records. Follow is set after such a copy, to apply the removals again.
 	Copied bool
 	// Follow is true if the request is only for removals and updates, which are applied to records that this store
 	// already has. It covers the ads after Until, up to and including Since. This is needed when the store takes a
@@ -54,7 +56,8 @@ type Revisit struct {
 
 // CheckRevisit returns ErrInvalid if a request is empty or malformed, and ErrFull if it lists too many ads.
 func CheckRevisit(w Revisit) error {
-	if w.Depth < 0 || EmptyRevisit(w) || (w.Fill && !w.Top.Ad.Defined()) || (w.Follow && !w.Since.Ad.Defined()) {
+	lacksEnd := w.Fill && !w.Top.Ad.Defined() || w.Follow && !w.Since.Ad.Defined()
+	if w.Depth < 0 || lacksEnd || RequestsOf(w).IsEmpty() {
 		return fmt.Errorf("empty reprocessing request: %w", ErrInvalid)
 	}
 	if len(w.Ads) > MaxRevisitAds {
@@ -67,13 +70,6 @@ func CheckRevisit(w Revisit) error {
 	}
 	return nil
 }
-
-// EmptyRevisit reports whether w requests nothing.
-func EmptyRevisit(w Revisit) bool {
-	return !w.All && len(w.Ads) == 0 && !w.Skipped && !w.Fill && !w.Follow
-}
-
-func (*Revisit) prefix() byte { return PrefixRevisit }
 
 func (w *Revisit) fields(c *codec) {
 	c.flags(&w.All, &w.Skipped, &w.Fill, &w.Walked, &w.Follow)
@@ -109,15 +105,62 @@ func (w *Revisit) fields(c *codec) {
 	c.require(CheckRevisit(*w) == nil)
 }
 
-// BearsOnMark reports whether a reprocessing request may still queue ads below the publisher's progress mark. As long
-// as this is possible, records must keep their history of removals. Otherwise those older ads would restore removed
-// content.
-func BearsOnMark(w Revisit) bool {
-	return w.Skipped || w.Fill || w.Follow || (w.All || len(w.Ads) > 0) && !w.Walked
+// RequestsOf returns the typed form of r. It drops the fields that belong to no request.
+func RequestsOf(r Revisit) Requests {
+	w := Requests{Ads: r.Ads, Number: r.Number}
+	if r.Walked {
+		w.Phase = Applying
+	}
+	if r.All {
+		w.All = &AllRequest{Depth: r.Depth}
+		if r.Missed {
+			w.All.Shortfall = AdsMissed
+		} else if r.Lost {
+			w.All.Shortfall = AdsLost
+		}
+	}
+	if r.Skipped {
+		w.Skipped = &SkippedRequest{Floor: r.Floor}
+	}
+	if r.Fill {
+		w.Fill = &FillRequest{Top: r.Top}
+		if r.Copied {
+			w.Fill.Source = FromIndexer
+		}
+	}
+	if r.Follow {
+		w.Follow = &FollowRequest{Since: r.Since, Until: r.Until}
+	}
+	return w
 }
 
-// Follows reports whether the request w asks for only the removals and updates of the queued ad at pos. The store does
-// not ingest that ad's content, because another indexer has it.
-func Follows(w Revisit, pos Position) bool {
-	return w.Follow && !w.Fill && w.Until.Pos < pos && pos <= w.Since.Pos
+// Revisit returns the stored and exported form of w.
+func (w Requests) Revisit() Revisit {
+	r := Revisit{Ads: w.Ads, Walked: w.Phase == Applying, Number: w.Number}
+	if w.All != nil {
+		r.All, r.Depth = true, w.All.Depth
+		r.Missed = w.All.Shortfall == AdsMissed
+		r.Lost = w.All.Shortfall == AdsLost
+	}
+	if w.Skipped != nil {
+		r.Skipped, r.Floor = true, w.Skipped.Floor
+	}
+	if w.Fill != nil {
+		r.Fill, r.Top = true, w.Fill.Top
+		r.Copied = w.IsCopying()
+	}
+	if w.Follow != nil {
+		r.Follow, r.Since, r.Until = true, w.Follow.Since, w.Follow.Until
+	}
+	return r
+}
+
+func (*Requests) prefix() byte { return PrefixRevisit }
+
+func (w *Requests) fields(c *codec) {
+	r := w.Revisit()
+	r.fields(c)
+	if c.reading {
+		*w = RequestsOf(r)
+	}
 }

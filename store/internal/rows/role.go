@@ -46,9 +46,9 @@ func (s *Stand) fields(c *codec) {
 
 // StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads are
 // waiting to be reprocessed, the reported progress is the ad just before the skipped ads.
-func StandOf(w Progress, r Revisit) Stand {
-	if r.Skipped && r.Floor.Pos < w.Mark.Pos {
-		return r.Floor
+func StandOf(w Progress, r Requests) Stand {
+	if r.Skipped != nil && r.Skipped.Floor.Pos < w.Mark.Pos {
+		return r.Skipped.Floor
 	}
 	return Stand{Ad: w.Mark.Ad, Pos: w.Mark.Pos, Height: w.Height}
 }
@@ -93,7 +93,7 @@ type Assignment struct {
 	Merges []Merge
 	Spans  []Span
 	Loans  []Loan
-	Fill   *Fill // nil unless Revisit.Fill is set and asks for one range
+	Fill   *Fill // nil unless Requests.Fill asks for one range
 }
 
 func (*Assignment) prefix() byte { return PrefixAssignment }

@@ -71,7 +71,7 @@ func (a Assignment) MergedUpTo(pos Position) (last Position) {
 	return last
 }
 
-// Fill restricts a backfill request (Revisit.Fill) to one range, which becomes a Span.
+// Fill restricts a FillRequest to one range, which becomes a Span.
 type Fill struct {
 	Stops     []cid.Cid // see storeapi.FillRequest
 	KeepsRoom bool

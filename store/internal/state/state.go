@@ -64,7 +64,7 @@ type State struct {
 // Publisher is the in-memory copy of a publisher's rows. A missing row is represented by its zero value.
 type Publisher struct {
 	Assignment rows.Assignment
-	Revisit    rows.Revisit
+	Requests   rows.Requests
 	// Known is true if the publisher has rows other than its assignment and its reprocessing request.
 	Known    bool
 	Progress rows.Progress
@@ -73,14 +73,14 @@ type Publisher struct {
 	// LeftOut is the number of ads whose content was skipped because the store is frozen. It is not persisted:
 	// after a restart, it is estimated as the number of all ads processed since the freeze.
 	LeftOut uint64
-	// OnlySkipped is true if the store accepts content again, but has yet to apply any ad that is newer than Revisit.Floor.
+	// OnlySkipped is true if the store accepts content again, but has yet to apply any ad after the floor of Requests.Skipped.
 	// It is not persisted: after a restart, the store assumes that it has applied some.
 	OnlySkipped bool
 }
 
 // Unfinished reports whether the publisher has advertisements that are waiting to be applied or reprocessed.
 func (p *Publisher) Unfinished() bool {
-	return p.Progress.Pending > 0 || p.Progress.Again > 0 || !rows.EmptyRevisit(p.Revisit)
+	return p.Progress.Pending > 0 || p.Progress.Again > 0 || !p.Requests.IsEmpty()
 }
 
 // The row cache gets 1/rowCacheDivisor of Config.MemoryBytes, up to maxRowCacheBytes. A chain walk writes rows for an
@@ -144,7 +144,7 @@ func (s *State) loadPublishers(r engine.Reader) error {
 	}
 	return errors.Join(
 		engine.Each(r, func(id peer.ID, w rows.Assignment) error { w.Publisher = id; of(id).Assignment = w; return nil }),
-		engine.Each(r, func(id peer.ID, w rows.Revisit) error { of(id).Revisit = w; return nil }),
+		engine.Each(r, func(id peer.ID, w rows.Requests) error { of(id).Requests = w; return nil }),
 		engine.Each(r, func(id peer.ID, w rows.Progress) error { known(id).Progress = w; return nil }),
 		engine.Each(r, func(id peer.ID, w rows.Runs) error { known(id).Runs = w; return nil }),
 		engine.Each(r, func(id peer.ID, w rows.Publisher) error {
@@ -198,5 +198,5 @@ func (p *Publisher) CopyEndsAt(pos rows.Position) bool {
 			return true
 		}
 	}
-	return p.Assignment.Fill != nil && p.Revisit.Copied && p.Revisit.Top.Pos == pos
+	return p.Assignment.Fill != nil && p.Requests.IsCopying() && p.Requests.Fill.Top.Pos == pos
 }

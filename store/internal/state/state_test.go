@@ -27,7 +27,7 @@ func change(t *state.Tx) error {
 	t.ChangePublisher("pub").Runs = rows.Runs{}.With(0, rows.Run{Pos: 7, Place: rows.Place{Height: 3}})
 	a := rows.Assignment{Publisher: "pub", Role: rows.RoleHolder, Time: storetest.Time}
 	return errors.Join(t.SetPublisherAddrs("pub", []string{"/dns/a"}), t.Assign(a),
-		t.SetRevisit("pub", rows.Revisit{Skipped: true, Floor: rows.Stand{Ad: storetest.CID(5), Pos: 5}}))
+		t.SetRequests("pub", rows.RequestSkipped(rows.Stand{Ad: storetest.CID(5), Pos: 5})))
 }
 
 // TestStateInMemoryMatchesRows checks that a reopened store has the same in-memory state as the store that made the changes.
@@ -133,7 +133,7 @@ func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 		_, err := s.Update(func(tx *state.Tx) error {
 			p := tx.ChangeProgress("pub")
 			p.Mark, p.Again = storetest.Link(100, 0), tc.again
-			return tx.SetRevisit("pub", tc.w)
+			return tx.SetRequests("pub", rows.RequestsOf(tc.w))
 		})
 		storetest.Must(t, err, s.Read(func(tx *state.Tx) error {
 			if got := tx.Passed("pub"); got != tc.want {

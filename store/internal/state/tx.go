@@ -170,28 +170,28 @@ func (t *Tx) SetPublisherAddrs(pub peer.ID, addrs []string) error {
 	return t.SetInfo(pub, info)
 }
 
-// Revisit returns a publisher's reprocessing request, or the zero Revisit if there is none.
-func (t *Tx) Revisit(pub peer.ID) rows.Revisit { return t.Publisher(pub).Revisit }
+// Requests returns a publisher's reprocessing requests.
+func (t *Tx) Requests(pub peer.ID) rows.Requests { return t.Publisher(pub).Requests }
 
-// SetRevisit writes a publisher's reprocessing request, or deletes it if w is empty.
+// SetRequests writes a publisher's reprocessing requests, or deletes their row if w is empty.
 //
-// If the reported progress thereby passes skipped ads, SetRevisit also updates the time of the mark. A pool measures from that time how
+// If the reported progress thereby passes skipped ads, SetRequests also updates the time of the mark. A pool measures from that time how
 // long the store has had their content. The end of a backfill also clears Assignment.Fill.
-func (t *Tx) SetRevisit(pub peer.ID, w rows.Revisit) error {
+func (t *Tx) SetRequests(pub peer.ID, w rows.Requests) error {
 	if t.Takes(pub) && rows.StandOf(t.Progress(pub), w).Pos > t.Stand(pub).Pos {
 		t.ChangeProgress(pub).MarkTime = time.Now()
 	}
-	empty := rows.EmptyRevisit(w)
+	empty := w.IsEmpty()
 	if empty {
-		w = rows.Revisit{}
+		w = rows.Requests{}
 	}
-	if a := t.Publisher(pub).Assignment; a.Fill != nil && !w.Fill {
+	if a := t.Publisher(pub).Assignment; a.Fill != nil && w.Fill == nil {
 		a.Fill = nil
 		if err := t.Assign(a); err != nil {
 			return err
 		}
 	}
-	t.change(pub).Revisit = w
+	t.change(pub).Requests = w
 	return t.SetOrDelete(rows.Key(&w, pub), !empty, rows.Encode(&w))
 }
 
@@ -247,7 +247,7 @@ func (t *Tx) StoppedAt(publisher peer.ID) rows.Position {
 }
 
 // Stand returns the progress to report for a publisher; see rows.StandOf.
-func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
+func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Requests(pub)) }
 
 // Passed returns the position up to which a publisher's history of removals and updates can be discarded. That history
 // only stops older ads from overwriting newer changes, so it is obsolete once all older ads are done.
@@ -260,9 +260,10 @@ func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub)
 func (t *Tx) Passed(p peer.ID) rows.Position { return t.Publisher(p).passed(t.State.freezeCommitted) }
 
 func (p *Publisher) passed(frozen bool) rows.Position {
-	w := p.Revisit
-	awaitsUnfreeze := frozen && w.Skipped && !w.Walked && !w.Fill && !w.Follow
-	if p.Progress.Again > 0 || rows.BearsOnMark(w) && !awaitsUnfreeze {
+	w := p.Requests
+	onlySkipped := w.Skipped != nil && w.Fill == nil && w.Follow == nil
+	awaitsUnfreeze := frozen && onlySkipped && w.Phase == rows.Walking
+	if p.Progress.Again > 0 || w.BearsOnMark() && !awaitsUnfreeze {
 		return 0
 	}
 	return max(p.Progress.Mark.Pos, p.Progress.Epoch) // ads from before a reset of the progress are never applied
