@@ -65,6 +65,9 @@ type Spans interface {
 	// RestartChain durably drops an owner's ranges and progress, as if the publisher had just been assigned. It deletes no content, so the
 	// caller must determine that there is none.
 	RestartChain(publisher peer.ID, at time.Time) error
+	// DisclaimRanges durably drops a holder's ranges and spans, so that the pool fetches them again. The store keeps its content, and
+	// reports it as a tail that extends to the newest advertisement that it has read.
+	DisclaimRanges(publisher peer.ID, at time.Time) error
 	// MayReclaim reports whether DropRange and ExtendRange accept a range or span. The caller must determine whether it is empty.
 	MayReclaim(publisher peer.ID, r Section) bool
 	// DropRange durably removes an empty range or span from the assignment. It deletes no content.

@@ -2,33 +2,33 @@ package handover
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
-// PrepareResync gives up the ranges of a publisher if an operator has deleted all of their content. They then stay true if a freeze or a
-// handoff interrupts the resync. An owner starts the chain from scratch. A holder ingests no content, so it releases the publisher, and
-// the pool fetches its ranges again.
-//
-// It reports whether the caller still has to reprocess the chain.
+// An operator's deletion leaves ranges without their content, and a resync makes that content live again. An indexer that cannot
+// restore the content itself gives up those ranges, and the pool then fetches them as after the loss of an indexer.
+
+// PrepareResync gives up the ranges of a publisher if an operator has deleted content from them, unless the indexer is an owner with
+// other content. It reports whether the caller still has to reprocess the chain.
 func (h *Handover) PrepareResync(ctx context.Context, publisher peer.ID, role store.Role) (reprocess bool, err error) {
-	anyDeleted, anyContent, err := h.examineProviders(publisher)
+	byPublisher, err := h.cfg.Store.ProvidersByPublisher()
+	if err != nil {
+		return false, err
+	}
+	anyDeleted, anyContent, err := h.examineProviders(publisher, byPublisher[publisher])
 	switch {
 	case err != nil:
 		return false, err
 	case !anyDeleted, anyContent && role == store.RoleOwner:
 		return role == store.RoleOwner, nil
 	case anyContent:
-		return false, fmt.Errorf("%w: this indexer has handed the publisher off and still has some of its content, so it cannot restore "+
-			"the deleted part; run %s, and then repeat the resync", admin.ErrRefused, advice.PoolDrain.With(h.cfg.Self))
+		return false, h.disclaim(publisher)
 	case role == store.RoleOwner:
 		h.cfg.Ingester.Forget(publisher)
 		defer h.Follow(peer.AddrInfo{ID: publisher})
@@ -41,14 +41,28 @@ func (h *Handover) PrepareResync(ctx context.Context, publisher peer.ID, role st
 	return false, errs[publisher]
 }
 
-// examineProviders reports whether an operator has deleted any provider of a publisher, and whether any of them has content.
-func (h *Handover) examineProviders(publisher peer.ID) (anyDeleted, anyContent bool, err error) {
-	byPublisher, err := h.cfg.Store.ProvidersByPublisher()
-	if err != nil {
-		return false, false, err
+// AbandonResync gives up the ranges of a publisher that the indexer has handed off before a resync has restored their deleted content.
+func (h *Handover) AbandonResync(publisher peer.ID, providers []peer.ID) error {
+	request, _, err := h.cfg.Store.Revisit(publisher)
+	if err != nil || !request.All {
+		return err
 	}
+	anyDeleted, _, err := h.examineProviders(publisher, providers)
+	if err != nil || !anyDeleted {
+		return err
+	}
+	return h.disclaim(publisher)
+}
+
+func (h *Handover) disclaim(publisher peer.ID) error {
+	h.cfg.Log.Info("cannot restore deleted content after a handoff; leaving it to other indexers", "publisher", publisher)
+	return storeapi.Of(h.cfg.Store).Bulk.DisclaimRanges(publisher, time.Now())
+}
+
+// examineProviders reports whether an operator has deleted any provider of a publisher, and whether any of them has content.
+func (h *Handover) examineProviders(publisher peer.ID, providers []peer.ID) (anyDeleted, anyContent bool, err error) {
 	inventory := storeapi.Of(h.cfg.Store).Inventory
-	for _, provider := range slices.Concat(byPublisher[publisher], []peer.ID{publisher}) {
+	for _, provider := range slices.Concat(providers, []peer.ID{publisher}) {
 		deleted, err := inventory.WasDeleted(publisher, provider)
 		if err != nil {
 			return false, false, err

@@ -33,6 +33,9 @@ func (k *Keeper) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, 
 			offers[n] = admin.Offer{Publisher: c.Publisher, Error: k.errorText(c.Publisher, c.Err)}
 			continue
 		}
+		if err := k.cfg.Handover.AbandonResync(c.Publisher, byPublisher[c.Publisher]); err != nil {
+			return nil, err
+		}
 		if offers[n], err = k.cfg.Handover.Offer(c, byPublisher[c.Publisher]); err != nil {
 			return nil, err
 		}

@@ -1,0 +1,41 @@
+package roles
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// DisclaimRanges implements storeapi.Spans.
+func (c Fills) DisclaimRanges(publisher peer.ID, at time.Time) error {
+	return c.s.AdministerPeer("give up the ranges of", publisher, func(t *state.Tx) error {
+		if t.Publisher(publisher).Assignment.Role != rows.RoleHolder {
+			return engine.ErrNotFound
+		}
+		if err := cancelFill(t, publisher); err != nil {
+			return err
+		}
+		if w := t.Requests(publisher); w.All != nil { // it would refetch the chain after a takeover, and reject all fills until then
+			w.All = nil
+			if err := t.SetRequests(publisher, w.Restarted()); err != nil {
+				return err
+			}
+		}
+		a := t.Publisher(publisher).Assignment
+		newest, err := newestReadBelow(t.Batch, publisher, t.Progress(publisher), rows.MaxPosition)
+		if err != nil {
+			return err
+		}
+		if last := cmp.Or(newest.Ad, a.Stop.Ad); last.Defined() {
+			a.Above = []cid.Cid{last, last}
+		}
+		a.Ranges, a.Spans, a.Tail, a.Claimed, a.Time = nil, nil, 0, false, at
+		return t.Assign(a)
+	})
+}
