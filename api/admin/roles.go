@@ -54,7 +54,8 @@ type Layout struct {
 	Runs []Range `json:",omitempty"`
 	// Complete is true if the closed ranges, the spans and Runs include all of the indexer's content, except off-chain parts.
 	Complete bool `json:",omitzero"`
-	// Uncounted lists the spans that the indexer has copied without being able to process their ads. Height and Above omit them.
+	// Uncounted lists the ranges and spans that Height and Above may omit. The indexer has either copied them without being able to
+	// process their ads, or stored them before it last reset its progress.
 	Uncounted []Range `json:",omitempty"`
 	// Heights has the exact heights of some ads at which ranges and spans start or end. None is newer than both Mark and Passed.
 	Heights map[string]uint64 `json:",omitempty"`

@@ -56,19 +56,20 @@ func settleLoans(t *state.Tx, pub peer.ID) error {
 	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
 		return nil
 	}
-	settled := Settled(a, t.Stand(pub).Pos)
+	settled := Settled(a, t.Stand(pub).Pos, t.Progress(pub).Epoch)
 	if len(settled.Loans) == len(a.Loans) && len(settled.Spans) == len(a.Spans) {
 		return nil
 	}
 	return t.Assign(settled)
 }
 
-// Settled returns a copy of an owner's assignment without the loans and spans that its content up to a position has passed.
-func Settled(a rows.Assignment, stand rows.Position) rows.Assignment {
+// Settled returns a copy of an owner's assignment without the loans and spans that its content up to a position has passed. It keeps
+// the spans of earlier epochs, because their positions do not show where they are in the chain.
+func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
 	if !a.Open() {
 		return a
 	}
-	start := a.Tail
+	start := max(a.Tail, epoch)
 	a.Spans = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool {
 		return !s.Filled && s.First > start && s.Last <= stand
 	})

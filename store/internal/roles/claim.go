@@ -253,8 +253,8 @@ func lendable(a rows.Assignment) []rows.Range {
 }
 
 // closedAt returns a copy of an owner's assignment whose last range ends at a checkpoint, and includes no borrowed content.
-func closedAt(a rows.Assignment, stop rows.Stand) rows.Assignment {
-	a = chains.Settled(a, stop.Pos)
+func closedAt(a rows.Assignment, stop rows.Stand, epoch rows.Position) rows.Assignment {
+	a = chains.Settled(a, stop.Pos, epoch)
 	if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(stop.Pos) }); i >= 0 {
 		return chains.EndedBefore(a, a.Loans[i])
 	}

@@ -26,6 +26,7 @@ type Layout struct {
 // chainRows holds a publisher's rows, as they are in the snapshot r.
 type chainRows struct {
 	r          engine.Reader
+	secret     rows.KeySecret
 	assignment rows.Assignment
 	progress   rows.Progress
 	request    rows.Requests
@@ -41,13 +42,13 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	}
 	ingests := a.Role == rows.RoleOwner && !frozen
 	forked := a.Tail > 0 && known.Runs.HasLeft(a.Tail, c.progress.Mark.Pos)
-	uncounted, err := c.uncountedSpans()
+	uncounted, err := c.uncounted(known)
 	if err != nil || ingests && known.Info.LastError == "" && len(uncounted) == 0 && !forked {
 		return nil, err
 	}
 	l := &Layout{Uncounted: uncounted, Heights: c.heights(known.Runs, max(stand.Pos, passed.Pos)), Forked: forked}
 	if a.Role == rows.RoleOwner {
-		for _, r := range closedAt(a, stand).Ranges {
+		for _, r := range closedAt(a, stand, c.progress.Epoch).Ranges {
 			if !slices.Contains(a.Ranges, r) {
 				l.Runs = append(l.Runs, r)
 			}
@@ -120,24 +121,6 @@ func (c chainRows) nextMissing(after rows.Position) (rows.Position, error) {
 		next = min(next, pending[0].Pos)
 	}
 	return next, err
-}
-
-// uncountedSpans returns the copied spans that include pending or unread ads.
-func (c chainRows) uncountedSpans() (uncounted []rows.Range, err error) {
-	for _, s := range c.assignment.Spans {
-		if !s.Copied || s.Last <= c.progress.Mark.Pos {
-			continue
-		}
-		missing, err := c.nextMissing(max(s.First-1, c.progress.Mark.Pos))
-		if err != nil {
-			return nil, err
-		}
-		hidesStart := func(scan rows.Scan) bool { return scan.Pos == s.First-1 && scan.Next != s.From }
-		if missing <= s.Last || slices.ContainsFunc(c.scans, hidesStart) {
-			uncounted = append(uncounted, s.Range)
-		}
-	}
-	return uncounted, nil
 }
 
 // heights returns the value of Layout.Heights. It has the ads whose positions the assignment records, up to the newest position

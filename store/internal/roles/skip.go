@@ -88,7 +88,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 	if known && pos <= stand.Pos {
 		return engine.ErrStop
 	}
-	a = closedAt(a, stand)
+	a = closedAt(a, stand, t.Progress(pub).Epoch)
 	if w := t.Requests(pub); known && w.Skipped != nil && w.Follow == nil && !isEmpty {
 		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
 		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}
@@ -97,7 +97,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		}
 		if pos <= t.Progress(pub).Mark.Pos {
 			a.Time = o.Time
-			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos))
+			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos, t.Progress(pub).Epoch))
 		}
 	} else if !known || w.Skipped != nil {
 		// This is a handoff from the store to itself. Without content, it has missed no removal that concerns it.
