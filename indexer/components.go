@@ -110,7 +110,7 @@ func (ix *Indexer) newLagWatch() *lag.Watch {
 		},
 		Progress:     ix.store.ProgressSummary,
 		Awaited:      ix.ingester.Awaited,
-		Reprocessing: storeapi.Of(ix.store).Reprocessing.Gap,
+		Reprocessing: ix.copier.Gap,
 		Registerer:   ix.registry,
 	})
 }

@@ -491,7 +491,7 @@ func TestCopyIsIncompleteIfPublisherWasClosed(t *testing.T) {
 	wantAll(t, out, err)
 	out, err = to.Backfill(t.Context(), id)
 	wantAll(t, out, err)
-	cp := &copies.Copy{Parts: nodes[1].ix.copier.PendingBackfills()}
+	cp := &copies.Copy{Parts: nodes[1].ix.copier.PendingTransfers()}
 	if _, err := to.Close(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}

@@ -254,7 +254,6 @@ func (ix *Indexer) open() error {
 	}
 	ix.closers = append(ix.closers, ix.ingester.Close)
 	ix.liveness.SetSyncer(ix.ingester)
-	ix.lag = ix.newLagWatch()
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry
@@ -267,6 +266,7 @@ func (ix *Indexer) open() error {
 	ix.restored = ix.openRestored()
 	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()
+	ix.lag = ix.newLagWatch()
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()

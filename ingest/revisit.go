@@ -88,8 +88,8 @@ func (s *session) dueRevisit() (*revisit, error) {
 	}
 	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
 	spans := storeapi.Of(st).Bulk
-	fill, fillsRange := spans.FillOf(s.publisher)
-	fillsRange = fillsRange && wish.Fill
+	transfer, hasTransfer := spans.TransferOf(s.publisher)
+	fillsRange := wish.Fill && hasTransfer && transfer.Extent == storeapi.OneRange
 	needsContent := wish.Skipped || wish.Fill && !fillsRange || wish.All && !wish.Follow
 	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || fillsRange && st.Frozen() || s.i.diskQuota.Full() {
 		s.w.dropRevisit()
@@ -114,7 +114,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			sameAd: spans.SameAd, recovered: s.recovered}
 		if fillsRange {
-			rv.fill = &fetchedRange{stops: fill.Stops}
+			rv.fill = &fetchedRange{stops: transfer.Stops}
 		}
 		if wish.Follow {
 			role, _, err := st.RoleState(s.publisher)
@@ -155,6 +155,9 @@ func (s *session) countReadmitted() int {
 
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
+	if err := rv.probeTop(ctx, s); err != nil {
+		return rv.handleLoadError(ctx, s, rv.request.Top.Ad, err)
+	}
 	for n := 0; ; n++ {
 		if n >= minWalkAds && s.shouldYield() || s.i.diskQuota.Full() {
 			return rv.flushQueued(s)
@@ -171,7 +174,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 		case err == nil, errors.Is(err, errOlder):
 			return rv.end(s, err)
 		default:
-			return rv.handleLoadError(ctx, s, err)
+			return rv.handleLoadError(ctx, s, rv.next, err)
 		}
 	}
 }
@@ -309,8 +312,8 @@ func (rv *revisit) end(s *session, err error) error {
 }
 
 // handleLoadError handles an ad that could not be loaded. Depending on the error, it ends the session, restarts the
-// walk, gives up, or schedules a retry.
-func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) error {
+// walk, shortens the requested range, gives up, or schedules a retry.
+func (rv *revisit) handleLoadError(ctx context.Context, s *session, ad cid.Cid, err error) error {
 	if nerr := rv.flushQueued(s); nerr != nil || ctx.Err() != nil {
 		return errors.Join(nerr, ctx.Err())
 	}
@@ -320,35 +323,38 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) e
 		return err
 	case k == kindTransport:
 		return unreachableError{err}
-	case rv.next != rv.missing && s.hasOtherBranch(rv):
+	case ad != rv.missing && s.hasOtherBranch(rv, ad):
 		return nil
+	case rv.isWithinRange(ad):
+		return rv.endRange(s, ad)
 	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.mustComplete(s):
-		return rv.end(s, fmt.Errorf("given up at %s: %w", rv.next, err))
+		return rv.end(s, fmt.Errorf("given up at %s: %w", ad, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
 	if rv.mustComplete(s) {
 		rv.blocked = true
-		s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{Ad: rv.next, Reason: rv.trouble.Reason, Request: rv.request.Number})
+		s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{Ad: ad, Reason: rv.trouble.Reason, Request: rv.request.Number})
 	}
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }
 
 // mustComplete reports whether the walk treats an ad that it cannot load as a gap, which it reports and retries indefinitely. That is
-// necessary if nothing else would show that content is missing. In the other cases, a requeued ad stays rejected, a range stays missing
-// from the pool, and a damaged store stays damaged.
+// necessary if nothing else would show that content is missing. In the other cases, a requeued ad stays rejected, and a damaged store
+// stays damaged.
 func (rv *revisit) mustComplete(s *session) bool {
-	return rv.request.Skipped || rv.request.All && s.i.cfg.Store.Condition().LostShare == 0
+	isResync := rv.request.All && s.i.cfg.Store.Condition().LostShare == 0
+	return isResync || rv.request.Skipped || rv.request.Fill
 }
 
 // hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest
 // ad has changed since rv started. If so, the missing ad may be on a branch that the publisher has abandoned, and
 // hasOtherBranch restarts the walk from the newest ad. The walk restarts only once for each missing ad.
-func (s *session) hasOtherBranch(rv *revisit) bool {
+func (s *session) hasOtherBranch(rv *revisit, missing cid.Cid) bool {
 	newest, _, err := s.i.cfg.Store.Newest(s.publisher)
 	if err != nil || newest.Ad == rv.began {
 		return false
 	}
 	s.w.dropRevisit()
-	s.w.revisit = &revisit{missing: rv.next}
+	s.w.revisit = &revisit{missing: missing}
 	return true
 }

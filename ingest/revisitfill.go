@@ -1,6 +1,7 @@
 package ingest
 
 import (
+	"context"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -8,13 +9,31 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// A pool fetches a range of a chain from the publisher if no member has it any more (storeapi.FillRequest). The reprocessing walk still
+// A pool fetches a range of a chain from the publisher if no member has it any more (storeapi.Transfer). The reprocessing walk still
 // starts at the newest ad, because it needs the removals. It queues only the ads from the top of the range to the first stop.
+//
+// If the publisher has lost an ad within the range, the range starts after that ad. If the walk cannot even reach the top, it reports a
+// gap, and package backfill ends the transfer.
 
 // fetchedRange is the progress of a reprocessing walk through a requested range.
 type fetchedRange struct {
 	stops   []cid.Cid
+	probed  bool // the publisher has served the top of the range
 	reached bool // the walk has reached the top of the range
+}
+
+// probeTop loads the top of the requested range, unless the walk has done so before. If the publisher has lost that ad, the error
+// saves a walk through all newer ones.
+func (rv *revisit) probeTop(ctx context.Context, s *session) error {
+	if rv.fill == nil || rv.fill.probed {
+		return nil
+	}
+	if _, isKey := storeapi.KeyOfAd(rv.request.Top.Ad); isKey {
+		return nil // only the walk can find the ad's CID
+	}
+	_, _, err := s.loadAd(ctx, rv.request.Top.Ad)
+	rv.fill.probed = err == nil
+	return err
 }
 
 // trackRange is called before the walk examines rv.next. It notes when the walk enters the requested range, and ends that part of the
@@ -27,12 +46,25 @@ func (rv *revisit) trackRange(s *session) error {
 		rv.fill.reached = rv.sameAd(rv.next, rv.request.Top.Ad)
 		return nil
 	}
-	from := rv.next
 	if i := slices.IndexFunc(rv.fill.stops, func(stop cid.Cid) bool { return rv.sameAd(stop, rv.next) }); i >= 0 {
-		from = rv.fill.stops[i]
-	} else if rv.next.Defined() {
-		return nil
+		return rv.endRange(s, rv.fill.stops[i])
 	}
+	if !rv.next.Defined() {
+		return rv.endRange(s, cid.Undef)
+	}
+	return nil
+}
+
+// isWithinRange reports whether an ad that the walk has reached belongs to the requested range, and is not its top.
+func (rv *revisit) isWithinRange(ad cid.Cid) bool {
+	if rv.fill == nil || !rv.request.Fill {
+		return false
+	}
+	return rv.fill.reached && !rv.sameAd(ad, rv.request.Top.Ad)
+}
+
+// endRange records that the fetched range starts after the given ad, which precedes the one that the walk has examined last.
+func (rv *revisit) endRange(s *session, from cid.Cid) error {
 	rv.request.Fill = false
 	return storeapi.Of(s.i.cfg.Store).Bulk.FillWalked(s.publisher, rv.request.Number, from, uint64(rv.above))
 }

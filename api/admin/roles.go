@@ -66,6 +66,9 @@ type Layout struct {
 	Order []string `json:",omitempty"`
 	// Merged is true if the publisher is unavailable, and merges with the other members add nothing more. Coverage omits it.
 	Merged bool `json:",omitzero"`
+	// Unobtainable lists the newest ads of ranges that the indexer was asked to fill, but that no member has and the publisher has lost.
+	// The pool does not wait for replicas of them. Coverage omits it.
+	Unobtainable []string `json:",omitempty"`
 }
 
 // PublisherRole describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer

@@ -83,13 +83,9 @@ type Bulk interface {
 	// given position. This store then stops reporting that content as off-chain.
 	OffChainCopied(publisher peer.ID, to uint64) error
 
-	// BackfillByCopy is like store.Store.Backfill for several publishers, with one sync of the log. New requests are fulfilled by a
-	// copy; see FillByCopy. It returns an error or nil for each publisher.
+	// BackfillByCopy requests a Transfer of OlderAds for each of the owned publishers, or of OffChainParts if the store has the whole chain.
+	// It leaves an unfinished transfer unchanged. It syncs the log once, and returns an error or nil for each publisher.
 	BackfillByCopy(publishers []peer.ID) []error
-	// FillOffChain requests a backfill of the content that the publisher no longer serves. That content can come only from
-	// other stores. FillOffChain is for a publisher whose complete chain is already in this store. FillByCopy selects how
-	// the request is fulfilled. The backfilled content is treated as older than all other content.
-	FillOffChain(publisher peer.ID) error
 	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
 	// caller must load the content with a Loader, and then call [Bulk.Filled]. Otherwise the ingester fetches the
 	// content by walking the chain. FillByCopy does nothing if the request no longer exists.

@@ -35,7 +35,8 @@ type Spans interface {
 	// order compares the new checkpoint with the store's Landmarks. If the store needs it and it is inconclusive, the error is ErrUnplaced.
 	SkipAhead(publisher peer.ID, to ReadPoint, order Order, at time.Time) error
 	// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
-	// If the range ends within one that the store has, the store only divides that one.
+	// If the range ends within one that the store has, the store only divides that one. If it has the same top as a fetch of OlderAds,
+	// it replaces that transfer.
 	RequestFill(publisher peer.ID, request FillRequest) error
 	// Landmarks returns the advertisements whose order a request needs if the store has not read its range. The first is the checkpoint.
 	// Some may be undefined.
@@ -44,12 +45,12 @@ type Spans interface {
 	OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (Order, error)
 	// Divide returns the sections into which some advertisements divide the spans that the store has ingested itself.
 	Divide(publisher peer.ID, at []cid.Cid) ([]Section, error)
-	// FillOf returns the publisher's unfinished request, without its Height.
-	FillOf(publisher peer.ID) (request FillRequest, ok bool)
-	// FillWalked records that the walk with the given Revisit.Number has queued all requested advertisements. The oldest one has the
-	// position first, and follows the advertisement from.
+	// TransferOf returns the publisher's unfinished transfer.
+	TransferOf(publisher peer.ID) (transfer Transfer, ok bool)
+	// FillWalked records that the walk with the given Revisit.Number has queued all advertisements of a range that it can load. The
+	// oldest one has the position first, and follows the advertisement from. They become a span once they are applied.
 	FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error
-	// CancelFill ends the backfill or the fill that ends at lastAd, if it is still requested.
+	// CancelFill ends the transfer whose top is lastAd, if it is still requested.
 	CancelFill(publisher peer.ID, lastAd cid.Cid) error
 	// DropUnfinished deletes what an abandoned copy has loaded, and frees its space. It scans all records, and rewrites the index.
 	DropUnfinished(ctx context.Context, copies []UnfinishedCopy) error

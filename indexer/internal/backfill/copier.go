@@ -1,7 +1,16 @@
-// Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
-// chain, and fills single ranges that lack a replica (fill.go). It decides what to copy, and from which member of the pool. It also
-// merges the replicas of other members when a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package
-// copies implements the transfers. An interrupted copy is resumed.
+// Package backfill gives an indexer the parts of chains that it lacks.
+//
+// The assigner asks for one range of a chain, for all older advertisements, or for off-chain parts. The store keeps each of these requests
+// as a [storeapi.Transfer], and the [Copier] treats them alike:
+//
+//	requests.go, fill.go, adopt.go   accept a request
+//	plan.go, sources.go              choose between a copy from a member and a fetch from the publisher
+//	room.go                          limit a copy to what fits, and decline the rest
+//	transfer.go                      run the copy, and resume it after errors and restarts
+//	unobtainable.go                  give up what neither source has, and retry it later
+//
+// While it has nothing to copy, the Copier merges other members' replicas of chains whose publishers are unavailable (merge.go), or whose
+// gap an operator wants to skip (skip.go). Package copies implements the protocol.
 package backfill
 
 import (
@@ -40,10 +49,9 @@ import (
 const (
 	// copyFile, in the data directory, stores the state of the running copy.
 	copyFile = "copy.json"
-	// batchDelay is how long backfill requests are collected before a copy starts. Batching saves work, because one
-	// scan of the source indexer serves all publishers in the copy. recheckInterval is the interval at which
-	// unfulfilled requests are reconsidered.
-	batchDelay      = 2 * time.Second
+	// batchDelay is how long requests are collected before a copy starts. One scan of the source serves all publishers in a copy.
+	batchDelay = 2 * time.Second
+	// recheckInterval is the interval at which unfinished transfers are planned again.
 	recheckInterval = 30 * time.Second
 	// maxBatchDelays limits how often batchDelay is repeated while publishers are being adopted.
 	maxBatchDelays = 8
@@ -72,18 +80,12 @@ type Config struct {
 	Registerer  prometheus.Registerer
 }
 
-// Copier performs backfills. An indexer that takes over a publisher in the middle of its chain lacks the older content,
-// and a backfill adds that content. The copier copies it from other members of the pool. If no member has it, or if
-// fetching from the publisher is faster than copying, the copier leaves the work to the ingester.
+// Copier carries out the store's transfers. It copies their content from other members. If no member has it, or if fetching is faster,
+// it leaves the work to the ingester. A single goroutine repeats these steps:
 //
-// Each backfill request asks for one part of a chain, that is, a run of consecutive ads. Requests are stored durably
-// (requests.go). A single goroutine repeats these steps:
-//
-//  1. planCopy asks all members which requested parts they have, and selects the member with the most (plan.go). It limits
-//     the copy to what fits (room.go).
-//  2. runCopy transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy resumes
-//     after a restart (transfer.go).
-//  3. Finish marks the requests as fulfilled, except those that have changed in the meantime.
+//  1. planCopy asks all members which of the requested parts they have, and selects the member with the most.
+//  2. runCopy transfers those parts. It saves its state in copyFile, so that the copy resumes after a restart.
+//  3. Finish ends the transfers, except those that have been replaced in the meantime.
 type Copier struct {
 	cfg    Config
 	client *copies.Client
@@ -95,10 +97,11 @@ type Copier struct {
 	adopting atomic.Int32                    // the number of running calls of Adopt
 
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
-	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
+	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while transfers are pending
 	unavailable    *changetrack.Subset     // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
 	unfilled       unfilledRanges
+	unobtainable   unobtainableRanges
 	merger         merger
 	skipMerges     skipMerges
 	aligner        aligner
@@ -123,6 +126,9 @@ func New(cfg Config) *Copier {
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
 		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
 		Bytes: func() int64 { return cfg.Space().Used }, Silence: c.cfg.Liveness.Silence,
+	}
+	if err := c.unobtainable.load(filepath.Join(cfg.DataDir, unobtainableFile)); err != nil {
+		cfg.Log.Warn("cannot read which ranges are unobtainable; they will be tried again", "err", err)
 	}
 	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
@@ -168,6 +174,7 @@ func (c *Copier) Run(ctx context.Context) error {
 	defer c.client.HTTP.CloseIdleConnections()
 	for pause := recheckInterval; ctx.Err() == nil; {
 		c.expireUnfilled()
+		c.retryUnobtainable(ctx)
 		cp := new(copies.Copy)
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
@@ -208,7 +215,7 @@ func (c *Copier) Progress() []admin.Copy {
 // Client returns the client with which the copier reaches other members.
 func (c *Copier) Client() *copies.Client { return c.client }
 
-// Wake makes the copier reconsider the pending backfill requests.
+// Wake makes the copier plan the pending transfers again.
 func (c *Copier) Wake() { wait.Wake(c.wake) }
 
 // Handler returns the handler from which other indexers copy content. Its transfers stop when ended is closed. Handler

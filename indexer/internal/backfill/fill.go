@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file accepts the assigner's requests for single ranges. They are then copied or fetched like backfills.
+// This file accepts the assigner's requests for single ranges.
 
 // RequestFills stores the requests, and returns an error or nil for each publisher. The indexer becomes a holder of the publishers for
 // which it has no role.
@@ -69,7 +69,7 @@ func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
 	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports the error
 		return question, false
 	}
-	landmarks, err := storeapi.Of(c.cfg.Store).Bulk.Landmarks(r.Publisher)
+	landmarks, err := c.bulk().Landmarks(r.Publisher)
 	if err != nil {
 		return question, false
 	}
@@ -110,7 +110,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	if !c.cfg.Policy.Replicates(r.Publisher) {
 		return admin.ErrNotAllowed
 	}
-	bulk := storeapi.Of(c.cfg.Store).Bulk
+	bulk := c.bulk()
 	if _, keeps := c.cfg.Store.Assignment(r.Publisher); !keeps {
 		if !from.Ad.Defined() || from.Height < r.Height {
 			return storeapi.ErrUnplaced
@@ -140,13 +140,8 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 // isReprocessingStuck reports whether the indexer cannot complete the reprocessing of a chain, for example after an unfreeze, because the
 // publisher is unavailable or has lost a block.
 func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
-	own, _, roleErr := c.cfg.Store.RoleState(publisher)
-	request, _, requestErr := c.cfg.Store.Revisit(publisher)
-	if roleErr != nil || requestErr != nil {
-		return false
-	}
-	isBlocked := len(own.FailedSkipped) > 0 || storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher).Ad.Defined()
-	return isBlocked || request.Skipped && c.PublisherUnavailable(publisher)
+	request, _, _ := c.cfg.Store.Revisit(publisher) // health reports an unreadable store
+	return c.walkGap(publisher).Ad.Defined() || request.Skipped && c.PublisherUnavailable(publisher)
 }
 
 func parseFill(r fill.Request) (storeapi.FillRequest, error) {

@@ -121,7 +121,7 @@ func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop 
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for wait.For(ctx, recheckInterval) {
-			if slices.ContainsFunc(c.PendingBackfills(), isNew) {
+			if slices.ContainsFunc(c.PendingTransfers(), isNew) {
 				c.cfg.Log.Info("postponing a merge, to restore a missing replica first")
 				cancel()
 			}

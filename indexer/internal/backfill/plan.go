@@ -1,9 +1,12 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -23,19 +26,58 @@ type Costs struct {
 
 var defaultCosts = Costs{LargeSource: 50_000_000, SourceReads: 64}
 
-// planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
-// fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to
-// copy.
+// action is what the copier does next with a transfer.
+type action int
+
+const (
+	copyFromMember action = iota
+	fetchFromPublisher
+	keepWaiting
+	endEmpty // no member has anything to add
+	narrow   // ask for one range instead of all older ads, so that the part after a lost ad counts
+	decline  // the assigner should choose another indexer
+	giveUp   // the content is unobtainable
+)
+
+// situation holds the facts from which the next action for a transfer follows.
+type situation struct {
+	offered      bool // a member has the content, and a copy is better than a fetch
+	memberSilent bool // a member that may have the content has not responded
+	offChain     bool // the transfer is for off-chain parts
+	oneRange     bool // the transfer is for one range
+	fetchLoses   bool // a fetch would omit content that lookups find; see forbiddenContent
+	fetchStuck   bool // the publisher has lost an ad that the fetch needs
+	// walkBusy is true if the indexer must fetch the ads that it has skipped before it can fetch a range. walkStuck is true if it cannot.
+	walkBusy, walkStuck bool
+}
+
+func (s situation) next() action {
+	needsMember := s.offChain || s.fetchLoses || s.fetchStuck
+	switch {
+	case s.offered:
+		return copyFromMember
+	case s.memberSilent && needsMember:
+		return keepWaiting
+	case s.offChain:
+		return endEmpty
+	case s.fetchStuck && s.oneRange:
+		return giveUp
+	case s.fetchStuck:
+		return narrow
+	case s.walkBusy && s.walkStuck:
+		return decline
+	case s.walkBusy:
+		return keepWaiting
+	}
+	return fetchFromPublisher
+}
+
+// planCopy chooses the next action for each pending transfer, and returns a copy from the best source. The copy has no Parts if there
+// is nothing to copy.
 func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
-	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
-	for _, id := range c.foundUnavailable() {
-		if a, _ := c.cfg.Store.Assignment(id); a.Role == store.RoleOwner {
-			failing = append(failing, id)
-		}
-	}
-	c.Adopt(ctx, AskTimeout, failing)
-	wanted := c.PendingBackfills()
+	c.adoptUnavailable(ctx)
+	wanted := c.PendingTransfers()
 	c.planned = make(map[peer.ID]cid.Cid, len(wanted))
 	for _, w := range wanted {
 		c.planned[w.Publisher] = w.Top
@@ -44,58 +86,105 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		c.failedSource.Store(nil)
 		return cp
 	}
-	all, anyFailed := c.AskMembers(ctx, AskTimeout, wanted)
+	sources, memberSilent := c.AskMembers(ctx, AskTimeout, wanted)
+	if ctx.Err() != nil {
+		return cp
+	}
 	forbidden, findable := c.forbiddenContent(wanted)
-	had := make(map[peer.ID]bool)
-	for n, from := range all {
-		slow := c.cfg.Costs.slowerThanFetching(from.Answer)
-		for _, p := range from.Parts {
-			prefersFetch := slow && p.Left == 0 && !p.OneRange || c.isFetched(p)
-			if prefersFetch && !forbidden[p.Publisher] && !c.PublisherUnavailable(p.Publisher) {
-				continue
-			}
-			if had[p.Publisher] = true; n == 0 {
-				cp.From, cp.Find, cp.Parts = from.ID, c.cfg.PoolMap.Members()[from.ID], append(cp.Parts, p)
-			}
-		}
-	}
-	failed := false
+	mayFetch := func(id peer.ID) bool { return !forbidden[id] && !c.PublisherUnavailable(id) }
+	offered := c.dropSlowCopies(sources, mayFetch)
+
+	var errs []error
 	for _, w := range wanted {
-		var err error
-		switch {
-		case ctx.Err() != nil || w.OnlyLeft && anyFailed: // a member that did not respond may have the content, so wait
-		case had[w.Publisher]:
-			err = storeapi.Of(c.cfg.Store).Bulk.FillByCopy(w.Publisher, w.Top, true)
-		case findable[w.Publisher] && anyFailed: // fetching would drop content that lookups find at a member that did not respond
-		case w.OnlyLeft:
-			err = storeapi.Of(c.cfg.Store).Bulk.Filled(w.Publisher, w.Top, storeapi.ChainPart{}, cid.Undef, 0)
-		default:
-			err = storeapi.Of(c.cfg.Store).Bulk.FillByCopy(w.Publisher, w.Top, false)
-			c.cfg.Liveness.Sync(peer.AddrInfo{ID: w.Publisher})
-		}
-		if err != nil {
-			failed = true
-			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelError),
-				"cannot plan the backfill of older content; will retry", "publisher", w.Publisher, "err", err)
-		}
+		s := c.situationOf(w)
+		s.offered, s.memberSilent, s.fetchLoses = offered[w.Publisher], memberSilent, findable[w.Publisher]
+		errs = append(errs, c.perform(s.next(), w))
 	}
-	if len(cp.Parts) > 0 {
-		if err := c.limitToRoom(ctx, cp, all[0].Bytes); err != nil && ctx.Err() == nil {
-			failed = true
-			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelWarn), "cannot determine how much of a copy fits; will retry", "err", err)
-		}
-		if len(cp.Parts) == 0 && !failed {
+	if len(sources) > 0 && len(sources[0].Parts) > 0 {
+		best := sources[0]
+		cp.From, cp.Find, cp.Parts = best.ID, c.cfg.PoolMap.Members()[best.ID], best.Parts
+		err := c.limitToRoom(ctx, cp, best.Bytes, mayFetch)
+		if err == nil && len(cp.Parts) == 0 {
 			c.Wake() // another source may have smaller parts
 		}
+		errs = append(errs, err)
 	}
-	if !failed {
-		c.planFailures.End()
+	err := cmp.Or(errs...)
+	level := c.planFailures.Level(err, slog.LevelWarn)
+	if err != nil && ctx.Err() == nil {
+		c.cfg.Log.Log(ctx, level, "cannot plan the copy of older content; will retry", "err", err)
 	}
 	return cp
 }
 
-// forbiddenContent returns the publishers with a provider whose advertisements the policy now rejects, so that only a copy keeps its
-// content. findable has those for which such a provider is not blocked.
+// adoptUnavailable adopts the owned publishers that are unavailable. The indexer may have none of their ads.
+func (c *Copier) adoptUnavailable(ctx context.Context) {
+	isHeld := func(id peer.ID) bool {
+		own, _ := c.cfg.Store.Assignment(id)
+		return own.Role != store.RoleOwner
+	}
+	c.Adopt(ctx, AskTimeout, slices.DeleteFunc(c.foundUnavailable(), isHeld))
+}
+
+// dropSlowCopies removes the parts from the sources that are better fetched from their publishers. It returns the publishers of the others.
+func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (offered map[peer.ID]bool) {
+	offered = make(map[peer.ID]bool)
+	for i := range sources {
+		source := &sources[i]
+		if c.cfg.Costs.slowerThanFetching(source.Answer) {
+			source.Parts = slices.DeleteFunc(source.Parts, func(p copies.Part) bool {
+				hasOffChain := p.Left > 0
+				return !hasOffChain && !p.OneRange && mayFetch(p.Publisher)
+			})
+		}
+		for _, p := range source.Parts {
+			offered[p.Publisher] = true
+		}
+	}
+	return offered
+}
+
+// situationOf returns the facts about a transfer that the indexer's own store has.
+func (c *Copier) situationOf(p copies.Part) situation {
+	request, _, _ := c.cfg.Store.Revisit(p.Publisher) // after an error, the action fails too
+	// A resync reports its own gap, and an operator decides whether to skip it.
+	isFetching := !request.Copied && !request.All
+	return situation{
+		offChain:   p.OnlyLeft,
+		oneRange:   p.OneRange,
+		fetchStuck: isFetching && c.walkGap(p.Publisher).Ad.Defined(),
+		walkBusy:   p.OneRange && request.Skipped,
+		walkStuck:  c.isReprocessingStuck(p.Publisher),
+	}
+}
+
+// perform applies an action to the transfer of a part.
+func (c *Copier) perform(a action, p copies.Part) (err error) {
+	switch a {
+	case keepWaiting:
+	case copyFromMember:
+		err = c.bulk().FillByCopy(p.Publisher, p.Top, true)
+	case fetchFromPublisher:
+		err = c.bulk().FillByCopy(p.Publisher, p.Top, false)
+		c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
+	case endEmpty:
+		err = c.bulk().CancelFill(p.Publisher, p.Top)
+	case narrow:
+		err = c.bulk().RequestFill(p.Publisher, storeapi.FillRequest{Top: p.Top})
+		c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
+	case decline:
+		err = c.decline(p, 0, c.cfg.Space().Room)
+	case giveUp:
+		err = c.giveUp(p)
+	}
+	if err != nil {
+		return fmt.Errorf("publisher %s: %w", p.Publisher, err)
+	}
+	return nil
+}
+
+// forbiddenContent returns the publishers that have a provider whose advertisements the policy now rejects. A fetch would omit that
+// provider's content, whereas a copy keeps it. findable is the subset for which lookups still return such content.
 func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map[peer.ID]bool) {
 	forbidden, findable = make(map[peer.ID]bool), make(map[peer.ID]bool)
 	providers, _ := c.cfg.Store.ProvidersByPublisher() // health reports an unreadable store

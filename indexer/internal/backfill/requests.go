@@ -8,83 +8,79 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
 var errNoSecret = errors.New("copying content that the publisher no longer serves requires the pool's --index-secret")
 
-// RequestBackfills requests the content of the publishers' older ads, which this indexer does not store yet. If the
-// indexer already has a whole chain, it instead requests any content that the publisher no longer serves. It returns an error or
-// nil for each publisher.
+// RequestBackfills requests the older ads of publishers that the indexer owns, or their off-chain parts if it has the whole chain. It
+// returns an error or nil for each publisher.
 func (c *Copier) RequestBackfills(publishers []peer.ID) map[peer.ID]error {
-	if len(publishers) == 0 {
-		return nil
-	}
-	defer wait.Wake(c.wake)
-	wasComplete := make(map[peer.ID]bool, len(publishers))
-	for _, id := range publishers {
-		before, _ := c.cfg.Store.Assignment(id)
-		wasComplete[id] = IsCompleteChain(before.Ranges)
-	}
 	errs := make(map[peer.ID]error, len(publishers))
-	for n, err := range storeapi.Of(c.cfg.Store).Bulk.BackfillByCopy(publishers) {
-		id := publishers[n]
-		if err == nil {
-			err = c.completeRequest(id, wasComplete[id])
+	var accepted []peer.ID
+	for _, id := range publishers {
+		own, _ := c.cfg.Store.Assignment(id)
+		if len(c.cfg.IndexSecret) == 0 && IsCompleteChain(own.Ranges) {
+			errs[id] = errNoSecret
+		} else {
+			accepted = append(accepted, id)
 		}
-		errs[id] = err
 	}
+	if len(accepted) == 0 {
+		return errs
+	}
+	for n, err := range c.bulk().BackfillByCopy(accepted) {
+		errs[accepted[n]] = err
+	}
+	c.Wake()
 	return errs
 }
 
-// completeRequest handles a publisher that may already have had a request, or its whole chain.
-func (c *Copier) completeRequest(publisher peer.ID, wasComplete bool) error {
-	w, _, err := c.cfg.Store.Revisit(publisher)
-	switch {
-	case err != nil:
-		return err
-	case w.Fill:
-		return storeapi.Of(c.cfg.Store).Bulk.FillByCopy(publisher, w.Top.Ad, true)
-	case !wasComplete:
-		return nil // a sync that was already running has fetched the ads
-	case len(c.cfg.IndexSecret) == 0:
-		return errNoSecret
-	}
-	return storeapi.Of(c.cfg.Store).Bulk.FillOffChain(publisher)
-}
+func (c *Copier) bulk() storeapi.Bulk { return storeapi.Of(c.cfg.Store).Bulk }
 
-// PendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A
-// request is listed if it is marked for copying, or if its publisher is unavailable.
-func (c *Copier) PendingBackfills() (all []copies.Part) {
+// PendingTransfers returns the transfers that need a plan, in the form in which other members are asked for them. It omits those that
+// the ingester is fetching without errors.
+func (c *Copier) PendingTransfers() (all []copies.Part) {
 	st := c.cfg.Store
 	ids, err := st.Revisits()
 	if err != nil || st.Frozen() {
 		return nil
 	}
 	for _, id := range ids {
-		w, _, err := st.Revisit(id)
-		a, ok := st.Assignment(id)
-		fill, oneRange := storeapi.Of(st).Bulk.FillOf(id)
-		if err != nil || !ok || a.Role != store.RoleOwner && !oneRange || !w.Fill || !w.Copied && !c.PublisherUnavailable(id) {
+		t, ok := c.bulk().TransferOf(id)
+		if !ok {
 			continue
 		}
+		fetchFails := c.PublisherUnavailable(id) || c.walkGap(id).Ad.Defined()
+		if !t.ByCopy && !fetchFails {
+			continue
+		}
+		own, _ := st.Assignment(id)
 		all = append(all, copies.Part{
-			Publisher: id, Top: w.Top.Ad, Pos: uint64(w.Top.Pos), Since: st.ProgressSummary(id).Mark, Opened: a.Time,
-			OnlyLeft: !oneRange && IsCompleteChain(a.Ranges), OneRange: oneRange, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom,
+			Publisher: id, Top: t.Top, Pos: t.Pos, Since: st.ProgressSummary(id).Mark, Opened: own.Time,
+			OnlyLeft: t.Extent == storeapi.OffChainParts, OneRange: t.Extent == storeapi.OneRange, Stops: t.Stops, KeepsRoom: t.KeepsRoom,
 		})
 	}
 	return all
 }
 
-// requestEnded reports whether the backfill request for the chain part p no longer exists. If the indexer has given up
-// the publisher and become its owner again, an identical request is still a new one. The running copy would miss the
-// changes that were made in between.
+// walkGap returns the ad at which the reprocessing walk of a chain is stuck. That walk also fetches transfers.
+func (c *Copier) walkGap(publisher peer.ID) storeapi.ReprocessingGap {
+	return storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher)
+}
+
+// requestEnded reports whether the store no longer wants a copy of the part. If the indexer has given up the publisher and become its
+// owner again, an identical request is a new one, because the running copy would miss the changes in between.
 func (c *Copier) requestEnded(p copies.Part) bool {
-	w, _, err := c.cfg.Store.Revisit(p.Publisher)
-	a, _ := c.cfg.Store.Assignment(p.Publisher)
-	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
+	if _, _, err := c.cfg.Store.Revisit(p.Publisher); err != nil {
+		return false // the store is recovering from a failure, and does not know its requests
+	}
+	t, ok := c.bulk().TransferOf(p.Publisher)
+	own, _ := c.cfg.Store.Assignment(p.Publisher)
+	isSameRole := p.Opened.IsZero() || p.Opened.Equal(own.Time)
+	isRequested := ok && t.ByCopy && t.Top == p.Top
+	return !isRequested || !isSameRole
 }
 
 // PublisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
@@ -103,11 +99,14 @@ func (c *Copier) foundUnavailable() []peer.ID {
 	return slices.DeleteFunc(slices.Clone(c.unavailable.Current()), c.cfg.Untried)
 }
 
-// IsCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
+// IsCompleteChain reports whether the newest ranges adjoin each other back to the first ad of the chain.
 func IsCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
-		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
-			return !r.From.Defined()
+		if !r.From.Defined() {
+			return true
+		}
+		if n == 0 || ranges[n-1].To != r.From {
+			return false
 		}
 	}
 	return false

@@ -3,6 +3,7 @@ package backfill
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -19,26 +20,24 @@ import (
 // indexer therefore starts only what fits, and leaves the rest of a range to the assigner, which chooses another indexer for it.
 
 const (
-	// A copy may use all but 1/marginDivisor of the room, because its size is an estimate and ingest continues. A further copy can use
-	// the rest.
+	// marginDivisor gives the share of the room that a copy leaves unused, because its size is an estimate and ingest continues.
 	marginDivisor = 8
-	// It also leaves 1/slackDivisor of the capacity, because a store needs more space until it has compacted a copy.
+	// slackDivisor gives the share of the capacity that a copy also leaves, because a store needs more space until it has compacted it.
 	slackDivisor = 32
 	// ingestDivisor gives the share of the capacity that a copy leaves for new advertisements, if the request says so.
 	ingestDivisor = 8
-	// A merge may always use 1/smallMergeDivisor of the room, so that a few missed advertisements do not divide a replica.
+	// smallMergeDivisor gives the share of the room that a merge may always use, so that a few missed ads do not divide a replica.
 	smallMergeDivisor = 4
-	// minRoomDivisor gives the smallest share of the capacity that is worth another attempt.
+	// minRoomDivisor gives the share of the capacity by which the room must grow before a declined range is tried again.
 	minRoomDivisor = 64
-	// retryUnfilledAfter is how long the indexer reports that a range does not fit, unless it gains room. The range may have shrunk since.
+	// retryUnfilledAfter is the time after which a declined range is tried again anyway, because removals may have shrunk it.
 	retryUnfilledAfter = time.Hour
 )
 
-// unfilledRanges remembers the ranges for which the indexer has had no room. It is safe for concurrent use.
+// unfilledRanges remembers the last range of each publisher that the indexer has declined. It is safe for concurrent use.
 type unfilledRanges struct {
 	mu          sync.Mutex
 	byPublisher map[peer.ID]unfilledRange
-	fetched     map[peer.ID]cid.Cid // the tops of the ranges that it fetches instead; see fetchInstead
 }
 
 type unfilledRange struct {
@@ -56,7 +55,14 @@ func (c *Copier) Unfilled(publisher peer.ID) (top cid.Cid, bytes int64) {
 	return u.top, u.bytes
 }
 
-// noteUnfilled records that a range of the given size does not fit into the given room.
+// decline ends the transfer of a part, and reports that the indexer cannot store it. The assigner then chooses another indexer, until this
+// one has more than the given room. bytes is the size of the part, or 0 if that is unknown.
+func (c *Copier) decline(p copies.Part, bytes, room int64) error {
+	c.noteUnfilled(p, bytes, room)
+	return c.bulk().CancelFill(p.Publisher, p.Top)
+}
+
+// noteUnfilled is like decline for a part that the store has not accepted.
 func (c *Copier) noteUnfilled(p copies.Part, bytes, room int64) {
 	c.unfilled.mu.Lock()
 	if c.unfilled.byPublisher == nil {
@@ -102,72 +108,60 @@ func mergeBudget(space diskwatch.Space) int64 {
 	return max(copyBudget(space, false), space.Room/smallMergeDivisor)
 }
 
-// limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If nothing fits, it ends the
-// requests.
-func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64) error {
+// limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If nothing fits, it declines the
+// parts or fetches them instead. mayFetch reports whether the publisher can supply the same content as a copy.
+func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64, mayFetch func(peer.ID) bool) error {
 	space := c.cfg.Space()
 	cp.Room = space.Room
 	budget := copyBudget(space, slices.ContainsFunc(cp.Parts, func(p copies.Part) bool { return p.KeepsRoom }))
-	if space.Room < 0 || len(cp.Parts) == 0 || sourceBytes <= max(budget, 0) {
+	if space.Room < 0 || sourceBytes <= max(budget, 0) {
 		return nil
 	}
 	wanted := cp.Parts
 	fitting, err := c.client.Fit(ctx, cp.Find, wanted, budget)
 	cp.Parts = fitting.Parts
-	if err != nil || len(cp.Parts) > 0 {
-		return err
+	if err != nil {
+		return fmt.Errorf("measure the content at %s: %w", cp.From, err)
+	}
+	if len(cp.Parts) > 0 {
+		return nil
 	}
 	for _, p := range wanted {
 		bytes, tooLarge := fitting.TooLarge[p.Publisher]
-		if !tooLarge || c.fetchInstead(p, space) {
-			continue
+		switch {
+		case !tooLarge:
+		case isWorthFetching(p, space) && mayFetch(p.Publisher) && !c.situationOf(p).walkBusy:
+			c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
+			err = errors.Join(err, c.perform(fetchFromPublisher, p))
+		default:
+			c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
+			err = errors.Join(err, c.decline(p, bytes, space.Room))
 		}
-		c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
-		c.noteUnfilled(p, bytes, space.Room)
-		err = errors.Join(err, storeapi.Of(c.cfg.Store).Bulk.CancelFill(p.Publisher, p.Top))
 	}
 	return err
 }
 
-// fetchInstead decides whether a range of which no part can be copied is fetched from its publisher. That is the case if this indexer is
-// mostly empty, so that another one would fare no better. A source cannot divide what it has copied itself, whereas a fetch keeps the
-// advertisements that it has stored when the indexer freezes.
-func (c *Copier) fetchInstead(p copies.Part, space diskwatch.Space) bool {
-	if !p.OneRange || p.KeepsRoom || space.Room < space.Capacity()/2 || c.PublisherUnavailable(p.Publisher) || c.isFetched(p) {
-		return false
-	}
-	c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
-	c.unfilled.mu.Lock()
-	defer c.unfilled.mu.Unlock()
-	if c.unfilled.fetched == nil {
-		c.unfilled.fetched = make(map[peer.ID]cid.Cid)
-	}
-	c.unfilled.fetched[p.Publisher] = p.Top
-	return true
+// isWorthFetching reports whether a range that is too large to copy should be fetched from its publisher. That is the case if this indexer
+// is mostly empty, because no other would have more room. Unlike a copy, a fetch keeps what it has stored when the indexer freezes.
+func isWorthFetching(p copies.Part, space diskwatch.Space) bool {
+	isMostlyEmpty := space.Room >= space.Capacity()/2
+	return p.OneRange && !p.KeepsRoom && isMostlyEmpty
 }
 
-// isFetched reports whether fetchInstead has chosen the publisher as the source of a part.
-func (c *Copier) isFetched(p copies.Part) bool {
-	c.unfilled.mu.Lock()
-	defer c.unfilled.mu.Unlock()
-	top, ok := c.unfilled.fetched[p.Publisher]
-	return ok && top == p.Top
-}
-
-// abandonForRoom ends the requests of a copy that has filled the indexer, and deletes what the copy has loaded. parts must also have the
-// parts whose requests have ended during the copy.
+// abandonForRoom declines the parts of a copy that has filled the indexer, and deletes what the copy has loaded. parts must be those that
+// were planned, including any whose transfers have ended since.
 func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []copies.Part) error {
-	bulk := storeapi.Of(c.cfg.Store).Bulk
 	var loaded []storeapi.UnfinishedCopy
 	for _, p := range parts {
-		if err := bulk.CancelFill(p.Publisher, p.Top); err != nil {
+		// With its current room, the indexer would try again as soon as the deletion has freed some.
+		if err := c.decline(p, cp.Room/int64(len(parts)), cp.Room); err != nil {
 			return err
 		}
-		c.noteUnfilled(p, cp.Room/int64(len(parts)), cp.Room) // otherwise it would try again as soon as it has room
-		// All copies of off-chain content share one position, and a ledger entry must not outlast its content.
-		if !p.OnlyLeft && !cp.HasLedger && p.Pos != 0 {
+		// Off-chain content shares its position with earlier copies, so it cannot be deleted separately.
+		hasOwnPosition := !p.OnlyLeft && p.Pos != 0
+		if hasOwnPosition && !cp.HasLedger { // a ledger entry must not outlast its content
 			loaded = append(loaded, storeapi.UnfinishedCopy{Publisher: p.Publisher, Top: p.Top, Pos: p.Pos})
 		}
 	}
-	return bulk.DropUnfinished(ctx, loaded)
+	return c.bulk().DropUnfinished(ctx, loaded)
 }

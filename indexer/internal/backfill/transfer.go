@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 const (
@@ -91,7 +90,7 @@ func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 		if c.requestEnded(p) {
 			continue
 		}
-		if err := storeapi.Of(c.cfg.Store).Bulk.Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
+		if err := c.bulk().Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
 			return err
 		}
 		if p.OnlyLeft && !c.hasOffChainOf(p) {

@@ -98,8 +98,9 @@ func (o *Operator) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reas
 		}
 	}
 	err = o.cfg.Ingester.Skip(publisher, ad, reason)
-	if isGap && errors.Is(err, ingest.ErrNotPending) {
-		return nil // the merge has closed the gap
+	wasUnobtainable := o.cfg.Copier.SkipUnobtainable(publisher, ad)
+	if errors.Is(err, ingest.ErrNotPending) && (isGap || wasUnobtainable) {
+		return nil // the merge has closed the gap, or the ingester was not waiting for it
 	}
 	return adError(err)
 }

@@ -95,6 +95,10 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
 	}
+	if tops := k.cfg.Copier.Unobtainable(st.Publisher); len(tops) > 0 {
+		role.Layout = cmp.Or(role.Layout, new(admin.Layout))
+		role.Layout.Unobtainable = tops
+	}
 	merges := k.cfg.Copier.MergeStatus(st.Publisher)
 	role.Stranded = merges.Stranded
 	if role.Layout != nil {

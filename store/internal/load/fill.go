@@ -29,17 +29,6 @@ import (
 // target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
 // rows.FollowRequest).
 
-// FillOffChain implements storeapi.Bulk.
-func (c Store) FillOffChain(publisher peer.ID) error {
-	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
-		w := t.Progress(publisher)
-		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner || !w.Mark.Ad.Defined() || t.Requests(publisher).Fill != nil {
-			return engine.ErrStop
-		}
-		return chains.AddRequests(t, publisher, rows.RequestFill(rows.AdRef{Ad: w.Mark.Ad, Pos: w.Epoch + 2}, rows.FromIndexer))
-	})
-}
-
 // NameOffChain implements storeapi.Bulk.
 func (c Store) NameOffChain(publisher peer.ID) error {
 	if !slices.Contains(c.s.Known(publisher).Runs.LeftNames(), rows.ChainID{}) {

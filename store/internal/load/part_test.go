@@ -135,7 +135,7 @@ func TestOffChainContentIsCopiedTransitively(t *testing.T) {
 	}
 	own, other := offChainParts(t, s), [16]byte{7}
 	for range 2 { // repeating the copy changes nothing
-		storetest.Must(t, l.FillOffChain("pub"))
+		storetest.Must(t, l.BackfillByCopy([]peer.ID{"pub"})[0])
 		storetest.Must(t, l.Filled("pub", ads[2].Ad, storeapi.ChainPart{Left: 9, LeftNames: [][16]byte{other}}, cid.Undef, 0))
 		p, ok, err := l.PartTo("pub", ads[2].Ad, ads[2].Ad, true)
 		if err != nil || !ok || !p.Has(2, 2) || !slices.Contains(p.LeftNames, other) || len(own) != 1 || len(p.LeftNames) != 2 {

@@ -374,7 +374,7 @@ func (p *plan) hasBorrowed(s step) bool {
 	return s.own == rows.MarkedDone && p.before.Assignment.Borrows(s.pos)
 }
 
-// offChainPosition returns the position at which storeapi.Bulk.FillOffChain loads off-chain content.
+// offChainPosition returns the position at which a transfer of storeapi.OffChainParts loads its content.
 func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }
 
 // placeTail sets p.tail from the steps of source.Tail.

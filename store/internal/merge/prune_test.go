@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
@@ -88,7 +89,7 @@ func TestMergeKeepsTheOffChainCopyOfAFrozenStore(t *testing.T) {
 // copyOffChain loads the content of some ads as an off-chain part, which always has the same name.
 func (r *replica) copyOffChain(indexes ...int) {
 	bulk, top := storeapi.Of(r.Store).Bulk, r.summary().Mark
-	r.must(bulk.FillOffChain(publisher))
+	r.must(bulk.BackfillByCopy([]peer.ID{publisher})[0])
 	load, err := bulk.Loader("copy")
 	r.must(err)
 	for _, i := range indexes {

@@ -127,8 +127,10 @@ func backfill(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	switch {
 	case a.Role != rows.RoleOwner || len(a.Ranges) == 0:
 		return engine.ErrNotFound
-	case a.Whole() || t.Requests(publisher).Fill != nil:
+	case t.Requests(publisher).Fill != nil:
 		return engine.ErrStop
+	case a.Whole():
+		return requestOffChainParts(t, publisher, source)
 	}
 	top := rows.AdRef{Ad: a.Run()[0].From, Pos: a.Tail}
 	if top.Pos == 0 {
@@ -139,6 +141,16 @@ func backfill(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 		top.Pos = entry.Pos
 	}
 	return chains.AddRequests(t, publisher, rows.RequestFill(top, source))
+}
+
+// requestOffChainParts requests the content that a whole chain can still lack. It gets the lowest position, so that it counts as older
+// than all other content.
+func requestOffChainParts(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
+	progress := t.Progress(publisher)
+	if source == rows.FromPublisher || !progress.Mark.Ad.Defined() {
+		return engine.ErrStop
+	}
+	return chains.AddRequests(t, publisher, rows.RequestFill(rows.AdRef{Ad: progress.Mark.Ad, Pos: progress.Epoch + 2}, source))
 }
 
 // revisitSkipped requests reprocessing of the ads that were skipped after the given point in a publisher's chain. It

@@ -91,7 +91,9 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		return engine.ErrNotFound
 	case a.Fill != nil && w.Fill != nil && w.Fill.Top.Ad == request.Top:
 		return engine.ErrStop
-	case w.Fill != nil || w.Skipped != nil || w.IsRepairing():
+	case w.IsFetching() && w.Fill.Top.Ad == request.Top:
+		return narrowFetch(t, pub, request)
+	case w.Fill != nil, w.IsRepairing(), w.Skipped != nil && w.Phase == rows.Walking:
 		return storeapi.ErrChainBusy
 	case slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Filled && s.To == request.Top }):
 		// The assigner has not recognized the result of an earlier request. Another copy would store the same content again.
@@ -123,17 +125,43 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		}
 	}
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
-	return errors.Join(t.Assign(a), chains.AddRequests(t, pub, rows.RequestFill(top, rows.FromIndexer)))
+	next := w.Add(rows.RequestFill(top, rows.FromIndexer))
+	if w.Skipped != nil {
+		next.Phase = w.Phase // a copy needs no walk, and the publisher may be unable to serve another
+	}
+	return errors.Join(t.Assign(a), t.SetRequests(pub, next))
 }
 
-// FillOf implements storeapi.Spans.
-func (c Fills) FillOf(publisher peer.ID) (request storeapi.FillRequest, ok bool) {
-	p := c.s.Known(publisher)
-	fill := p.Assignment.Fill
-	if fill == nil || p.Requests.Fill == nil {
-		return request, false
+// narrowFetch turns a running fetch of all older ads into one of a range. The ads that it has applied keep their positions.
+func narrowFetch(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
+	a := t.Publisher(pub).Assignment
+	slot := a.FreeSlot(t.Progress(pub).Epoch)
+	if slot == 0 {
+		return fmt.Errorf("the store has too many ranges of the chain: %w", rows.ErrInvalid)
 	}
-	return storeapi.FillRequest{Top: p.Requests.Fill.Top.Ad, Stops: fill.Stops, KeepsRoom: fill.KeepsRoom}, true
+	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
+	return errors.Join(t.Assign(a), t.SetRequests(pub, t.Requests(pub).Restarted()))
+}
+
+// TransferOf implements storeapi.Spans.
+func (c Fills) TransferOf(publisher peer.ID) (_ storeapi.Transfer, ok bool) {
+	p := c.s.Known(publisher)
+	a, request := p.Assignment, p.Requests.Fill
+	if request == nil || !hasRole(a) {
+		return storeapi.Transfer{}, false
+	}
+	transfer := storeapi.Transfer{Top: request.Top.Ad, Pos: uint64(request.Top.Pos), ByCopy: request.Source == rows.FromIndexer}
+	switch {
+	case a.Fill != nil:
+		transfer.Extent, transfer.Stops, transfer.KeepsRoom = storeapi.OneRange, a.Fill.Stops, a.Fill.KeepsRoom
+	case a.Role != rows.RoleOwner:
+		return storeapi.Transfer{}, false
+	case a.Whole():
+		transfer.Extent = storeapi.OffChainParts
+	default:
+		transfer.Extent = storeapi.OlderAds
+	}
+	return transfer, true
 }
 
 // FillWalked implements storeapi.Spans.

@@ -1,0 +1,207 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/storeapi"
+)
+
+// A range is unobtainable if no member has it, and its publisher responds but has lost an advertisement that a fetch needs. Its transfer
+// would never finish, and would block all other transfers of the chain. The indexer therefore ends the transfer, and treats the range like
+// any other gap in a chain: health shows it, and the indexer retries it with a backoff. The assigner does not wait for such a range,
+// because no indexer could get it (admin.Layout.Unobtainable). The store never claims it.
+
+const (
+	// unobtainableFile, in the data directory, lists the unobtainable ranges.
+	unobtainableFile = "unobtainable.json"
+	// These are the bounds of the backoff between two attempts.
+	minUnobtainableBackoff = 5 * time.Minute
+	maxUnobtainableBackoff = 6 * time.Hour
+	// maxUnobtainable limits the ranges of one publisher. Beyond it, the oldest entry is forgotten.
+	maxUnobtainable = 64
+)
+
+// unobtainableRange is an entry of unobtainableFile.
+type unobtainableRange struct {
+	Request  fill.Request // repeats the transfer
+	Lost     cid.Cid      // the advertisement that the publisher does not serve
+	Reason   string
+	Attempts int
+	Retry    time.Time // when the next attempt is due; zero while an attempt is running
+	Skipped  bool      // an operator has acknowledged the loss, so health omits it
+}
+
+// unobtainableRanges is safe for concurrent use.
+type unobtainableRanges struct {
+	path string
+
+	changing    sync.Mutex // serializes changes, and is held while the file is written
+	mu          sync.Mutex
+	byPublisher map[peer.ID][]unobtainableRange // a change replaces the map
+}
+
+func (u *unobtainableRanges) load(path string) error {
+	u.path = path
+	var stored []unobtainableRange
+	if err := durable.ReadJSON(path, &stored); err != nil {
+		return err
+	}
+	u.byPublisher = make(map[peer.ID][]unobtainableRange)
+	for _, r := range stored {
+		u.byPublisher[r.Request.Publisher] = append(u.byPublisher[r.Request.Publisher], r)
+	}
+	return nil
+}
+
+// all returns the ranges of all publishers. The caller must not modify the result.
+func (u *unobtainableRanges) all() map[peer.ID][]unobtainableRange {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.byPublisher
+}
+
+// changeUnobtainable replaces a publisher's ranges with the result of change, which may modify its argument.
+func (c *Copier) changeUnobtainable(publisher peer.ID, change func([]unobtainableRange) []unobtainableRange) {
+	u := &c.unobtainable
+	u.changing.Lock()
+	defer u.changing.Unlock()
+	all := make(map[peer.ID][]unobtainableRange)
+	maps.Copy(all, u.all())
+	all[publisher] = change(slices.Clone(all[publisher]))
+	if len(all[publisher]) == 0 {
+		delete(all, publisher)
+	}
+	u.mu.Lock()
+	u.byPublisher = all
+	u.mu.Unlock()
+	storeapi.Of(c.cfg.Store).Changes.Note(publisher)
+	if err := durable.ReplaceJSON(u.path, slices.Concat(slices.Collect(maps.Values(all))...)); err != nil {
+		c.cfg.Log.Warn("cannot record which ranges are unobtainable; they will be tried again after a restart", "err", err)
+	}
+}
+
+// Unobtainable returns the value of admin.Layout.Unobtainable.
+func (c *Copier) Unobtainable(publisher peer.ID) (tops []string) {
+	for _, r := range c.unobtainable.all()[publisher] {
+		tops = append(tops, r.Request.Top)
+	}
+	return tops
+}
+
+// Gap returns an advertisement that keeps the indexer from reprocessing or filling a chain. Its Ad is undefined if there is none.
+func (c *Copier) Gap(publisher peer.ID) storeapi.ReprocessingGap {
+	if gap := c.walkGap(publisher); gap.Ad.Defined() {
+		return gap
+	}
+	for _, r := range c.unobtainable.all()[publisher] {
+		if !r.Skipped {
+			return storeapi.ReprocessingGap{Ad: r.Lost, Reason: r.Reason}
+		}
+	}
+	return storeapi.ReprocessingGap{}
+}
+
+// SkipUnobtainable stops reporting a lost advertisement as a gap, and reports whether any unobtainable range depends on it.
+func (c *Copier) SkipUnobtainable(publisher peer.ID, ad cid.Cid) bool {
+	if !slices.ContainsFunc(c.unobtainable.all()[publisher], func(r unobtainableRange) bool { return r.Lost == ad }) {
+		return false
+	}
+	c.changeUnobtainable(publisher, func(ranges []unobtainableRange) []unobtainableRange {
+		for i, r := range ranges {
+			ranges[i].Skipped = r.Skipped || r.Lost == ad
+		}
+		return ranges
+	})
+	return true
+}
+
+// giveUp records that a part is unobtainable, and ends its transfer.
+func (c *Copier) giveUp(p copies.Part) error {
+	gap := c.walkGap(p.Publisher)
+	if !gap.Ad.Defined() {
+		return nil // the publisher has served the advertisement since the plan was made
+	}
+	entry := unobtainableRange{Request: c.requestFor(p), Lost: gap.Ad, Reason: gap.Reason, Attempts: 1}
+	c.changeUnobtainable(p.Publisher, func(ranges []unobtainableRange) []unobtainableRange {
+		if i := indexOfTop(ranges, entry.Request.Top); i >= 0 {
+			entry.Attempts += ranges[i].Attempts
+			entry.Skipped = ranges[i].Skipped && ranges[i].Lost == entry.Lost
+			ranges = slices.Delete(ranges, i, i+1)
+		}
+		entry.Retry = time.Now().Add(wait.Backoff(entry.Attempts, minUnobtainableBackoff, maxUnobtainableBackoff))
+		ranges = append(ranges, entry)
+		return ranges[max(len(ranges)-maxUnobtainable, 0):]
+	})
+	if entry.Attempts == 1 {
+		c.cfg.Log.Warn("no indexer has a range, and its publisher has lost an advertisement; will retry",
+			"publisher", p.Publisher, "to", p.Top, "ad", gap.Ad)
+	}
+	return c.bulk().CancelFill(p.Publisher, p.Top)
+}
+
+// requestFor returns a request for the range of a part.
+func (c *Copier) requestFor(p copies.Part) fill.Request {
+	r := fill.Request{Publisher: p.Publisher, Top: p.Top.String(), Stops: text.All(p.Stops), KeepsRoom: p.KeepsRoom}
+	r.Height = math.MaxUint64
+	own, _, err := c.cfg.Store.RoleState(p.Publisher)
+	if err == nil && p.Pos <= uint64(own.Pos) {
+		r.Height = own.Height
+	}
+	return r
+}
+
+func indexOfTop(ranges []unobtainableRange, top string) int {
+	return slices.IndexFunc(ranges, func(r unobtainableRange) bool { return r.Request.Top == top })
+}
+
+// retryUnobtainable requests the ranges again that are due, and forgets those that no longer concern this indexer. A range stays listed
+// during the attempt, so that the pool's health does not change each time.
+func (c *Copier) retryUnobtainable(ctx context.Context) {
+	for publisher, ranges := range c.unobtainable.all() {
+		if _, isBusy := c.bulk().TransferOf(publisher); isBusy {
+			continue
+		}
+		_, hasRole := c.cfg.Store.Assignment(publisher)
+		i := slices.IndexFunc(ranges, func(r unobtainableRange) bool { return !hasRole || !r.Retry.After(time.Now()) })
+		if i < 0 {
+			continue
+		}
+		next, isListed := c.retry(ctx, ranges[i])
+		c.changeUnobtainable(publisher, func(ranges []unobtainableRange) []unobtainableRange {
+			if !isListed {
+				return slices.Delete(ranges, i, i+1)
+			}
+			ranges[i].Retry = next
+			return ranges
+		})
+	}
+}
+
+// retry starts another attempt at a range, and returns the new value of r.Retry. isListed is false if the range should be forgotten, so
+// that the assigner plans it again.
+func (c *Copier) retry(ctx context.Context, r unobtainableRange) (next time.Time, isListed bool) {
+	_, hasRole := c.cfg.Store.Assignment(r.Request.Publisher)
+	hasSucceeded := r.Retry.IsZero() // a failed attempt would have ended in giveUp
+	if !hasRole || hasSucceeded {
+		return time.Time{}, false
+	}
+	err := c.RequestFills(ctx, []fill.Request{r.Request})[r.Request.Publisher]
+	if errors.Is(err, storeapi.ErrChainBusy) {
+		return time.Now().Add(minUnobtainableBackoff), true
+	}
+	return time.Time{}, err == nil
+}
