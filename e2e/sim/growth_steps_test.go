@@ -144,6 +144,7 @@ func (w *world) replace(m *machine, way string) bool {
 	if !slices.Contains([]string{byLoss, byWipe, byDrain, byEarlyDrain}, way) {
 		return false
 	}
+	w.awaitCleanup()
 	var content int
 	var isRunning bool
 	w.locked(func() {
@@ -193,6 +194,16 @@ func (w *world) replace(m *machine, way string) bool {
 		}
 	})
 	return true
+}
+
+// awaitCleanup waits for a limited time until no cleanup is moving content, because its copies are no cost of a later replacement.
+func (w *world) awaitCleanup() {
+	for start := time.Now(); time.Since(start) < *recoverWithin; time.Sleep(5 * time.Second) {
+		done, err := w.primary().operator().Clean(w.ctx, true, assigner.Wish{})
+		if err != nil || !strings.Contains(done.Note, "a cleanup is in progress") {
+			return
+		}
+	}
 }
 
 // writtenEntries returns the number of entries that the running members, except one, have written to their stores since they started.
