@@ -63,7 +63,8 @@ func (c *comparison) mayDifferInOrder(r *extent) bool {
 	}
 	// A gap of r can be within a span, and newer advertisements can make up for those behind it. Nobody asks a holder about gaps.
 	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && (len(r.tail.missing) > 0 || r.end.Beyond != "")
-	return r.tail.reading || r.tail.waiting > 0 || mayStopInSpan
+	hasBacklog := r.tail.reading || r.tail.waiting > 0 || r.tail.uncounted // the latter includes what it has skipped while it was frozen
+	return hasBacklog || mayStopInSpan
 }
 
 // hasListedTail reports whether r has applied every advertisement that needed has listed as its tail.
