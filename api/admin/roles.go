@@ -49,8 +49,8 @@ type Range struct {
 //
 // This is an implementation detail of Signpost.
 type Layout struct {
-	// Runs lists the closed ranges that an owner has stored so far within its open range. For a holder, it lists the sections into which
-	// the spans of other indexers divide its own.
+	// Runs lists the closed ranges that an owner has stored so far within its open range. It also lists the sections into which the
+	// ranges and spans of other indexers divide this indexer's.
 	Runs []Range `json:",omitempty"`
 	// Complete is true if the closed ranges, the spans and Runs include all of the indexer's content, except off-chain parts.
 	Complete bool `json:",omitzero"`

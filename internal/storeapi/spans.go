@@ -43,7 +43,7 @@ type Spans interface {
 	Landmarks(publisher peer.ID) ([]cid.Cid, error)
 	// OrderOf compares an advertisement with the landmarks of another store.
 	OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (Order, error)
-	// Divide returns the sections into which some advertisements divide the spans that the store has ingested itself.
+	// Divide returns the sections into which some advertisements divide the ranges and spans that the store has ingested itself.
 	Divide(publisher peer.ID, at []cid.Cid) ([]Section, error)
 	// TransferOf returns the publisher's unfinished transfer.
 	TransferOf(publisher peer.ID) (transfer Transfer, ok bool)

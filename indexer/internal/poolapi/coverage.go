@@ -131,7 +131,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed), Layout: apiform.Layout(st),
 	}
-	k.divideSpans(st, p.Layout)
+	p.Layout = k.dividedLayout(st, p.Layout)
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
 	p.Reading = st.Walks > st.Gaps

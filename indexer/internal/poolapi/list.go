@@ -91,7 +91,7 @@ func (k *Keeper) updateRoles() error {
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
 	role.Expiry = k.cfg.Liveness.Vote(st)
-	k.divideSpans(st, role.Layout)
+	role.Layout = k.dividedLayout(st, role.Layout)
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes
 	}

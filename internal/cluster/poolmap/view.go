@@ -38,6 +38,7 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		summary:    poolMap.Summary != nil,
 		alone:      len(mapped) == 1,
 	}
+	scattered := scatteredChains(poolMap)
 	for _, member := range mapped {
 		if member.ID == self || member.Find == "" {
 			continue
@@ -49,7 +50,9 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 		v.find[member.ID] = member.Find
 		for _, p := range member.Publishers {
 			v.publishers[p.Publisher] = append(v.publishers[p.Publisher], member.ID)
-			v.addBoundaries(p)
+			if scattered[p.Publisher] {
+				v.addBoundaries(p)
+			}
 			if p.Addr != "" {
 				v.addrs[p.Publisher] = p.Addr
 			}
@@ -59,11 +62,29 @@ func newView(self peer.ID, poolMap admin.PoolMap) *View {
 }
 
 // maxBoundaries limits the boundaries of one publisher, each of which costs a read when its role is reported.
-const maxBoundaries = 64
+const maxBoundaries = 128
+
+// scatteredChains returns the publishers of which some member has a span, or ranges with a gap between them. The replicas of other chains
+// can be counted without knowing the order of their boundaries.
+func scatteredChains(poolMap admin.PoolMap) map[peer.ID]bool {
+	scattered := make(map[peer.ID]bool)
+	for _, member := range poolMap.Members {
+		for _, p := range member.Publishers {
+			hasGap := false
+			for i := 1; i < len(p.Ranges); i++ {
+				hasGap = hasGap || p.Ranges[i-1].To != p.Ranges[i].From
+			}
+			if hasGap || len(p.Spans) > 0 {
+				scattered[p.Publisher] = true
+			}
+		}
+	}
+	return scattered
+}
 
 func (v *View) addBoundaries(p admin.MappedPublisher) {
-	for _, span := range p.Spans {
-		for _, text := range []string{span.From, span.To} {
+	for _, r := range slices.Concat(p.Spans, p.Ranges) {
+		for _, text := range []string{r.From, r.To} {
 			known := v.boundaries[p.Publisher]
 			if ad, err := cid.Decode(text); err == nil && len(known) < maxBoundaries && !slices.Contains(known, ad) {
 				v.boundaries[p.Publisher] = append(known, ad)
@@ -72,8 +93,8 @@ func (v *View) addBoundaries(p admin.MappedPublisher) {
 	}
 }
 
-// Boundaries returns, by publisher, the advertisements at which the spans of the other members start or end. The caller must not modify
-// the result.
+// Boundaries returns, by publisher, the advertisements at which the ranges and spans of the other members start or end. It omits the
+// chains that need no such evidence; see scatteredChains. The caller must not modify the result.
 func (v *View) Boundaries() map[peer.ID][]cid.Cid { return v.boundaries }
 
 // PublisherAddrs returns the addresses at which the other members have last reached their publishers. The caller must not modify the

@@ -15,33 +15,86 @@ import (
 )
 
 // Divide implements storeapi.Spans.
-func (c Fills) Divide(publisher peer.ID, at []cid.Cid) ([]storeapi.Section, error) {
-	a := c.s.Known(publisher).Assignment
+func (c Fills) Divide(publisher peer.ID, at []cid.Cid) (sections []storeapi.Section, err error) {
+	known := c.s.Known(publisher)
 	ads := make(map[rows.Position]cid.Cid)
 	for _, ad := range at {
 		entry, found, err := chains.On(c.s).AdState(ad)
 		if err != nil {
 			return nil, err
 		}
-		if found && entry.Publisher == publisher && isInChainOrder(a, entry) {
+		if found && entry.Publisher == publisher && isInChainOrder(known.Assignment, entry) {
 			ads[entry.Pos] = ad
 		}
 	}
-	positions := slices.Sorted(maps.Keys(ads))
-	var sections []storeapi.Section
-	for _, span := range a.Spans {
-		from := span.From
-		for _, pos := range positions {
-			if span.First <= pos && pos < span.Last {
-				sections = append(sections, storeapi.Section{From: from, To: ads[pos]})
-				from = ads[pos]
-			}
+	if len(ads) == 0 {
+		return nil, nil
+	}
+	ranges, err := c.placedRanges(known)
+	for _, span := range slices.Concat(ranges, known.Assignment.Spans) {
+		sections = appendSections(sections, span, ads)
+	}
+	return sections, err
+}
+
+// placedRanges returns those of Assignment.Ranges whose ads are known to be at their own positions.
+func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) {
+	a := p.Assignment
+	if !a.InPlace || p.Runs.LeftTo() > 0 {
+		return nil, nil
+	}
+	for _, r := range a.Ranges {
+		before, startErr := c.positionOr(a.Publisher, r.From, p.Progress.Epoch)
+		last, endErr := c.positionOr(a.Publisher, r.To, c.endOfOpenRange(p)+1) // an open range can be divided at its newest ad
+		if err := errors.Join(startErr, endErr); err != nil {
+			return nil, err
 		}
-		if from != span.From {
-			sections = append(sections, storeapi.Section{From: from, To: span.To})
+		if before > 0 || !r.From.Defined() {
+			placed = append(placed, rows.Span{Range: r, First: before + 1, Last: last})
 		}
 	}
-	return sections, nil
+	return placed, nil
+}
+
+// positionOr returns the position of an ad, which is 0 if it is unknown. It returns the fallback if the ad is undefined.
+func (c Fills) positionOr(publisher peer.ID, ad cid.Cid, fallback rows.Position) (rows.Position, error) {
+	if !ad.Defined() {
+		return fallback, nil
+	}
+	entry, found, err := chains.On(c.s).AdState(ad)
+	if err != nil || !found || entry.Publisher != publisher {
+		return 0, err
+	}
+	return entry.Pos, nil
+}
+
+// endOfOpenRange returns the position up to which an owner has all content of its open range.
+func (c Fills) endOfOpenRange(p *state.Publisher) rows.Position {
+	end := rows.StandOf(p.Progress, p.Requests).Pos
+	if c.s.Frozen.Load() {
+		end = min(end, p.Info.Frozen.Pos)
+	}
+	for _, l := range p.Assignment.Loans {
+		if l.Last != 0 {
+			end = min(end, l.First-1)
+		}
+	}
+	return end
+}
+
+// appendSections appends the closed sections into which some ads divide a span. It appends nothing if no ad is in its middle.
+func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Position]cid.Cid) []storeapi.Section {
+	from := span.From
+	for _, pos := range slices.Sorted(maps.Keys(ads)) {
+		if span.First <= pos && pos < span.Last {
+			sections = append(sections, storeapi.Section{From: from, To: ads[pos]})
+			from = ads[pos]
+		}
+	}
+	if from != span.From && span.To.Defined() {
+		sections = append(sections, storeapi.Section{From: from, To: span.To})
+	}
+	return sections
 }
 
 // splitAt divides the closed range or the span that has an ad in its middle, so that one part ends at the ad. It reports false if there is
