@@ -126,7 +126,7 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 		for _, p := range m.Publishers {
 			if m.ID != ix.id {
 				others[p.Publisher] = append(others[p.Publisher], holdings.Part{
-					Ranges: p.Ranges, Spans: p.Spans, Borrowed: p.Borrowed, LacksContent: len(p.LeansOn) > 0,
+					Ranges: p.Ranges, Spans: p.Spans, Borrowed: p.Borrowed, LacksContent: len(p.LeansOn) > 0, Layout: p.Layout,
 				})
 			}
 		}
@@ -138,7 +138,7 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 		}
 		st, _, err := ix.store.RoleState(a.Publisher)
 		own := holdings.Part{Layout: apiform.Layout(st)}
-		if holdings.OverlappingCopies(others[a.Publisher], own.Precedences(), 0, 1) > 0 {
+		if holdings.Copies(append(others[a.Publisher], own.OrderOnly()), admin.Range{}, 0, 1) > 0 {
 			continue
 		}
 		hasContent := st.Ad.Defined() || max(st.Height, st.Top) > 0 || len(st.Spans) > 0

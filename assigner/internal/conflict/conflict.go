@@ -172,13 +172,13 @@ func (r replica) checkDiscard(replicas []replica) error {
 		sound := !m.Missing && !m.Facts.Plain && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0
 		if other != r && sound && !other.isDraining() && (other.Mark != "" || other.Above > 0) {
 			parts = append(parts, holdings.Part{
-				Ranges: other.Ranges, Spans: other.Spans, Borrowed: other.Borrowed, LacksContent: len(other.LeansOn) > 0,
+				Ranges: other.Ranges, Spans: other.Spans, Borrowed: other.Borrowed, LacksContent: len(other.LeansOn) > 0, Layout: other.Layout,
 			})
 			offChain = append(offChain, other.OffChainParts...)
 		}
 	}
 	own := holdings.Part{Ranges: r.Ranges, Spans: r.Spans, Layout: r.Layout}
-	if holdings.OverlappingCopies(parts, own.Precedences(), 0, 1) == 0 {
+	if holdings.Copies(append(parts, own.OrderOnly()), admin.Range{}, 0, 1) == 0 {
 		return errors.New("the other indexers that work, and are not draining, have no replica from the start of the chain")
 	}
 	if r.OffChain && !holdings.OffChainCovered(r.OffChainParts, offChain) {

@@ -54,8 +54,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
-		order      []admin.Range // what all members, including missing ones, show about the order of advertisements
-		offChain   [][]string    // the names of the off-chain parts, for each indexer that has some
+		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
 		hasContent bool
 		hidden     bool // some indexer hides the content
 		deleted    bool // the pool has deleted the content
@@ -75,8 +74,8 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 			r.hasContent = r.hasContent || role.Mark != "" || len(role.Spans)+len(role.Borrowed) > 0
 			r.unexpired = r.unexpired || !pool.HasExpired(role)
-			r.order = append(r.order, holdings.Part{Layout: role.Layout}.Precedences()...)
 			if m.Missing && !m.Resting {
+				r.parts = append(r.parts, holdings.Part{Layout: role.Layout}.OrderOnly())
 				continue
 			}
 			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
@@ -105,7 +104,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			continue
 		}
 		if r.hasContent && !r.plain {
-			s.stored = storedReplicas(r.parts, r.order, wanted)
+			s.stored = storedReplicas(r.parts, r.owners, wanted)
 		}
 		if !r.plain && !r.hidden {
 			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
@@ -144,7 +143,10 @@ func wantedReplicas(members []pool.Seen, replication int, requests intents.Reque
 
 // storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
 // replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
-func storedReplicas(parts []holdings.Part, order []admin.Range, desired int) int {
+func storedReplicas(parts []holdings.Part, owners, desired int) int {
+	if owners >= desired {
+		return holdings.Copies(parts, admin.Range{}, 0, desired)
+	}
 	continued := make(map[string]int)
 	for _, p := range parts {
 		for _, r := range slices.Concat(p.Ranges, p.Spans) {
@@ -158,10 +160,7 @@ func storedReplicas(parts []holdings.Part, order []admin.Range, desired int) int
 			parts[i].Ranges[last].To = ""
 		}
 	}
-	if n := holdings.IndependentCopies(parts, desired); n > 0 || len(order) == 0 {
-		return n
-	}
-	return holdings.OverlappingCopies(parts, order, 0, 1) // a missing member may have had a part of each replica
+	return holdings.Copies(parts, admin.Range{}, 0, desired)
 }
 
 // offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names

@@ -21,19 +21,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.countsAsReplica() }) {
 		return false
 	}
-	// planned is what each indexer will store once the steps planned so far are done and the owners have caught up.
-	var planned []holdings.Part
-	for _, c := range cs {
-		if c.countsAsReplica() {
-			planned = append(planned, c.part())
-		}
-	}
-	return holdings.IndependentCopies(planned, desired) < desired
-}
-
-// part returns the ranges and the height of h in the form that holdings.Copies needs to count replicas.
-func (h Held) part() holdings.Part {
-	return holdings.Part{Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Layout: h.layout, Height: h.Height}
+	return holdings.Copies(partsOf(cs, byIndexer), admin.Range{}, 0, desired) < desired
 }
 
 // hasCompleteReplica reports whether this indexer alone stores the complete chain.

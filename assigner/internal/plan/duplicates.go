@@ -152,9 +152,29 @@ func (s Survey) Relocations(counts Counts) (all []Relocation) {
 		byIndexer[own.on] = r
 	}
 	for _, e := range slices.SortedFunc(maps.Keys(byIndexer), cleanupOrder) {
-		all = append(all, byIndexer[e])
+		r := byIndexer[e]
+		r.entries = counts.entriesOn(e)
+		all = append(all, r)
 	}
 	return all
+}
+
+// entriesOn returns the number of entries on an indexer. For a publisher that it has not counted, that includes the removed ones.
+func (c Counts) entriesOn(e *entry) int64 {
+	byPublisher := make(map[peer.ID]int64)
+	for _, h := range e.Held {
+		byPublisher[h.Publisher] = int64(h.multihashes)
+	}
+	for part, n := range c[e.ID] {
+		if part.All {
+			byPublisher[part.Publisher] = n
+		}
+	}
+	var entries int64
+	for _, n := range byPublisher {
+		entries += n
+	}
+	return entries
 }
 
 // size returns the number of entries in some ranges. It reports false if no indexer has counted one of them.

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file chooses where the holes of a replica (holes.go) are filled. The planner has only a rough idea of their size. The target
+// This file chooses where the holes of a chain (holes.go) are filled. The planner has only a rough idea of their size. The target
 // measures it, stores what fits, and reports if nothing does. Later plans then find the rest of the hole, and choose again.
 
 const (
@@ -26,7 +26,7 @@ const (
 type Unfilled struct {
 	Publishers int
 	Bytes      int64 // an estimate
-	// OtherZones lists the zones of the other replicas of one of those publishers. The ranges belong in another zone.
+	// OtherZones lists the zones that already have one of those ranges. It belongs in another zone.
 	OtherZones []string
 }
 
@@ -42,128 +42,137 @@ func (t *tally) fillsRanges(p peer.ID) bool {
 	return t.allFill && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
 }
 
-// fillHoles appends a step that fills one hole of s's publisher, unless enough replicas are complete or being completed.
+// fillHoles appends a step that fills one hole of s's publisher, unless the running fills may restore all replicas.
 func (t *tally) fillHoles(s *shortage, steps []Step) []Step {
 	cs := t.placements[s.publisher]
 	if isFilling(cs) {
 		s.waiting = waitsFilling
 	}
-	// A holder that is filling a range cannot be attributed to a replica yet.
-	if s.stepped || slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() && !t.owns(c) }) {
+	isFillingHolder := func(c placement) bool { return c.Filling && c.countsAsReplica() && !t.owns(c) }
+	if s.stepped || slices.ContainsFunc(cs, isFillingHolder) {
 		return steps
 	}
-	all := t.lineages(cs)
-	missing := min(s.desired, s.owned)
-	var broken []*lineage
-	for _, l := range all {
-		switch {
-		case !t.owns(*l.owner):
-		case l.hole == nil || l.owner.Filling:
-			missing--
-		default:
-			broken = append(broken, l)
-		}
-	}
-	if missing <= 0 || len(broken) == 0 {
-		return steps
-	}
-	for _, l := range broken {
-		others := slices.DeleteFunc(slices.Clone(all), func(other *lineage) bool { return other == l })
-		if step, ok := t.fillStep(l, others, ReasonHole, func(*entry) bool { return true }); ok {
-			return append(steps, step)
-		}
-	}
-	if !slices.ContainsFunc(broken, func(l *lineage) bool { return t.mayFillSoon(l) }) {
+	step, outcome := t.fillOne(t.findHoles(s.publisher, min(s.desired, s.owned), byIndexer), ReasonHole)
+	switch outcome {
+	case fillPlanned:
+		steps = append(steps, step)
+	case fillLacksRoom:
 		s.waiting = WaitsRoom
-		t.noteUnfilled(s.publisher, min(missing, len(broken)), t.domainsOfOthers(broken[0].owner))
 	}
 	return steps
 }
 
-// noteUnfilled records that some replicas of publisher p have holes that fit nowhere. Its other replicas are in the given domains.
+// fillOutcome is the result of fillOne.
+type fillOutcome int
+
+const (
+	fillPlanned   fillOutcome = iota
+	fillPostponed             // there is no hole, or the best target is unavailable for the moment
+	fillLacksRoom
+)
+
+// fillOne returns a step for the first of a publisher's holes that has a target. If none fits anywhere, it updates t.unfilled.
+func (t *tally) fillOne(holes []hole, why Reason) (Step, fillOutcome) {
+	if len(holes) == 0 {
+		return Step{}, fillPostponed
+	}
+	// An indexer reports only the last range that has not fitted. If it were asked for another one, it would fail at each in turn for ever.
+	var tops []string
+	for _, h := range holes {
+		tops = append(tops, h.Top)
+	}
+	p, outcome := holes[0].publisher, fillLacksRoom
+	withRoom := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool { return !t.hasRoomFor(e, p, tops...) })
+	for _, h := range holes {
+		target := t.fillTarget(h, withRoom)
+		if target == nil {
+			continue
+		}
+		if t.canFillNow(target, p) {
+			return t.fillStep(h, target, why), fillPlanned
+		}
+		outcome = fillPostponed
+	}
+	if outcome == fillLacksRoom {
+		first := holes[0]
+		t.noteUnfilled(p, max(t.desiredReplicas(p)-len(first.Keepers), 1), first.domains(first.Keepers))
+	}
+	return Step{}, outcome
+}
+
+// noteUnfilled records that a range of publisher p lacks some replicas, and fits nowhere. Its other replicas are in the given domains.
 func (t *tally) noteUnfilled(p peer.ID, replicas int, others []holdings.Domain) {
 	t.unfilled.Publishers++
 	t.unfilled.Bytes += t.holeBytes(p) * int64(replicas)
 	t.unfilled.OtherZones = t.zonesOf(others)
 }
 
-// domainsOfOthers returns the domains of the replicas that an owner does not head.
-func (t *tally) domainsOfOthers(owner *placement) []holdings.Domain {
-	domains := t.takenDomains(owner.Publisher, owner.on)
-	for _, c := range t.placements[owner.Publisher] {
-		if c.on != owner.on && t.owns(c) {
-			domains = append(domains, c.on.domain)
-		}
-	}
-	return domains
-}
-
-// mayFillSoon reports whether the owner of a replica has room for its hole, but cannot be given a range at the moment.
-func (t *tally) mayFillSoon(l *lineage) bool {
-	e, p := l.owner.on, l.owner.Publisher
-	return t.hasRoomFor(e, p, l.hole.top) && (!e.Reachable || e.refusesFill(p))
-}
-
-// fillStep returns a step that fills the hole of a replica on one of the eligible indexers. others are the publisher's other replicas.
-func (t *tally) fillStep(l *lineage, others []*lineage, why Reason, eligible func(*entry) bool) (Step, bool) {
-	owner, p := l.owner, l.owner.Publisher
-	bytes := t.holeBytes(p)
-	target := t.fillTarget(l, others, bytes, eligible)
-	if target == nil {
-		return Step{}, false
-	}
-	step := Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why}
-	// An owner that lacks all older content backfills it as a whole, which also brings the off-chain parts.
-	lacksAll := len(l.hole.stops) == 0 && !l.hole.borrowed && l.hole.top == owner.Ranges[lastRunStart(owner.Ranges)].From
-	if target != owner.on || !lacksAll || !target.isRoomyFor(bytes) {
-		step.fill = &fill.Request{
-			Publisher: p, Top: l.hole.top, Stops: l.hole.stops, Height: owner.Height,
-			KeepsRoom: t.mustKeepRoom(target, p),
-		}
-		if l.hole.borrowed {
-			step.fill.Height += owner.Above + uint64(max(owner.Pending, 0))
-		}
-	}
-	target.promised += bytes
-	owner.Filling = true
-	return step, true
-}
-
-// fillTarget returns the indexer that should fill the hole of a replica, or nil. That is its owner if the hole seems to fit. Otherwise
-// it is the indexer with the most room that belongs to no other replica, if possible in a zone that no other replica uses.
-func (t *tally) fillTarget(l *lineage, others []*lineage, bytes int64, eligible func(*entry) bool) *entry {
-	p := l.owner.Publisher
-	inOthers := func(matches func(*entry) bool) bool {
-		return slices.ContainsFunc(others, func(other *lineage) bool { return slices.ContainsFunc(other.members, matches) })
-	}
-	taken := slices.DeleteFunc(t.takenDomains(p, l.owner.on), func(d holdings.Domain) bool { return d == l.owner.on.domain })
-	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
-		isApart := !slices.Contains(taken, e.domain) && !inOthers(func(other *entry) bool { return other == e })
-		return !t.canFill(e, p) || e.refusesFill(p) || !eligible(e) || !t.hasRoomFor(e, p, l.hole.top) || !isApart
+// fillTarget returns the candidate that should fill a hole, or nil. The result may be an owner that cannot do that at the moment, because
+// a short absence or a rejection is no reason to add an indexer to the chain.
+func (t *tally) fillTarget(h hole, candidates []*entry) *entry {
+	p, taken := h.publisher, t.domainsTakenBy(h)
+	candidates = slices.DeleteFunc(slices.Clone(candidates), func(e *entry) bool {
+		isAvailable := t.canFillNow(e, p) || t.ownsNow(e, p)
+		return !isAvailable || h.excludes(e) || slices.Contains(taken, e.domain)
 	})
-	if l.owner.on.isRoomyFor(bytes) && t.hasRoomFor(l.owner.on, p, l.hole.top) && !slices.Contains(candidates, l.owner.on) {
-		return nil // a short absence or a rejection is no reason to divide the replica
-	}
 	if len(candidates) == 0 {
 		return nil
 	}
-	sharesZone := func(e *entry) bool {
-		return e.domain != l.owner.on.domain && inOthers(func(other *entry) bool { return other.domain == e.domain })
-	}
-	// Any other indexer could no longer continue another replica, unless the range were copied again.
-	// If a drained indexer has parts of several replicas, the estimate is that of all holes, and this one may well be empty.
-	isOneOfSeveral := t.isOnDrainingIndexer(p) && slices.ContainsFunc(others, func(other *lineage) bool { return other.hole != nil })
-	isOwnerWithRoom := func(e *entry) bool {
-		return e == l.owner.on && (isOneOfSeveral || e.isRoomyFor(bytes) || len(others) > 0 && e.Room >= e.promised+bytes)
-	}
+	bytes, possibleDomains := t.holeBytes(p), h.domains(h.Possible)
+	isRoomyOwner := func(e *entry) bool { return t.ownsNow(e, p) && e.isRoomyFor(bytes) }
+	isUsable := func(e *entry) bool { return t.canFillNow(e, p) || isRoomyOwner(e) }
+	isStandby := func(e *entry) bool { return e.Standby && !isRoomyOwner(e) }
+	sharesZone := func(e *entry) bool { return slices.Contains(possibleDomains, e.domain) }
 	return slices.MinFunc(candidates, func(a, b *entry) int {
 		return cmp.Or(
-			falseFirst(isOwnerWithRoom(b), isOwnerWithRoom(a)),
-			falseFirst(a.Standby, b.Standby),
+			trueFirst(isUsable(a), isUsable(b)),
+			falseFirst(h.includes(h.Possible, a), h.includes(h.Possible, b)),
+			falseFirst(isStandby(a), isStandby(b)),
 			falseFirst(sharesZone(a), sharesZone(b)),
+			trueFirst(isRoomyOwner(a) && h.adjoins(a), isRoomyOwner(b) && h.adjoins(b)),
+			trueFirst(isRoomyOwner(a), isRoomyOwner(b)),
 			mostRoomFirst(a, b),
 		)
 	})
+}
+
+// domainsTakenBy returns the domains in which a hole must not be filled.
+func (t *tally) domainsTakenBy(h hole) []holdings.Domain {
+	taken := h.domains(h.Keepers)
+	if h.counted == byZone || t.keepsZonesApart(h.publisher) && t.hasIndexerOutside(taken) {
+		return taken
+	}
+	return nil
+}
+
+// adjoins reports whether the hole ends where the newest contiguous ranges of an indexer start.
+func (h hole) adjoins(e *entry) bool {
+	return slices.ContainsFunc(h.placements, func(c placement) bool {
+		return c.on == e && len(c.Ranges) > 0 && c.Ranges[lastRunStart(c.Ranges)].From == h.Top
+	})
+}
+
+// fillStep returns the step with which an indexer fills a hole, and records it.
+func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
+	p := h.publisher
+	bytes, stops := t.holeBytes(p), h.stopsFor(target)
+	step := Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why}
+	// An owner that lacks all older content backfills it as a whole, which also brings the off-chain parts.
+	lacksAll := len(stops) == 0 && t.ownsNow(target, p) && h.adjoins(target)
+	if !lacksAll || !target.isRoomyFor(bytes) {
+		step.fill = &fill.Request{
+			Publisher: p, Top: h.Top, Stops: stops[:min(len(stops), fill.MaxStops)], Height: h.maxHeight(),
+			KeepsRoom: t.mustKeepRoom(target, p),
+		}
+	}
+	target.promised += bytes
+	cs := t.placements[p]
+	if i := slices.IndexFunc(cs, func(c placement) bool { return c.on == target }); i >= 0 {
+		cs[i].Filling = true
+	} else {
+		t.placements[p] = append(cs, placement{on: target, Held: Held{Publisher: p, Role: admin.RoleHolder, Filling: true}})
+	}
+	return step
 }
 
 // mostRoomFirst orders the possible targets of a fill.
@@ -181,6 +190,9 @@ func (t *tally) canFill(e *entry, p peer.ID) bool {
 	return e.fills && e.Reachable && !e.Frozen && !e.Lost && !e.Draining && (!e.NoNew || t.ownsNow(e, p)) && t.allowed(e, p)
 }
 
+// canFillNow is like canFill, but is false for a while after the indexer has rejected a step for publisher p.
+func (t *tally) canFillNow(e *entry, p peer.ID) bool { return t.canFill(e, p) && !e.refusesFill(p) }
+
 // refusesFill reports whether the indexer has recently rejected a step for publisher p.
 func (e *entry) refusesFill(p peer.ID) bool {
 	return e.refused[p] || slices.Contains(e.refusedFills, p)
@@ -191,9 +203,9 @@ func (e *entry) isRoomyFor(bytes int64) bool {
 	return e.Room < 0 || e.Room >= roomyFactor*(e.promised+bytes)
 }
 
-// hasRoomFor reports whether the range of publisher p that ends at top is worth an attempt at an indexer.
-func (t *tally) hasRoomFor(e *entry, p peer.ID, top string) bool {
-	hasFailed := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == e && c.unfilledTo == top })
+// hasRoomFor reports whether the ranges of publisher p that end at the tops are worth an attempt at an indexer.
+func (t *tally) hasRoomFor(e *entry, p peer.ID, tops ...string) bool {
+	hasFailed := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == e && slices.Contains(tops, c.unfilledTo) })
 	return !hasFailed && (e.Room < 0 || e.Room > (e.Room+e.Stored)/minRoomDivisor)
 }
 
@@ -213,7 +225,7 @@ func (t *tally) isNeededForIngest(e *entry) bool {
 	return others < t.v.Replication
 }
 
-// holeBytes estimates the size of what a replica of publisher p lacks. The best evidence is an indexer that had no room for it, followed by
+// holeBytes estimates the size of the holes of publisher p. The best evidence is an indexer that had no room for one, followed by
 // the content of the indexers that are leaving.
 func (t *tally) holeBytes(p peer.ID) int64 {
 	var measured, leaving, largest int64
@@ -266,33 +278,6 @@ func (t *tally) strandedOwner(p peer.ID) *placement {
 		}
 	}
 	return nil
-}
-
-// fillWithinZone returns a step that makes the zone of an incomplete owner depend less on other zones.
-func (t *tally) fillWithinZone(owner *placement) (Step, bool) {
-	cs := t.placements[owner.Publisher]
-	others := slices.DeleteFunc(t.lineages(cs), func(l *lineage) bool { return l.owner.on.domain != owner.on.domain || l.owner == owner })
-	inZone := func(e *entry) bool { return e.domain == owner.on.domain }
-	l := trace(owner, cs, inZone)
-	awaitsRepair := t.keepsZonesApart(owner.Publisher) && t.lacksReplicas(owner.Publisher, t.ownerDomains(owner.Publisher))
-	if l.hole == nil || owner.reported == nil || awaitsRepair {
-		return Step{}, false
-	}
-	step, ok := t.fillStep(l, others, ReasonZone, inZone)
-	if !ok && !t.mayFillSoon(l) && !t.lacksReplicas(owner.Publisher, t.ownerDomains(owner.Publisher)) {
-		t.noteUnfilled(owner.Publisher, 1, t.domainsOfOthers(owner))
-	}
-	return step, ok
-}
-
-// joinsOtherReplica reports whether an indexer that took publisher p over from another one would then belong to two replicas.
-func (t *tally) joinsOtherReplica(e *entry, p peer.ID, previous *entry) bool {
-	cs := t.placements[p]
-	hasContent := func(c placement) bool { return c.on == e && len(c.stored()) > 0 }
-	if previous == nil || !slices.ContainsFunc(cs, hasContent) {
-		return false
-	}
-	return slices.ContainsFunc(t.lineages(cs), func(l *lineage) bool { return l.has(e) && !l.has(previous) })
 }
 
 // hasSpans reports whether an indexer has content of a publisher beyond its ranges that another one may rely on.

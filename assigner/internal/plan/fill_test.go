@@ -172,12 +172,16 @@ func TestSuccessorIsNoPartOfAnotherReplica(t *testing.T) {
 	}
 }
 
-// The only empty indexer can join only one replica, so a hole that may be small must not use it up.
-func TestOwnersTryFirstIfADrainBreaksBothReplicas(t *testing.T) {
-	drained := filler("D", 50, "..x +..y")
+// A drained indexer can have parts of both replicas. One empty indexer takes all of them, because they do not overlap.
+func TestOneIndexerReplacesPartsOfBothReplicas(t *testing.T) {
+	drained := filler("D", 50, "..x +y..z")
 	drained.Draining = true
-	indexers := []Indexer{drained, filler("E", 50, "x.."), filler("F", 50, "y.."), filler("N", 1000, "")}
-	if got, want := summarize(Plan(View{Indexers: indexers, Replication: 2})), "backfill at E"; got != want {
-		t.Errorf("got %q, want %q", got, want)
+	between := filler("B", 0, "x..z")
+	between.Held[0].layout = &admin.Layout{Runs: []admin.Range{{From: "x", To: "y"}, {From: "y", To: "z"}}}
+	d := Decide(View{Replication: 2, Indexers: []Indexer{
+		drained, filler("A", 0, "..y"), between, filler("E", 1, "z.."), filler("F", 1, "z.."), filler("N", 100, "+y..z"),
+	}})
+	if len(d.Steps) != 1 || d.Steps[0].Indexer != "N" || FillOf(d.Steps[0]) == nil || FillOf(d.Steps[0]).Top != "x" {
+		t.Errorf("got the steps %+v and %d unfilled bytes, want N to fill up to x", d.Steps, d.Unfilled.Bytes)
 	}
 }

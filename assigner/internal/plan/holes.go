@@ -2,250 +2,209 @@ package plan
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file finds the ranges that a publisher's replicas lack, and fill.go chooses the indexers that store them.
+// This file finds the ranges of a chain that are on too few indexers, and fill.go chooses the indexers that store them.
 //
-// Each owner heads one replica. The planner follows adjoining ranges from the owner's open range back to the start of the chain, and from
-// the end of each range that the owner has borrowed back to its start. An indexer belongs to at most one replica, so that its loss cannot
-// break two. Where no range continues, the replica has a hole:
+// Both depend on the order of the ends of ranges, for which there are two kinds of evidence:
 //
-//	genesis ──A──► M1 ····· M2 ──E──► growing      The hole ends at M2. It starts at M1, where a range without a replica ends.
-//	genesis ────B────► M3 ────F─────► growing      B and F have its content.
-//
-// The planner does not know the order of M1, M2 and M3. It passes M1 as a stop to the sources, which do.
+//   - Proof is what the indexers that stay in the pool report. Only proof decides whether a chain has enough replicas, so the decision
+//     still holds when the other indexers have left.
+//   - Hints also include the heights, and the reports of all other indexers. They only help to choose a range and its target, so a wrong
+//     hint costs at most an unnecessary copy.
 
-// piece is a closed range that an indexer stores.
-type piece struct {
-	admin.Range
-	of *placement
-}
+// unit is what a count of replicas counts.
+type unit int
 
-// lineage is the replica that one owner heads.
-type lineage struct {
-	owner   *placement
-	members []*entry // the owner's indexer, and those whose ranges the replica uses
-	hole    *hole    // the one to fill next; nil if the replica is complete
-}
+const (
+	byIndexer unit = iota
+	byZone
+)
 
-// hole is a range that a replica lacks; see fill.Request.
-type hole struct {
-	top      string
-	stops    []string
-	borrowed bool // it is beyond the owner's checkpoint
-}
-
-func (l *lineage) has(e *entry) bool { return slices.Contains(l.members, e) }
-
-// lineages returns the replicas of the owners in cs, the complete ones first. It includes frozen owners, whose successors will need the
-// same ranges.
-func (t *tally) lineages(cs []placement) (all []*lineage) {
-	var owners []*placement
-	taken := make(map[*entry]bool)
-	reserved := make(map[*entry]int) // the number of owners that an indexer precedes, and that may still need it
+// partsOf returns a part for each placement. It has the content that the indexer will store once the steps planned so far are done and the
+// owners have caught up. The part of a lost or draining indexer is empty.
+func partsOf(cs []placement, counted unit) []holdings.Part {
+	parts := make([]holdings.Part, len(cs))
 	for i, c := range cs {
-		if last, ok := c.last(); ok && last.To == "" && c.countsAsReplica() {
-			owners = append(owners, &cs[i])
-			taken[c.on] = true
-			for e := range predecessors(&cs[i], cs) {
-				reserved[e]++
-			}
+		if !c.countsAsReplica() {
+			parts[i] = parts[i].OrderOnly()
+			continue
+		}
+		parts[i] = c.part()
+		if counted == byZone {
+			parts[i].Zone = c.on.Zone
 		}
 	}
-	slices.SortFunc(owners, func(a, b *placement) int {
-		return cmp.Or(falseFirst(t.owns(*b), t.owns(*a)), cmp.Compare(a.on.ID, b.on.ID))
-	})
-	attributed := attributeHolders(owners, cs)
-	for _, onlyComplete := range []bool{true, false} {
-		owners = slices.DeleteFunc(owners, func(owner *placement) bool {
-			own, overlaps := predecessors(owner, cs), overlapping(owner, cs)
-			l := trace(owner, cs, func(e *entry) bool {
-				isFree := !taken[e] && (own[e] || reserved[e] == 0)
-				return isFree && !overlaps[e] && (attributed[e] == nil || attributed[e] == owner)
-			})
-			if onlyComplete && l.hole != nil {
-				return false
-			}
-			if l.hole == nil && !t.usesZones(owner.Publisher) { // with zones, a replica must keep the indexers of its own zone
-				l = l.withoutSpareFills(cs)
-				for e := range own {
-					reserved[e]--
-				}
-			}
-			for _, c := range cs {
-				if attributed[c.on] != owner {
-					continue
-				}
-				delete(attributed, c.on)
-				if l.hole != nil && !l.has(c.on) { // its ranges may be beyond the hole
-					l.members = append(l.members, c.on)
-				}
-			}
-			for _, e := range l.members {
-				taken[e] = true
-			}
-			all = append(all, l)
-			return true
-		})
-	}
-	return all
+	return parts
 }
 
-// withoutSpareFills omits the indexers with filled ranges that a complete replica does not need. Those ranges may have been filled for
-// another replica, which would otherwise get them again.
-func (l *lineage) withoutSpareFills(cs []placement) *lineage {
+// part returns the content of h in the form that package holdings needs to count replicas.
+func (h Held) part() holdings.Part {
+	return holdings.Part{
+		Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Layout: h.layout, Height: h.Height,
+		LacksContent: len(h.LeansOn) > 0, Forked: h.mayHaveForked(),
+	}
+}
+
+func (h Held) mayHaveForked() bool { return h.OffChain || h.layout != nil && h.layout.Forked }
+
+// hints returns parts without content that show all that the placements suggest about the order of advertisements.
+func hints(cs []placement) (parts []holdings.Part) {
+	byHeight := make(map[uint64]string)
 	for _, c := range cs {
-		if !c.filled || c.on == l.owner.on || !l.has(c.on) {
-			continue
+		part := c.part().OrderOnly()
+		if c.layout != nil && !part.Forked {
+			for ad, height := range c.layout.Heights {
+				byHeight[height] = max(byHeight[height], ad) // branches can disagree, and the result must be deterministic
+			}
 		}
-		if smaller := trace(l.owner, cs, func(e *entry) bool { return e != c.on && l.has(e) }); smaller.hole == nil {
-			l = smaller
-		}
+		part.Forked = false
+		parts = append(parts, part)
 	}
-	return l
+	heights := new(admin.Layout)
+	for _, height := range slices.Sorted(maps.Keys(byHeight)) {
+		heights.Order = append(heights.Order, byHeight[height])
+	}
+	return append(parts, holdings.Part{Layout: heights}.OrderOnly())
 }
 
-// predecessors returns the former owners from which a publisher has come to an owner, as far as they are still known, and can
-// belong to its replica.
-func predecessors(owner *placement, cs []placement) map[*entry]bool {
-	found, overlaps := make(map[*entry]bool), overlapping(owner, cs)
-	for id := owner.Continued; ; {
-		i := slices.IndexFunc(cs, func(c placement) bool { return c.on.ID == id })
-		if i < 0 || found[cs[i].on] || overlaps[cs[i].on] || cs[i].Role != admin.RoleHolder {
-			return found
-		}
-		found[cs[i].on], id = true, cs[i].Continued
-	}
+// hole is a range of a chain that has too few replicas. Its indexes refer to the placements.
+type hole struct {
+	holdings.Hole
+	publisher  peer.ID
+	counted    unit
+	placements []placement
+	chain      *holdings.Chain
 }
 
-// trace assembles an owner's replica from its own ranges, and from those of the usable indexers.
-func trace(owner *placement, cs []placement, usable func(*entry) bool) *lineage {
-	tr := tracer{lineage: lineage{owner: owner, members: []*entry{owner.on}}, predecessors: predecessors(owner, cs)}
+// findHoles returns the holes of publisher p that should be filled next, the newest first. Publishers mostly lose their oldest
+// advertisements, and a fetch that is stuck there delays all other holes.
+func (t *tally) findHoles(p peer.ID, wanted int, counted unit) (holes []hole) {
+	cs := t.placements[p]
+	parts := partsOf(cs, counted)
 	for i, c := range cs {
-		if c.on != owner.on && !usable(c.on) {
-			continue
-		}
-		for _, r := range c.stored() {
-			if r.To != "" {
-				tr.pieces = append(tr.pieces, piece{r, &cs[i]})
-			}
+		if c.Filling && t.owns(c) { // reports do not say which range it is filling
+			parts[i].Ranges, parts[i].Borrowed = []admin.Range{{}}, nil
 		}
 	}
-	open, _ := owner.last()
-	tr.follow(admin.Range{To: open.From}, false)
-	for _, r := range owner.borrowed {
-		tr.follow(r, true)
+	chain := holdings.NewChain(slices.Concat(parts, hints(cs)), 0)
+	found := chain.Holes(wanted)
+	if len(found) == 0 {
+		found = holdings.NewChain(parts, 0).Holes(wanted)
 	}
-	return &tr.lineage
+	for _, h := range found {
+		holes = append(holes, hole{Hole: h, publisher: p, counted: counted, placements: cs, chain: chain})
+	}
+	return holes
 }
 
-// tracer holds the state of trace.
-type tracer struct {
-	lineage
-	pieces       []piece // those that the replica can use
-	predecessors map[*entry]bool
+// includes reports whether an indexer is among some of the hole's placements.
+func (h hole) includes(indexes []int, e *entry) bool {
+	return slices.ContainsFunc(indexes, func(i int) bool { return h.placements[i].on == e })
 }
 
-// follow adds the indexers that store a range to the replica, and notes its hole.
-func (tr *tracer) follow(r admin.Range, borrowed bool) {
-	if path, complete := tr.pathBack(r.To, r.From, make(map[string]bool)); complete {
-		tr.join(path)
-		return
+// domains returns the domains of some of the hole's placements.
+func (h hole) domains(indexes []int) (domains []holdings.Domain) {
+	for _, i := range indexes {
+		domains = append(domains, h.placements[i].on.domain)
 	}
-	if borrowed {
-		for _, wider := range tr.owner.part().Enclosing(r) {
-			if path, complete := tr.pathBack(wider.To, wider.From, make(map[string]bool)); complete {
-				tr.join(path)
-				return
-			}
-		}
-	}
-	// A range that starts before a borrowed one would lead past its start. The earlier fills of the hole do not, but other fills can.
-	h, passed := &hole{top: r.To, borrowed: borrowed}, map[string]bool{r.To: true}
-	for {
-		next := slices.DeleteFunc(tr.endingAt(h.top), func(p piece) bool {
-			return passed[p.From] || borrowed && (!p.of.filled || h.top == r.To && tr.isBoundary(p.From))
-		})
-		if len(next) == 0 {
-			break
-		}
-		tr.join(next[:1])
-		h.top, passed[next[0].From] = next[0].From, true
-		if borrowed && tr.isBoundary(h.top) {
-			return // the pieces include the whole range, and further fills would only repeat older content
-		}
-	}
-	if borrowed && r.From != "" {
-		h.stops = []string{r.From}
-	}
-	for _, p := range tr.pieces {
-		// A fetch that a freeze has interrupted can leave the start of a borrowed range.
-		isStop := !borrowed || p.of.filled && p.From == r.From
-		if isStop && !passed[p.To] && !slices.Contains(h.stops, p.To) && len(h.stops) < fill.MaxStops {
-			h.stops = append(h.stops, p.To)
-		}
-	}
-	// Newer holes come first. Publishers mostly lose their oldest advertisements, and a fetch that is stuck there delays all other holes.
-	if tr.hole == nil || borrowed && !tr.hole.borrowed {
-		tr.hole = h
-	}
+	return domains
 }
 
-// isBoundary reports whether an advertisement is known not to be in the middle of a borrowed range.
-func (tr *tracer) isBoundary(ad string) bool {
-	endsThere := func(r admin.Range) bool { return r.From == ad || r.To == ad }
-	return ad == "" || slices.ContainsFunc(tr.owner.borrowed, endsThere) || slices.ContainsFunc(tr.owner.Ranges, endsThere)
+// excludes reports whether an indexer might store content twice if it filled the hole. It does not if it has the top in a closed range
+// that it has ingested itself, because it then only divides that range.
+func (h hole) excludes(e *entry) bool {
+	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool { return h.placements[i].on == e && h.placements[i].filled })
+	return h.includes(h.Keepers, e) || h.includes(h.Growing, e) || mayHaveCopied
 }
 
-// pathBack returns adjoining pieces that lead from one advertisement back to an older one.
-func (tr *tracer) pathBack(from, to string, seen map[string]bool) (path []piece, found bool) {
-	if from == to {
-		return nil, true
-	}
-	seen[from] = true
-	candidates := tr.endingAt(from)
-	if i := slices.IndexFunc(candidates, func(p piece) bool { return p.From == to }); i >= 0 && to != "" {
-		return candidates[i : i+1], true
-	}
-	for _, p := range candidates {
-		if seen[p.From] {
-			continue
-		}
-		if rest, found := tr.pathBack(p.From, to, seen); found {
-			return append(rest, p), true
-		}
-	}
-	return nil, false
-}
-
-// endingAt returns the pieces that end at an advertisement. It prefers the replica's indexers, the owner's predecessors, and its zone.
-func (tr *tracer) endingAt(ad string) (found []piece) {
-	for _, p := range tr.pieces {
-		if p.To == ad {
-			found = append(found, p)
-		}
-	}
-	zone := tr.owner.on.domain
-	slices.SortFunc(found, func(a, b piece) int {
-		return cmp.Or(
-			falseFirst(tr.has(b.of.on), tr.has(a.of.on)),
-			falseFirst(tr.predecessors[b.of.on], tr.predecessors[a.of.on]),
-			falseFirst(b.of.on.domain == zone, a.of.on.domain == zone),
-			cmp.Compare(a.of.on.ID, b.of.on.ID),
-			cmp.Compare(a.From, b.From),
-		)
+// stopsFor returns the value of fill.Request.Stops. The fill also stops where the zone of its target has content, unless that zone has
+// the top too.
+func (h hole) stopsFor(target *entry) []string {
+	isNewZone := !slices.Contains(h.domains(h.Keepers), target.domain)
+	return h.chain.Stops(h.Hole, func(i int) bool {
+		e := h.placements[i].on
+		return e == target || isNewZone && e.domain == target.domain
 	})
-	return found
 }
 
-func (tr *tracer) join(path []piece) {
-	for _, p := range path {
-		if !tr.has(p.of.on) {
-			tr.members = append(tr.members, p.of.on)
+// maxHeight returns the value of fill.Request.Height. That is the lowest height of an owner that is known to have passed the hole, and
+// otherwise the most that any indexer has read.
+func (h hole) maxHeight() uint64 {
+	var bounds []uint64
+	var mostRead uint64
+	isAfterTop := func(r admin.Range) bool { return h.chain.IsAtOrBefore(h.Top, r.To) }
+	for _, c := range h.placements {
+		if c.on.Lost {
+			continue
+		}
+		mostRead = max(mostRead, c.read())
+		last, ok := c.last()
+		switch {
+		case !ok || last.To != "":
+		case h.chain.IsAtOrBefore(h.Top, last.From):
+			bounds = append(bounds, c.Height)
+		case slices.ContainsFunc(c.borrowed, isAfterTop):
+			bounds = append(bounds, c.read())
 		}
 	}
+	return slices.Min(append(bounds, mostRead))
+}
+
+// read returns the number of advertisements that the indexer has read.
+func (h Held) read() uint64 { return h.Height + h.Above + uint64(max(h.Pending, 0)) }
+
+// stored returns the ranges and spans of c that count toward replicas.
+func (c placement) stored() []admin.Range {
+	if !c.countsAsReplica() || len(c.LeansOn) > 0 {
+		return nil
+	}
+	return slices.Concat(c.Ranges, c.spans)
+}
+
+// overlappingSuccessors returns the other indexers that may already have some of the advertisements that a successor of the given owner
+// would ingest. On them, those advertisements would be no further replica. The owner is nil for a successor that ingests the whole chain.
+func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*entry) {
+	cs := t.placements[p]
+	var source placement
+	if i := slices.IndexFunc(cs, func(c placement) bool { return c.on == owner }); i >= 0 {
+		source = cs[i]
+	}
+	last, _ := source.last()
+	stop, order := cmp.Or(last.To, last.From), holdings.NewChain(hints(cs), 0)
+	for _, c := range cs {
+		isNewer := func(r admin.Range) bool {
+			if r.To == "" {
+				return true
+			}
+			height := c.heightOf(r.To)
+			isBelowCheckpoint := last.To == "" && height > 0 && height <= source.Height
+			return !isBelowCheckpoint && !order.IsAtOrBefore(r.To, stop) && !slices.Contains(source.borrowed, r)
+		}
+		if c.on != owner && slices.ContainsFunc(c.stored(), isNewer) {
+			overlapping = append(overlapping, c.on)
+		}
+	}
+	return overlapping
+}
+
+// heightOf returns the height of an advertisement, or 0 if the indexer has not reported it.
+func (h Held) heightOf(ad string) uint64 {
+	if h.layout == nil {
+		return 0
+	}
+	return h.layout.Heights[ad]
+}
+
+// overlapsSuccessor reports whether an indexer is among the overlappingSuccessors of previous. It is false if previous is nil.
+func (t *tally) overlapsSuccessor(e *entry, p peer.ID, previous *entry) bool {
+	hasContent := func(c placement) bool { return c.on == e && len(c.stored()) > 0 }
+	return previous != nil && slices.ContainsFunc(t.placements[p], hasContent) && slices.Contains(t.overlappingSuccessors(p, previous), e)
 }

@@ -26,30 +26,46 @@ func (t *tally) keepsZonesApart(p peer.ID) bool {
 		slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
 }
 
-// takenDomains returns the domains in which one replica of publisher p must not store more content. member is an indexer of that replica,
-// or nil for a new one. The result is empty if the replica has no other choice.
-func (t *tally) takenDomains(p peer.ID, member *entry) (taken []holdings.Domain) {
+// takenDomains returns the domains that should not get the next owner of publisher p, because they have or will have the same
+// advertisements. previous is the source of the handoff, or nil. The result is empty if there is no other choice.
+func (t *tally) takenDomains(p peer.ID, previous *entry) []holdings.Domain {
 	if !t.keepsZonesApart(p) {
 		return nil
 	}
-	cs := t.placements[p]
-	for _, l := range t.lineages(cs) {
-		if l.has(member) {
-			continue
-		}
-		lenders := predecessors(l.owner, cs) // the owner may not have reached their spans yet
-		for _, c := range cs {
-			belongs := l.has(c.on) || lenders[c.on] && len(c.spans) > 0 && c.countsAsReplica()
-			if belongs && !slices.Contains(taken, c.on.domain) {
-				taken = append(taken, c.on.domain)
-			}
+	var ingesting []holdings.Domain
+	for _, e := range t.withOpenRange(p) {
+		if e != previous {
+			ingesting = append(ingesting, e.domain)
 		}
 	}
-	isElsewhere := func(e *entry) bool { return !e.Lost && !e.Draining && !slices.Contains(taken, e.domain) }
-	if !slices.ContainsFunc(t.indexers, isElsewhere) {
-		return nil
+	storing := slices.Clone(ingesting)
+	for _, e := range t.overlappingSuccessors(p, previous) {
+		if previous == nil || e.domain != previous.domain {
+			storing = append(storing, e.domain)
+		}
 	}
-	return taken
+	switch {
+	case t.hasIndexerOutside(storing):
+		return storing
+	case t.hasIndexerOutside(ingesting):
+		return ingesting
+	}
+	return nil
+}
+
+// withOpenRange returns the indexers that stay in the pool, and have an open range of publisher p. Those include frozen owners.
+func (t *tally) withOpenRange(p peer.ID) (indexers []*entry) {
+	for _, c := range t.placements[p] {
+		if last, ok := c.last(); ok && last.To == "" && c.countsAsReplica() {
+			indexers = append(indexers, c.on)
+		}
+	}
+	return indexers
+}
+
+// hasIndexerOutside reports whether an indexer that stays in the pool is in none of the domains.
+func (t *tally) hasIndexerOutside(domains []holdings.Domain) bool {
+	return slices.ContainsFunc(t.indexers, func(e *entry) bool { return !e.Lost && !e.Draining && !slices.Contains(domains, e.domain) })
 }
 
 // zonesOf returns the sorted names of the domains that are zones.
@@ -65,22 +81,26 @@ func (t *tally) zonesOf(domains []holdings.Domain) (zones []string) {
 
 // allTakenZones returns the value of Decision.TakenZones.
 func (t *tally) allTakenZones() (sets [][]string) {
-	add := func(p peer.ID, member *entry) {
-		zones := t.zonesOf(t.takenDomains(p, member))
+	add := func(p peer.ID, previous *entry) {
+		zones := t.zonesOf(t.takenDomains(p, previous))
 		if i, known := slices.BinarySearchFunc(sets, zones, slices.Compare); !known && len(zones) > 0 {
 			sets = slices.Insert(sets, i, zones)
 		}
 	}
-	for p, cs := range t.placements {
+	for p := range t.placements {
 		if !t.keepsZonesApart(p) || t.denied[p] {
 			continue
 		}
-		all := t.lineages(cs)
-		for _, l := range all {
-			add(p, l.owner.on)
+		for _, e := range t.withOpenRange(p) {
+			add(p, e)
 		}
-		if len(all) < t.desiredReplicas(p) {
-			add(p, nil)
+		s := t.shortageOf(p)
+		for n := range max(s.missing, 0) {
+			if n < len(s.sources) {
+				add(p, s.sources[n].on)
+			} else {
+				add(p, nil)
+			}
 		}
 	}
 	return sets

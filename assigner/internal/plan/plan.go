@@ -9,9 +9,9 @@
 // content that is already stored. If indexers have zones, the replicas should be in different ones (zones.go).
 //
 // A replica need not be on one indexer. After a handoff, the former owner is a holder: it keeps the older range of
-// the chain, and the new owner ingests the rest. Adjoining ranges that cover the chain form one replica, and no range
-// counts toward two replicas. An owner can also borrow ranges beyond its checkpoint, and any indexer can hold a range that it has
-// copied (holes.go). Identifiers call a replica a "copy".
+// the chain, and the new owner ingests the rest. An owner can also borrow ranges beyond its checkpoint, and any indexer can hold a range
+// that it has copied. A chain has n replicas if each of its ads is on n indexers (holes.go), so the planner never decides to which
+// replica a range belongs. Identifiers call a replica a "copy".
 //
 // # Design
 //
@@ -34,7 +34,7 @@
 //     planned step is not enough. A drain does not wait for a copy of a chain whose content the pool's policy has deleted.
 //   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
 //
-// [Plan] lists the properties of the resulting steps.
+// [Plan] lists the properties of the resulting steps, and [Check] verifies a view and its steps.
 package plan
 
 import (
@@ -302,9 +302,9 @@ type Step struct {
 //     completed handoff is never repeated or reversed. If the source is unreachable, the plan waits until it returns or
 //     is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the
 //     new owner could not fetch the older ads after a handoff.
-//  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, no
-//     other replica in its zone, lowest load index (including what this plan gives it; see loadIndex), fewest
-//     publishers, lowest ID.
+//  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, has none of
+//     the ads that it would ingest, no older content in its zone, lowest load index (including what this plan gives it; see
+//     loadIndex), fewest publishers, lowest ID.
 //  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
 //     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
 //     once those in other zones have caught up.

@@ -342,16 +342,17 @@ func (v View) goingOn(p peer.ID) (n int) {
 // countCompleteReplicas returns the number of complete replicas of p's chain. It ignores indexers that are lost or draining, and the
 // indexer whose ID is passed as "without".
 func (v View) countCompleteReplicas(p, without peer.ID) int {
-	var ranges []admin.Range
+	var parts []holdings.Part
 	for _, ix := range v.Indexers {
 		if h := ix.held(p); h != nil && ix.ID != without && !ix.Lost && !ix.Draining {
-			ranges = append(ranges, h.Ranges...)
+			part := holdings.Part{Ranges: h.Ranges}
 			if ix.Plain && h.Current && h.Continued == "" {
-				ranges = append(ranges, admin.Range{})
+				part.Ranges = []admin.Range{{}}
 			}
+			parts = append(parts, part)
 		}
 	}
-	return holdings.Copies([]holdings.Part{{Ranges: ranges}}, admin.Range{}, 0, 9)
+	return holdings.Copies(parts, admin.Range{}, 0, 9)
 }
 
 // seeded returns a random source and logs its seed. Set SIGNPOST_SEED to repeat a run.
@@ -384,6 +385,9 @@ func TestPlanKeepsItsRules(t *testing.T) {
 		steps := Plan(v)
 		if after := fmt.Sprintf("%+v", v); before != after {
 			t.Fatalf("Plan changed its view\nfrom %s\nto   %s", before, after)
+		}
+		if err := Check(v, steps); err != nil {
+			t.Fatalf("%v in the plan %s for\n%+v", err, text(steps), v)
 		}
 		if other := Plan(shuffled(r, v)); text(other) != text(steps) {
 			t.Fatalf("order of reports matters: %s and %s for\n%+v", text(steps), text(other), v)

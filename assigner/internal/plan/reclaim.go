@@ -10,7 +10,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
-	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file keeps the number of a chain's ranges proportional to the number of those that have content; see package reclaim. It tries
@@ -206,21 +205,34 @@ func applied(cs []placement, changes ...change) []placement {
 		*ranges = slices.Concat((*ranges)[:i], replacement, (*ranges)[i+1:])
 	}
 	for i, c := range cs {
-		cs[i].layout = &admin.Layout{Order: c.remainingOrder()}
+		isChanged := slices.ContainsFunc(changes, func(ch change) bool { return ch.on == c.on })
+		cs[i].layout = c.remainingLayout(cs, isChanged)
 	}
 	return cs
 }
 
-// remainingOrder returns the part of admin.Layout.Order that an indexer still reports after its ranges have changed.
-func (c placement) remainingOrder() []string {
-	if len(c.oldRanges()) == 0 {
+// remainingLayout returns the part of an indexer's evidence of the order that it still reports once the ranges are those of cs.
+func (c placement) remainingLayout(cs []placement, isChanged bool) *admin.Layout {
+	if c.layout == nil {
 		return nil
 	}
-	isBoundary := make(map[string]bool)
-	for _, r := range slices.Concat(c.Ranges, c.spans) {
-		isBoundary[r.From], isBoundary[r.To] = true, true
+	remaining := &admin.Layout{Forked: c.layout.Forked}
+	if len(c.oldRanges()) > 0 {
+		remaining.Order = slices.DeleteFunc(slices.Clone(c.layout.Order), func(ad string) bool { return !c.hasEnd(ad) })
 	}
-	return slices.DeleteFunc(slices.Clone(holdings.OrderOf(c.layout)), func(ad string) bool { return !isBoundary[ad] })
+	if !isChanged {
+		isEnd := func(ad string) bool {
+			return slices.ContainsFunc(cs, func(other placement) bool { return other.hasEnd(ad) })
+		}
+		remaining.Runs = slices.DeleteFunc(slices.Clone(c.layout.Runs), func(r admin.Range) bool { return !isEnd(r.From) || !isEnd(r.To) })
+	}
+	return remaining
+}
+
+// hasEnd reports whether one of the indexer's ranges or spans starts or ends at an advertisement.
+func (h Held) hasEnd(ad string) bool {
+	endsThere := func(r admin.Range) bool { return r.From == ad || r.To == ad }
+	return slices.ContainsFunc(h.Ranges, endsThere) || slices.ContainsFunc(h.spans, endsThere)
 }
 
 // keepsReplicas reports whether other placements give the publisher all of its replicas, spread them as well as the reported ones, and

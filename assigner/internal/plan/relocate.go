@@ -22,6 +22,7 @@ type Relocation struct {
 	Needed, Duplicates int64
 
 	essential []Held // the indexer's roles with only the ranges that are copied
+	entries   int64  // an upper bound of the entries of all its publishers
 }
 
 // SurplusAfter predicts the result of Surplus once the relocations are done.
@@ -97,21 +98,27 @@ func (r Relocation) Plan(v View) RelocationPlan {
 // Fits reports whether the relocation is expected to finish. One that ends early would leave more duplicates than before.
 func (r Relocation) Fits(v View) bool {
 	t := newTally(v)
-	i := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == r.Indexer })
-	if i < 0 || r.Plan(v).Stuck {
+	source := t.indexer(r.Indexer)
+	if source == nil || r.Plan(v).Stuck {
 		return false
 	}
-	source := t.indexers[i]
 	source.Draining = true
 	bytes := r.bytesAt(source)
-	usable := make(map[*entry]bool) // the indexers that are outside the other replicas of some publisher
+	usable := make(map[*entry]bool)
 	for _, p := range r.Publishers {
-		var others []*lineage
-		if t.lacksReplicas(p, t.desiredReplicas(p)) {
-			others = slices.DeleteFunc(t.lineages(t.placements[p]), func(l *lineage) bool { return l.hole != nil })
+		s := t.shortageOf(p)
+		t.handOff(&s, nil)
+		holes := t.findHoles(p, s.desired, byIndexer)
+		for _, h := range holes {
+			target := t.fillTarget(h, t.indexers)
+			if target == nil {
+				return false
+			}
+			usable[target] = true
 		}
 		for _, e := range t.indexers {
-			usable[e] = usable[e] || !slices.ContainsFunc(others, func(l *lineage) bool { return l.has(e) })
+			mayHave := func(h hole) bool { return h.includes(h.Possible, e) || slices.Contains(t.domainsTakenBy(h), e.domain) }
+			usable[e] = usable[e] || !slices.ContainsFunc(holes, mayHave)
 		}
 	}
 	for _, e := range t.indexers {
@@ -128,14 +135,13 @@ func (r Relocation) Fits(v View) bool {
 
 // fitsOn reports whether one indexer can accept the whole relocation, and still has room for new advertisements.
 func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
-	from := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == r.Indexer })
-	to := slices.IndexFunc(t.indexers, func(e *entry) bool { return e.ID == target })
-	return from >= 0 && to >= 0 && r.bytesAt(t.indexers[from]) <= t.indexers[to].spareRoom()
+	from, to := t.indexer(r.Indexer), t.indexer(target)
+	return from != nil && to != nil && r.bytesAt(from) <= to.spareRoom()
 }
 
 // bytesAt estimates the size of the content that is copied from the relocation's indexer.
 func (r Relocation) bytesAt(source *entry) float64 {
-	return float64(source.Stored) * float64(r.Needed) / float64(max(int64(source.multihashes), r.Needed+r.Duplicates))
+	return float64(source.Stored) * float64(r.Needed) / float64(max(r.entries, r.Needed+r.Duplicates))
 }
 
 // spareRoom returns the bytes that a relocation may use. It is 0 if the room is unknown.

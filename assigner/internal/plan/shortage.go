@@ -157,50 +157,69 @@ func (t *tally) handoffReason(c placement) Reason {
 }
 
 // withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
-//
-// An indexer with the roles API reports the ad after which it started to ingest. It has therefore taken over from an
-// indexer that stopped at that ad. If several indexers stopped at the same ad, each needs a different successor. An
-// indexer without the roles API reports no ad, only the ID of the indexer that it took over from. That ID also decides if the
-// successor has stored nothing and has no range, and if ranges are lent, because successive owners can then stop at the same ad.
 func withSuccessor(copies []placement) map[*entry]bool {
-	done := make(map[*entry]bool)
 	if len(copies) < 2 {
-		return done
+		return nil
 	}
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
-	ends := make(map[string][]*rangeEnd)
+	done, lends := continuedByRanges(sorted), hasSpans(copies)
 	for _, c := range sorted {
-		for n, r := range c.Ranges {
-			if r.To != "" {
-				ends[r.To] = append(ends[r.To], &rangeEnd{on: c.on, last: n == len(c.Ranges)-1})
-			}
-		}
-	}
-	for _, d := range sorted {
-		run := lastRunStart(d.Ranges)
-		for n, r := range d.Ranges {
-			if r.From == "" || d.on.Lost || n > 0 && d.Ranges[n-1].To == r.From {
-				continue
-			}
-			named := peer.ID("")
-			if n == run && slices.ContainsFunc(sorted, func(c placement) bool { return c.on.ID == d.Continued }) {
-				named = d.Continued
-			}
-			if e := findPredecessor(ends[r.From], d.on, named); e != nil {
-				e.continued = true
-				done[e.on] = done[e.on] || e.last
-			}
-		}
-	}
-	lends := hasSpans(copies)
-	for _, c := range sorted {
-		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, func(d placement) bool {
+		// The ID of the previous owner is the only evidence if either indexer has no roles API, or if the successor has no range. It also
+		// decides if ranges are lent, because successive owners can then stop at the same ad.
+		isNamedBy := func(d placement) bool {
 			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
 				return false
 			}
+			if c.on.Plain || d.on.Plain {
+				return true
+			}
 			rangesDoNotShow := c.Role == admin.RoleHolder && (lends || len(d.Ranges) == 0)
-			return c.on.Plain || d.on.Plain || rangesDoNotShow && !isDeadEnd(d, sorted, len(sorted))
-		})
+			return rangesDoNotShow && !isDeadEnd(d, sorted, len(sorted))
+		}
+		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, isNamedBy)
+	}
+	return done
+}
+
+// continuedByRanges returns the set of indexers whose last range ends where a range of another indexer starts. If several indexers have
+// stopped at the same ad, each needs a different successor.
+func continuedByRanges(cs []placement) map[*entry]bool {
+	ends := make(map[string][]*rangeEnd)
+	for _, c := range cs {
+		for n, r := range c.Ranges {
+			if r.To != "" {
+				ends[r.To] = append(ends[r.To], &rangeEnd{on: c.on, last: n == len(c.Ranges)-1, isOwner: c.Role == admin.RoleOwner})
+			}
+		}
+	}
+	done := make(map[*entry]bool)
+	markContinued := func(e *rangeEnd) {
+		e.continued = true
+		done[e.on] = done[e.on] || e.last
+	}
+	successors := slices.DeleteFunc(slices.Clone(cs), func(d placement) bool { return d.on.Lost })
+	for _, d := range successors {
+		isPredecessorKnown := slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == d.Continued })
+		for n, r := range d.Ranges {
+			if n > 0 && d.Ranges[n-1].To == r.From {
+				continue
+			}
+			named := peer.ID("")
+			if isPredecessorKnown && n == lastRunStart(d.Ranges) {
+				named = d.Continued
+			}
+			if e := findPredecessor(ends[r.From], d, named); e != nil {
+				markContinued(e)
+			}
+		}
+	}
+	// A filled span can have replaced the range of a successor that has left the pool. Another handoff would store that content again.
+	for _, d := range successors {
+		for _, span := range d.spans {
+			if e := findPredecessor(ends[span.From], d, ""); d.filled && e != nil && !e.isOwner {
+				markContinued(e)
+			}
+		}
 	}
 	return done
 }
@@ -230,6 +249,7 @@ func lastRunStart(ranges []admin.Range) int {
 type rangeEnd struct {
 	on        *entry
 	last      bool // the indexer has not ingested any later part of the chain
+	isOwner   bool // the indexer is frozen, and has not been closed
 	continued bool
 }
 
@@ -237,13 +257,17 @@ type rangeEnd struct {
 // the ad where successor started. The result is one of these, or nil.
 //
 // If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has
-// left the pool. findPredecessor then prefers an indexer that also stores a later part of the chain, because some other
-// indexer must have ingested the part in between. In a tie, it returns the first candidate.
-func findPredecessor(ends []*rangeEnd, successor *entry, predecessorID peer.ID) *rangeEnd {
+// left the pool. findPredecessor then prefers the indexer from which the successor has last taken over, because a borrowed
+// span may have divided its range. The next choice is an indexer that also stores a later part of the chain, because some
+// other indexer must have ingested the part in between. In a tie, it returns the first candidate.
+func findPredecessor(ends []*rangeEnd, successor placement, predecessorID peer.ID) *rangeEnd {
 	var best *rangeEnd
 	for _, e := range ends {
-		if e.continued || e.on == successor || predecessorID != "" && e.on.ID != predecessorID {
+		if e.continued || e.on == successor.on || predecessorID != "" && e.on.ID != predecessorID {
 			continue
+		}
+		if e.on.ID == successor.Continued {
+			return e
 		}
 		if best == nil || best.last && !e.last {
 			best = e

@@ -26,7 +26,7 @@ func (t *tally) spreadMoves(steps []Step) []Step {
 		stepped[s.Publisher] = true
 	}
 	unspread := slices.DeleteFunc(slices.Collect(maps.Keys(t.placements)), func(p peer.ID) bool {
-		return stepped[p] || !t.maySpread(p) || t.spreadingTarget(p) == nil && t.crowdedOwner(p) == nil
+		return stepped[p] || !t.maySpread(p) || t.isSpread(p)
 	})
 	slices.Sort(unspread)
 	for _, plan := range []func(peer.ID) (Step, bool){t.backfillAcrossZones, t.handOffAcrossZones} {
@@ -41,6 +41,21 @@ func (t *tally) spreadMoves(steps []Step) []Step {
 		}
 	}
 	return steps
+}
+
+// isSpread reports whether no step would make publisher p depend less on a domain.
+func (t *tally) isSpread(p peer.ID) bool {
+	return !t.lacksZones(p) && t.spreadingTarget(p) == nil && t.crowdedOwner(p) == nil
+}
+
+// lacksZones reports whether a fill should copy a range of publisher p to another domain. It is false while the range lacks a replica,
+// because fillHoles has precedence.
+func (t *tally) lacksZones(p peer.ID) bool {
+	cs, wanted := t.placements[p], t.ownerDomains(p)
+	if !t.fillsRanges(p) || isFilling(cs) {
+		return false
+	}
+	return holdings.Copies(partsOf(cs, byZone), admin.Range{}, 0, wanted) < wanted && !t.lacksReplicas(p, wanted)
 }
 
 // hasSeveralDomains reports whether the indexers that are not lost are in more than one domain.
@@ -81,35 +96,37 @@ func (t *tally) maySpread(p peer.ID) bool {
 
 // backfillAcrossZones returns a Backfill step if too much of publisher p's content depends on one domain.
 func (t *tally) backfillAcrossZones(p peer.ID) (Step, bool) {
-	return t.startBackfill(t.spreadingTarget(p))
-}
-
-// startBackfill returns a Backfill step for the target, unless that is nil.
-func (t *tally) startBackfill(target *placement) (Step, bool) {
-	if target == nil {
+	if !t.lacksZones(p) {
+		return t.startBackfill(t.spreadingTarget(p))
+	}
+	step, outcome := t.fillOne(t.findHoles(p, t.ownerDomains(p), byZone), ReasonZone)
+	if outcome != fillPlanned {
 		return Step{}, false
 	}
-	if p := target.Publisher; t.fillsRanges(p) && !t.hasReplicaIn(target.on.domain, p) {
-		step, ok := t.fillWithinZone(target)
-		t.moved[p] = t.moved[p] || ok
-		return step, ok
-	}
-	if !t.mayCopyAll(*target) {
+	t.moved[p] = true
+	return step, true
+}
+
+// startBackfill returns a step with which an owner copies the whole chain. It reports false if the target is nil, or has too little room.
+func (t *tally) startBackfill(target *placement) (Step, bool) {
+	if target == nil || !t.mayCopyAll(*target) {
 		return Step{}, false
 	}
 	target.Filling, t.moved[target.Publisher] = true, true
 	return Step{Kind: Backfill, Publisher: target.Publisher, Indexer: target.on.ID, Why: ReasonZone}, true
 }
 
-// spreadingTarget returns an owner whose backfill would make publisher p depend less on another domain, or nil. Owners backfill one at
-// a time, because one backfill often makes the next unnecessary.
+// spreadingTarget returns an owner that should copy the whole chain of publisher p, so that it depends less on another domain, or nil.
+// Owners do that one at a time, because one backfill often makes the next unnecessary.
 func (t *tally) spreadingTarget(p peer.ID) *placement {
 	cs := t.placements[p]
 	if isFilling(cs) {
 		return nil
 	}
-	if target := t.incompleteOwner(p, t.backfillSeparates); target != nil {
-		return target
+	if !t.fillsRanges(p) {
+		if target := t.incompleteOwner(p, t.backfillSeparates); target != nil {
+			return target
+		}
 	}
 	return t.findOffChainTarget(p, func(source placement, name string, target placement) bool {
 		has := func(c placement) bool { return c.countsAsReplica() && c.hasOffChainPart(source, name) }
@@ -144,7 +161,7 @@ func (t *tally) backfillSeparates(c placement) bool {
 }
 
 // handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain with at least two owners fewer. If the other
-// replicas depend too much on that domain, it returns a Backfill step that must come first.
+// replicas depend too much on that domain, and the pool cannot fill single ranges, it returns a Backfill step that must come first.
 func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
 	from := t.crowdedOwner(p)
 	if from == nil || t.moved[p] {
@@ -158,7 +175,7 @@ func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
 	if to == nil {
 		return Step{}, false
 	}
-	if !t.staysSpread(p, from, to) {
+	if !t.fillsRanges(p) && !t.staysSpread(p, from, to) {
 		return t.startBackfill(t.incompleteOwner(p, func(c placement) bool { return c.on != from && c.on.domain != to.domain }))
 	}
 	t.addOwner(to, p, from.ID)
@@ -204,6 +221,9 @@ func (t *tally) hasReplicaIn(d holdings.Domain, p peer.ID) bool {
 	}
 	return holdings.Copies(within, admin.Range{}, 0, 1) > 0
 }
+
+// trueFirst is the reverse of falseFirst.
+func trueFirst(a, b bool) int { return falseFirst(b, a) }
 
 // falseFirst compares two booleans like cmp.Compare.
 func falseFirst(a, b bool) int {

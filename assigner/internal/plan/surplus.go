@@ -94,7 +94,7 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 			t.addBranches(others)
 		}
 		replicated := t.compareForDeletion(c, others, max(t.ownerDomains(p)-1, 1)).Enough() && t.keepsOffChainReplicas(c, gone)
-		if replicated && t.staysIndependent(c, gone) {
+		if replicated && t.keepsReplicas(c, gone) {
 			gone[c.on.ID] = true
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
 		}
@@ -102,17 +102,15 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 	return steps
 }
 
-// staysIndependent reports whether c's publisher has enough replicas that share no indexer, without c and the indexers that are gone.
-// Otherwise the next plan would copy the deleted content again.
-func (t *tally) staysIndependent(c placement, gone map[peer.ID]bool) bool {
-	var parts []holdings.Part
-	for _, other := range t.placements[c.Publisher] {
-		if other.on != c.on && !gone[other.on.ID] && other.countsAsReplica() {
-			parts = append(parts, other.part())
-		}
+// keepsReplicas reports whether c's publisher has provably enough replicas without c and the indexers that are gone. Otherwise the next
+// plan would copy the deleted content again.
+func (t *tally) keepsReplicas(c placement, gone map[peer.ID]bool) bool {
+	p := c.Publisher
+	others := slices.DeleteFunc(slices.Clone(t.placements[p]), func(other placement) bool { return other.on == c.on || gone[other.on.ID] })
+	hasEnough := func(counted unit, wanted int) bool {
+		return holdings.Copies(partsOf(others, counted), admin.Range{}, 0, wanted) == wanted
 	}
-	desired := t.desiredReplicas(c.Publisher)
-	return holdings.IndependentCopies(parts, desired) >= desired
+	return hasEnough(byIndexer, t.desiredReplicas(p)) && (!t.usesZones(p) || hasEnough(byZone, t.ownerDomains(p)))
 }
 
 // lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer

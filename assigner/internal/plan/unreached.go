@@ -6,12 +6,13 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file replicates the ranges that owners cannot reach. If a publisher fails after a freeze, the next owner never reads the spans of
-// its predecessor. They are then no hole of any replica (holes.go), although clients find their content:
+// its predecessor. They are no holes (holes.go), because the open ranges of the owners include them:
 //
 //	A, frozen    ✓ ✓ · · · ✓ ✓ ✓ ✓
 //	B, frozen    ✓ ✓ · · · · · ✓ ✓        Two advertisements are only on A.
@@ -95,7 +96,7 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 			taken = append(taken, c.on.domain)
 		}
 		if !c.on.Lost {
-			height = max(height, c.Height+c.Above+uint64(max(c.Pending, 0)))
+			height = max(height, c.read())
 		}
 	}
 	if !t.usesZones(p) || t.ownerDomains(p) <= len(taken) {
@@ -114,10 +115,10 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 		}
 		return steps
 	}
-	// A successor of a keeper belongs to the replica that has the range already.
+	// If the publisher returns, a successor of a keeper borrows the range, whereas any other owner would store it once more.
 	continuesKeeper := make(map[*entry]bool)
-	for i, c := range t.placements[p] {
-		earlier := predecessors(&t.placements[p][i], t.placements[p])
+	for _, c := range t.placements[p] {
+		earlier := predecessors(c, t.placements[p])
 		continuesKeeper[c.on] = slices.ContainsFunc(keepers, func(keeper *entry) bool { return earlier[keeper] })
 	}
 	target := slices.MinFunc(candidates, func(a, b *entry) int {
@@ -129,4 +130,16 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), fill.MaxStops)], Height: height, KeepsRoom: t.mustKeepRoom(target, p),
 	}
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: ReasonHole, fill: request})
+}
+
+// predecessors returns the former owners from which a publisher has come to c, as far as they are still known.
+func predecessors(c placement, cs []placement) map[*entry]bool {
+	found := make(map[*entry]bool)
+	for id := c.Continued; ; {
+		i := slices.IndexFunc(cs, func(c placement) bool { return c.on.ID == id })
+		if i < 0 || found[cs[i].on] || cs[i].Role != admin.RoleHolder {
+			return found
+		}
+		found[cs[i].on], id = true, cs[i].Continued
+	}
 }

@@ -63,17 +63,17 @@ type zoneRank struct {
 	// shared is 1 if the domain has older content, and is not that of the previous owner. The content probably belongs to another
 	// replica, so a backfill would be needed to separate the two.
 	shared int
-	// mixed is true if the indexer itself has a range of another replica. It is the only field that is set without zones.
-	mixed bool
+	// overlaps is true if the indexer may already have content that it would ingest. It is the only field that is set without zones.
+	overlaps bool
 }
 
 func (r zoneRank) less(o zoneRank) bool {
-	return cmp.Or(cmp.Compare(r.owners, o.owners), falseFirst(r.mixed, o.mixed), cmp.Compare(r.shared, o.shared)) < 0
+	return cmp.Or(cmp.Compare(r.owners, o.owners), falseFirst(r.overlaps, o.overlaps), cmp.Compare(r.shared, o.shared)) < 0
 }
 
 // rankOf rates indexer e as a new owner of publisher p. previous is the source of the handoff, or nil.
 func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
-	r.mixed = t.joinsOtherReplica(e, p, previous)
+	r.overlaps = t.overlapsSuccessor(e, p, previous)
 	if !t.usesZones(p) {
 		return r
 	}
@@ -88,16 +88,17 @@ func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
 // replicasOutside counts the complete replicas of publisher p that will have no range in the failed domains, up to the limit. If
 // stopping is not nil, that owner is assumed to hand the publisher off into one of them.
 func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *entry, limit int) int {
-	var parts []holdings.Part
-	for _, c := range t.placements[p] {
-		if slices.Contains(failed, c.on.domain) || !c.countsAsReplica() {
-			continue
+	cs := t.placements[p]
+	parts := partsOf(cs, byIndexer)
+	for i, c := range cs {
+		hasWholeChain := c.on.Plain && c.Continued == "" || c.Filling && t.owns(c)
+		if hasWholeChain {
+			parts[i].Ranges, parts[i].Borrowed = []admin.Range{{}}, nil
 		}
-		part := holdings.Part{Ranges: c.Ranges, Spans: c.spans, Borrowed: c.borrowed, Layout: c.layout, Empty: c.on == stopping}
-		if c.on.Plain && c.Continued == "" || c.Filling && t.owns(c) {
-			part.Ranges, part.Borrowed = []admin.Range{{}}, nil
+		parts[i].Empty = c.on == stopping
+		if slices.Contains(failed, c.on.domain) {
+			parts[i] = parts[i].OrderOnly()
 		}
-		parts = append(parts, part)
 	}
 	return holdings.Copies(parts, admin.Range{}, 0, limit)
 }
@@ -143,7 +144,7 @@ func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
 func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	hasFilled := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == to && c.filled })
 	switch {
-	case hasFilled && t.joinsOtherReplica(to, p, from):
+	case hasFilled && t.overlapsSuccessor(to, p, from):
 		return false
 	case !t.usesZones(p):
 		return true

@@ -190,7 +190,11 @@ func (h *zoneHistory) fail(format string, args ...any) {
 
 // replicas counts the complete replicas of p. It ignores the indexers in the given zones.
 func (h *zoneHistory) replicas(p peer.ID, without ...string) int {
-	var parts []holdings.Part
+	order := new(admin.Layout)
+	for n := range h.ads {
+		order.Order = append(order.Order, fmt.Sprint("ad", n+1))
+	}
+	parts := []holdings.Part{holdings.Part{Layout: order}.OrderOnly()}
 	for _, ix := range h.v.Indexers {
 		if held := ix.held(p); held != nil && !ix.Lost && (ix.Zone == "" || !slices.Contains(without, ix.Zone)) {
 			parts = append(parts, holdings.Part{Ranges: held.Ranges})
@@ -243,9 +247,7 @@ func (h *zoneHistory) execute(steps []Step) {
 		if !IsMove(s.Why) && s.Kind != Release {
 			continue
 		}
-		// A move or release must not reduce the number of replicas. Backfills are exempt: they only add content, but they also merge
-		// ranges. That can lower the count, because ranges combine into a replica only if one starts exactly where another ends.
-		if got := h.replicas(p); got < replicas && s.Kind != Backfill {
+		if got := h.replicas(p); got < replicas {
 			h.fail("%s leaves %d of %d replicas", text([]Step{s}), got, replicas)
 		}
 		if got := h.worstCase(p); got < worstCase {

@@ -2,6 +2,7 @@ package pool
 
 import (
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -43,6 +44,11 @@ func (p *Planner) Plan(now time.Time) {
 	d := plan.Decide(v)
 	p.advanceCleanup(v, d.Steps, now)
 	d.Steps = p.withCleanup(v, d.Steps)
+	if testing.Testing() {
+		if err := plan.Check(v, d.Steps); err != nil {
+			panic(err)
+		}
+	}
 	p.Dispatch(d, now)
 	p.registry.mu.Lock()
 	defer p.registry.mu.Unlock()

@@ -16,7 +16,7 @@ import (
 
 // Adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start.
 // For each publisher, it continues from the checkpoint of the most advanced pool member, and requests a backfill of the
-// older content. That member keeps its own role.
+// older content, unless other members may have enough replicas of some of it. That member keeps its own role.
 //
 // Adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
 // adopted publishers.
@@ -51,7 +51,7 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
 		switch id := batch[n].Publisher; {
 		case err != nil:
-		case handedOff[id]: // its previous owners have some of the older content, and the assigner knows which
+		case handedOff[id] || len(view.Boundaries()[id]) > 0: // the assigner knows which ranges lack a replica
 			adopted[id] = true
 		default:
 			taken = append(taken, id)

@@ -26,7 +26,7 @@ const (
 //
 //	part        evidence
 //	off-chain   some other indexer reports the same name
-//	body        ranges of the others form the chain, and the last one has reached needed's end on the same branch
+//	body        ranges of the others cover the chain, and the last one has reached needed's end on the same branch
 //	tail        a growing replica has it; see tail.go
 //
 // If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
@@ -137,35 +137,40 @@ func (c *comparison) hasUnexaminedFailures(r *extent) bool {
 	return own.canExamine && digest != "" && !examined
 }
 
-// countBodies counts the replicas of needed's ranges, up to the limit. A deletion requires whole chains of adjoining ranges.
+// countBodies counts the replicas of needed's ranges, up to the limit. A deletion requires replicas of the whole chain.
 func (c *comparison) countBodies(limit int) int {
 	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
 	}
-	parts := make([]Part, 0, len(c.others))
-	for i := range c.others {
-		if r := &c.others[i]; c.objection(r) == None {
-			parts = append(parts, c.part(r))
-		}
-	}
+	parts := c.parts()
 	whole := Copies(parts, admin.Range{}, 0, limit)
-	if whole == limit || c.scope == AllContent {
+	if whole == limit || c.scope == AllContent || !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
 		return whole
 	}
-	// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
-	needed := Part{Ranges: c.needed.body.ranges, Spans: c.needed.body.spans, Layout: &c.needed.layout}
-	known := needed.Precedences()
-	for i := range c.leaving {
-		known = append(known, Part{Layout: &c.leaving[i].layout}.Precedences()...)
-	}
-	whole = OverlappingCopies(parts, known, 0, limit)
-	if !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
-		return whole
-	}
-	for _, own := range needed.all() {
+	for _, own := range c.ranges(&c.needed).all() {
 		limit = Copies(parts, own, 0, limit)
 	}
 	return max(whole, limit)
+}
+
+// parts returns a Part for each of c.others, followed by those that only show the order of advertisements. A deletion cannot rely on what
+// needed shows, because that evidence is deleted too.
+func (c *comparison) parts() []Part {
+	parts := make([]Part, 0, len(c.others)+len(c.leaving)+1)
+	for i := range c.others {
+		if r := &c.others[i]; c.objection(r) == None {
+			parts = append(parts, c.part(r))
+		} else {
+			parts = append(parts, c.ranges(r).OrderOnly())
+		}
+	}
+	for i := range c.leaving {
+		parts = append(parts, c.ranges(&c.leaving[i]).OrderOnly())
+	}
+	if c.scope != AllContent {
+		parts = append(parts, c.ranges(&c.needed).OrderOnly())
+	}
+	return parts
 }
 
 // involvesSpans reports whether an indexer may have passed advertisements beyond needed's checkpoint without storing them. Its counts then
@@ -190,11 +195,18 @@ func (c *comparison) endsWithRanges() bool {
 
 // part returns the ranges that r contributes. An open range counts only if r has caught up with needed.
 func (c *comparison) part(r *extent) Part {
+	p := c.ranges(r)
+	isOpen := slices.ContainsFunc(p.Ranges, func(r admin.Range) bool { return r.To == "" })
+	p.Empty = isOpen && c.shortfall(r) != None
+	return p
+}
+
+// ranges returns the ranges that r has reported. Only a deletion distrusts their order after a fork.
+func (c *comparison) ranges(r *extent) Part {
 	b := &r.body
-	isOpen := slices.ContainsFunc(b.ranges, func(r admin.Range) bool { return r.To == "" })
 	return Part{
 		Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, Layout: &r.layout,
-		LacksContent: b.hasHoles, Empty: isOpen && c.shortfall(r) != None,
+		LacksContent: b.hasHoles, Forked: c.scope == AllContent && r.mayHaveForked(),
 	}
 }
 
@@ -273,20 +285,21 @@ func (c *comparison) endsBeforeTakeover(r *extent) bool {
 	return len(n.body.ranges) == 0 && len(n.body.spans) > 0 && !slices.ContainsFunc(n.body.spans, isNewer)
 }
 
-// precedesTakeover reports whether needed is held, and adjoining ranges lead from one of its advertisements to the start of r's last range.
+// precedesTakeover reports whether needed is held, and the others show that one of its advertisements is not newer than the start of r's
+// last range.
 func (c *comparison) precedesTakeover(ad string, r *extent) bool {
 	if c.needed.state != held || ad == "" || len(r.body.ranges) == 0 {
 		return false
 	}
-	older := []string{r.body.ranges[len(r.body.ranges)-1].From}
-	for next := 0; next < len(older) && older[next] != ad; next++ {
-		for i := range c.others {
-			for _, piece := range (Part{Ranges: c.others[i].body.ranges, Spans: c.others[i].body.spans}).all() {
-				if piece.To != "" && piece.To == older[next] && !slices.Contains(older, piece.From) {
-					older = append(older, piece.From)
-				}
-			}
+	var evidence []Part
+	for i := range c.others {
+		other := &c.others[i]
+		evidence = append(evidence, Part{Ranges: other.body.ranges, Spans: other.body.spans, Layout: &other.layout}.OrderOnly())
+	}
+	for i := range c.leaving {
+		if other := &c.leaving[i]; !other.mayHaveForked() {
+			evidence = append(evidence, c.ranges(other).OrderOnly())
 		}
 	}
-	return slices.Contains(older, ad)
+	return NewChain(evidence, 0).IsAtOrBefore(ad, r.body.ranges[len(r.body.ranges)-1].From)
 }

@@ -154,6 +154,9 @@ func tailOf(r *Replica) tail {
 // endHeight returns the height that another replica's checkpoint must reach.
 func (e *extent) endHeight() uint64 { return max(e.body.height, e.tail.top) }
 
+// mayHaveForked reports whether the start of one of the replica's ranges may be on another branch than its end.
+func (e *extent) mayHaveForked() bool { return e.hasOffChain || e.layout.Forked }
+
 func (e *extent) hasCheckpoint() bool { return e.body.checkpoint != "" || e.endHeight() > 0 }
 
 // processed returns an upper bound of the number of advertisements that the indexer has applied.

@@ -1,6 +1,6 @@
 // Package holdings compares what the indexers of a pool store. [Compare] decides whether some indexers have another's content,
-// for lookups, repairs, drains, upgrades and health. [Copies] assembles replicas from ranges of a chain. The timers on which
-// these decisions depend are in timers.go.
+// for lookups, repairs, drains, upgrades and health. [Copies] counts the replicas of a chain, and [Chain.Holes] finds where some are
+// missing. The timers on which these decisions depend are in timers.go.
 package holdings
 
 import (
@@ -22,6 +22,10 @@ type Part struct {
 	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
 	LacksContent bool
+	// Forked is true if a range may start on one branch of the chain and end on another. The part then shows nothing about the order.
+	Forked bool
+	// Zone is set to count zones instead of indexers. Parts with the same Zone are at most one replica of any advertisement.
+	Zone string
 }
 
 // OrderOf returns the field Order of a layout, which may be nil.
@@ -32,68 +36,52 @@ func OrderOf(l *admin.Layout) []string {
 	return l.Order
 }
 
-// Copies counts how many replicas of the wanted chain range can be assembled from the ranges that the indexers store.
-// The zero Range means the whole chain. Counting stops at the limit.
-//
-// An indexer whose ranges have missing content (Part.LacksContent) is ignored. A range without an end is ignored if its
-// indexer has no ads, has not reached the given height, or has borrowed a range that no indexer has to spare.
-//
-// A replica is a sequence of adjoining ranges, and each range belongs to at most one replica:
-//
-//	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
-//	genesis ──────────B────► growing        Without A, only B is a complete replica.
+// OrderOnly returns a copy of the part whose content does not count. It still shows the order of advertisements.
+func (p Part) OrderOnly() Part {
+	p.LacksContent = true
+	return p
+}
+
+// Copies returns the number of indexers that have each advertisement of the wanted range, up to the limit; see chain.go. The zero Range
+// means the whole chain. An open range counts only if its indexer has reached the given height.
 func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
-	return countReplicas(parts, nil, wanted, height, limit)
+	if wanted.To != "" {
+		return copiesOfClosedRange(parts, wanted, limit)
+	}
+	if n, isKnown := countWholeChains(parts, height, limit); isKnown {
+		return n
+	}
+	c := NewChain(parts, height)
+	return c.replicasAt(position{after: []end{c.ends[wanted.From]}}, limit)
 }
 
-// OverlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
-// only if the order of the advertisements is known. Each range shows that order for its two ends, and so do the layouts and the extra
-// ranges, whose content does not count:
-//
-//	genesis ─────A─────► M2                 A and B form a replica,
-//	              M1 ───────B───► growing   if any range leads from M1 to M2.
-func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
-	var back []edge
-	ranges := slices.Clone(extra)
+// countWholeChains is a shortcut for the usual case, in which replicas do not span indexers.
+func countWholeChains(parts []Part, height uint64, limit int) (n int, isKnown bool) {
 	for _, p := range parts {
-		ranges = append(ranges, p.Precedences()...)
-	}
-	for _, r := range ranges {
-		if r.From != "" && r.To != "" {
-			// Going back needs no content, so every replica may do it.
-			back = append(back, slices.Repeat([]edge{{point{ad: r.To}, point{ad: r.From}}}, limit)...)
+		isWhole := len(p.Ranges) == 1 && p.Ranges[0] == admin.Range{} && len(p.Borrowed)+len(p.Spans) == 0
+		switch {
+		case p.LacksContent:
+		case !isWhole || p.Zone != "":
+			return 0, false
+		case !p.Empty && p.Height >= height:
+			n++
 		}
 	}
-	return countReplicas(parts, back, admin.Range{}, height, limit)
+	return min(n, limit), true
 }
 
-// countReplicas implements Copies with some additional edges. If several owners have borrowed the same range, it may suffice for only one
-// of them, and not all may have the rest of the chain. Each borrower therefore gets the first choice in turn.
-func countReplicas(parts []Part, additional []edge, wanted admin.Range, height uint64, limit int) (most int) {
-	for first, p := range parts {
-		if first > 0 && (most == limit || len(p.Borrowed) == 0) {
-			continue
-		}
-		rotated := append(slices.Clip(parts[first:]), parts[:first]...)
-		most = max(most, countPaths(append(edgesOf(rotated, height, wanted.To == ""), additional...), wanted, limit))
-	}
-	return most
-}
-
-// IndependentCopies is like Copies for the whole chain, but counts only replicas of which the loss of one indexer destroys at most one.
-// Two replicas can use different ranges of the same indexer, and the other ranges replace them only if they are known to overlap:
-//
-//	genesis ──A──► M1     M2 ──A──► growing      Without A, B and C suffice only if M1 precedes M2.
-//	               M1 ──────B─────► growing      Only A's layout shows that, because its ranges can be in any order.
-//	genesis ──────C─────► M2
-func IndependentCopies(parts []Part, limit int) int {
-	n := Copies(parts, admin.Range{}, 0, limit)
+// copiesOfClosedRange implements Copies for a closed range. It accepts only adjoining ranges, because the wanted range may be on a branch
+// that the publisher has abandoned. A range that starts on that branch and ends on another would then seem to pass it.
+func copiesOfClosedRange(parts []Part, wanted admin.Range, limit int) int {
+	c := newChain()
 	for i, p := range parts {
-		if n > 1 && len(p.Ranges)+len(p.Spans) > 1 {
-			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.Precedences(), 0, n-1)
+		if !p.LacksContent {
+			c.addLinks(parts, i, false)
 		}
 	}
-	return n
+	r := c.intervalOf(wanted)
+	c.index()
+	return c.replicasAt(position{after: []end{r.from}, upTo: []end{r.to}}, limit)
 }
 
 // all returns the ranges and the spans. The caller must not modify the result.
@@ -102,132 +90,6 @@ func (p Part) all() []admin.Range {
 		return p.Ranges
 	}
 	return slices.Concat(p.Ranges, p.Spans)
-}
-
-// Precedences returns all pairs of advertisements whose order the part shows, as ranges. The caller must not modify the result.
-func (p Part) Precedences() []admin.Range {
-	pairs, order := slices.Clip(p.all()), OrderOf(p.Layout)
-	for i := 1; i < len(order); i++ {
-		pairs = append(pairs, admin.Range{From: order[i-1], To: order[i]})
-	}
-	return pairs
-}
-
-// Enclosing returns the ranges that end with one that an owner has borrowed, and that are known to start earlier. A source
-// cannot divide what it has copied, so the pool may have only one of those.
-func (p Part) Enclosing(borrowed admin.Range) (ranges []admin.Range) {
-	if p.Layout == nil || p.Layout.Forked {
-		return nil
-	}
-	known := slices.Concat(p.Layout.Runs, p.Borrowed)
-	for r := borrowed; r.From != "" && len(ranges) < len(known); {
-		i := slices.IndexFunc(known, func(older admin.Range) bool { return older.To == r.From })
-		if i < 0 {
-			break
-		}
-		r.From = known[i].From
-		ranges = append(ranges, r)
-	}
-	return ranges
-}
-
-// edgesOf returns the ranges that can be part of a replica of the given height. It includes the open ranges only if withOpen is true.
-// They use up the ranges that they have borrowed, which therefore count toward no other replica.
-func edgesOf(parts []Part, height uint64, withOpen bool) (edges []edge) {
-	for _, p := range parts {
-		for _, r := range p.all() {
-			if !p.LacksContent && r.To != "" {
-				edges = append(edges, edgeOf(r))
-			}
-		}
-	}
-	for _, p := range parts {
-		for _, r := range p.Ranges {
-			if r.To != "" || !withOpen || p.LacksContent || p.Height < height || p.Empty {
-				continue
-			}
-			if rest, covered := withoutBorrowed(edges, p); covered {
-				edges = append(rest, edgeOf(r))
-			}
-		}
-	}
-	return edges
-}
-
-// withoutBorrowed returns the edges that remain after some of them have been used to cover the ranges that a part has borrowed. It reports
-// false if that is impossible.
-func withoutBorrowed(edges []edge, p Part) (rest []edge, covered bool) {
-	for _, borrowed := range p.Borrowed {
-		rest, covered = without(edges, borrowed)
-		if !covered {
-			for _, wider := range p.Enclosing(borrowed) {
-				if rest, covered = without(edges, wider); covered {
-					break
-				}
-			}
-		}
-		if !covered {
-			return nil, false
-		}
-		edges = rest
-	}
-	return edges, true
-}
-
-// without is like withoutBorrowed for exactly one range.
-func without(edges []edge, r admin.Range) (rest []edge, covered bool) {
-	if exact := slices.Index(edges, edgeOf(r)); exact >= 0 {
-		return slices.Concat(edges[:exact], edges[exact+1:]), true
-	}
-	reversed := slices.Clone(edges)
-	if !augment(reversed, edgeOf(r), make(map[point]bool)) {
-		return nil, false
-	}
-	for n, e := range edges {
-		if e == reversed[n] {
-			rest = append(rest, e)
-		}
-	}
-	return rest, true
-}
-
-// countPaths returns the number of paths through the wanted range that share no edge, up to the limit. It modifies the edges.
-func countPaths(edges []edge, wanted admin.Range, limit int) int {
-	n := 0
-	for n < limit && augment(edges, edgeOf(wanted), make(map[point]bool)) {
-		n++
-	}
-	return n
-}
-
-// point is a node in the graph of chain ranges: either an ad, or the growing end of the chain. The zero point is the
-// start of the chain.
-type point struct {
-	ad      string
-	growing bool
-}
-
-// edge is a range, as a directed edge between two points.
-type edge struct{ from, to point }
-
-func edgeOf(r admin.Range) edge {
-	return edge{point{ad: r.From}, point{ad: r.To, growing: r.To == ""}}
-}
-
-// augment finds a path from want.from to want.to, and reverses its edges so that a later path can reassign them. This
-// is one step of the Ford-Fulkerson algorithm with unit capacities.
-func augment(edges []edge, want edge, seen map[point]bool) bool {
-	if want.from == want.to {
-		return true
-	}
-	seen[want.from] = true
-	for n, e := range edges {
-		if e.from == want.from && !seen[e.to] && augment(edges, edge{e.to, want.to}, seen) {
-			edges[n] = edge{e.to, e.from}
-			return true
-		}
-	}
-	return false
 }
 
 // OffChainCovered reports whether one indexer's off-chain content is also stored on other indexers. Off-chain content

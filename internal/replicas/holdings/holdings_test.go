@@ -82,12 +82,19 @@ func narrowest(ranges []admin.Range) int {
 	return least
 }
 
-// copiesOf returns the number of complete replicas that the ranges of one indexer form.
+// copiesOf returns the number of replicas if each range is on another indexer, and only adjoining ranges count.
 func copiesOf(ranges []admin.Range, most int) int {
-	return Copies([]Part{{Ranges: ranges}}, admin.Range{}, 0, most)
+	return Copies(separately(ranges), admin.Range{}, 0, most)
 }
 
-func TestIndependentCopies(t *testing.T) {
+func separately(ranges []admin.Range) (parts []Part) {
+	for _, r := range ranges {
+		parts = append(parts, Part{Ranges: []admin.Range{r}, Forked: true})
+	}
+	return parts
+}
+
+func TestReplicasAreOnDifferentIndexers(t *testing.T) {
 	for _, tc := range []struct {
 		indexers []string
 		want     int
@@ -102,7 +109,7 @@ func TestIndependentCopies(t *testing.T) {
 		for _, ranges := range tc.indexers {
 			parts = append(parts, Part{Ranges: spans(ranges)})
 		}
-		if got := IndependentCopies(parts, 9); got != tc.want {
+		if got := Copies(parts, admin.Range{}, 0, 9); got != tc.want {
 			t.Errorf("%q: got %d replicas, want %d", tc.indexers, got, tc.want)
 		}
 	}
@@ -120,7 +127,7 @@ func TestCopiesOfARange(t *testing.T) {
 		{"-1 1-3 2-3 1-2", "1-3", 2},
 		{"", "1-1", 9},
 	} {
-		if got := Copies([]Part{{Ranges: spans(tc.ranges)}}, spans(tc.stretch)[0], 0, 9); got != tc.want {
+		if got := Copies(separately(spans(tc.ranges)), spans(tc.stretch)[0], 0, 9); got != tc.want {
 			t.Errorf("%q: %d copies of %s, want %d", tc.ranges, got, tc.stretch, tc.want)
 		}
 	}

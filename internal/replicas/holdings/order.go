@@ -15,7 +15,7 @@ type order map[string][]string
 // orderOf combines the evidence of all replicas, whether or not their content counts. It ignores those that may have followed a fork,
 // because the start of a range that includes a fork need not be an ancestor of its end.
 func orderOf(all []extent) order {
-	all = slices.DeleteFunc(slices.Clone(all), func(e extent) bool { return e.hasOffChain || e.layout.Forked || e.foreign })
+	all = slices.DeleteFunc(slices.Clone(all), func(e extent) bool { return e.mayHaveForked() || e.foreign })
 	o, heights := make(order), make(map[string]uint64)
 	for i := range all {
 		e := &all[i]

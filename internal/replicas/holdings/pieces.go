@@ -147,14 +147,12 @@ func (c *comparison) countInformedChains(limit int) int {
 	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
 	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
 	isUnreachable := hasSpans || c.needed.state == held && len(c.needed.pieces()) == 0
-	var parts []Part
+	parts := c.parts()
 	for i := range c.others {
-		if r := &c.others[i]; c.objection(r) == None && !r.foreign {
-			part := c.part(r)
-			hasReadAsMuch := r.read() >= c.needed.processed() && c.isOnSameBranch(r)
-			part.Empty = !hasReadAsMuch && !(isUnreachable && r.layout.Merged)
-			parts = append(parts, part)
-		}
+		r := &c.others[i]
+		hasReadAsMuch := r.read() >= c.needed.processed() && c.isOnSameBranch(r)
+		isInformed := hasReadAsMuch || isUnreachable && r.layout.Merged
+		parts[i].Empty = !isInformed || r.foreign
 	}
 	return Copies(parts, admin.Range{}, 0, limit)
 }

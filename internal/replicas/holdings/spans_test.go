@@ -76,8 +76,39 @@ func TestOrderShowsThatCrossingReplicasAreIndependent(t *testing.T) {
 		want  int
 	}{{[]string{"1", "2"}, 2}, {[]string{"2", "1"}, 1}} {
 		parts := []Part{{Ranges: spans("-1 2-"), Layout: &admin.Layout{Order: test.order}}, {Ranges: spans("-2")}, {Ranges: spans("1-")}}
-		if got := IndependentCopies(parts, 2); got != test.want {
+		if got := Copies(parts, admin.Range{}, 0, 2); got != test.want {
 			t.Errorf("with the order %v: got %d replicas, want %d", test.order, got, test.want)
+		}
+	}
+}
+
+// The owner has passed more advertisements than the holder has applied, but has yet to fetch those that it skipped while it was frozen.
+func TestOwnerWithSkippedAdsDoesNotReplaceANewerSpan(t *testing.T) {
+	holder := Replica{PendingAds: 50, CoveredPublisher: &admin.CoveredPublisher{
+		Role: admin.RoleHolder, Spans: spans("180-230"), Mark: "70", Height: 70, Above: 80, Also: []string{"230"},
+	}}
+	owner := Replica{CoveredPublisher: &admin.CoveredPublisher{
+		Role: admin.RoleOwner, Ranges: spans("-"), Mark: "160", Height: 160, Above: 70, Unsure: true, More: true,
+	}}
+	if got := Compare([]Replica{owner}, holder, ConfirmedContent, 1).Replicas; got != 0 {
+		t.Errorf("got %d replicas, want 0", got)
+	}
+}
+
+// The holder's range ends where no other does, so only the sections of another range show that the owner has taken over later.
+func TestSectionsShowThatAHolderEndsBeforeATakeover(t *testing.T) {
+	replica := func(role admin.Role, ranges []admin.Range, layout *admin.Layout) Replica {
+		return Replica{
+			CoveredPublisher: &admin.CoveredPublisher{Role: role, Ranges: ranges, Mark: "head", Height: 30, Layout: layout},
+			End:              branch.EndOf("indexer", ranges, "head", "", 30), Known: branch.Known{},
+		}
+	}
+	for runs, want := range map[string]int{"": 0, "-a a-b": 1} {
+		others := []Replica{replica(admin.RoleHolder, spans("-b"), &admin.Layout{Runs: spans(runs)}), replica(admin.RoleOwner, spans("b-"), nil)}
+		needed := replica(admin.RoleHolder, spans("-a"), nil)
+		needed.End = branch.EndOf("needed", needed.Ranges, "a", "", 30)
+		if got := Compare(others, needed, AllContent, 1).Replicas; got != want {
+			t.Errorf("with the sections %q: got %d replicas, want %d", runs, got, want)
 		}
 	}
 }

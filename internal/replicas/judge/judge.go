@@ -147,24 +147,18 @@ func Readable(readings []Reading) bool {
 // outcomes of the advertisements, so it is the right check before an indexer leaves the pool.
 func Coverage(readings []Reading, numUnreported int) Judgement {
 	newest := newestOf(readings)
-	var answering, all []holdings.Part
+	var answering, all, order []holdings.Part
 	for i := range readings {
 		r := &readings[i]
 		part := newest.storedPart(r)
 		all = append(all, part)
+		order = append(order, part.OrderOnly())
 		if !r.Silent {
 			answering = append(answering, part)
 		}
 	}
 	whole := func(parts []holdings.Part, most int) int {
-		if n := holdings.Copies(parts, admin.Range{}, newest.height, most); n == most {
-			return n
-		}
-		var known []admin.Range
-		for _, p := range all {
-			known = append(known, p.Precedences()...)
-		}
-		return holdings.OverlappingCopies(parts, known, newest.height, most)
+		return holdings.Copies(slices.Concat(parts, order), admin.Range{}, newest.height, most)
 	}
 	j := Judgement{Whole: whole(answering, len(answering)), Subjects: new(Subjects)}
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }

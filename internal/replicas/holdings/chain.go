@@ -1,0 +1,275 @@
+package holdings
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// This file counts replicas. A chain has n replicas if each of its advertisements is on n indexers, however their ranges are divided.
+//
+// Reports name only the ends of ranges, and show their order only in part. The count therefore relies on paths. A path moves forward
+// through the ranges that indexers store, and may move back to any end that is known to be older:
+//
+//	genesis ─────A─────► M2                 A and B have the whole chain
+//	              M1 ───────B───► growing   if M1 is known to precede M2.
+//
+// A path from the genesis to the growing end passes each advertisement in the forward direction, so one of its indexers has that
+// advertisement. There are n replicas if such a path remains without any n-1 indexers. The result is the lowest count of all orders that
+// the reports allow, so missing evidence can only lower it.
+
+// maxSteps limits the work of one search, which is exponential in the number of replicas. A search that exceeds it reports a shortage.
+const maxSteps = 1 << 24
+
+// end identifies an advertisement at which a range starts or ends.
+type end int
+
+const (
+	genesis end = iota
+	growingEnd
+)
+
+// interval is a range between two ends.
+type interval struct{ from, to end }
+
+// link is a range that a path can pass in the forward direction.
+type link struct {
+	interval
+	part   int        // the index of the Part that stores it
+	keeper int        // links with the same keeper fail together; see Part.Zone
+	loans  []interval // the borrowed ranges of an open one
+}
+
+// Chain is the graph of the ranges of one chain. It is not safe for concurrent use.
+type Chain struct {
+	ads      []string // by end
+	ends     map[string]end
+	links    []link
+	starting [][]*link // by end
+	older    [][]end   // by end, some of the ends that precede it
+
+	// These fields are the state of findPath.
+	search int
+	visits []visit // by end
+	queue  []end
+	steps  int
+}
+
+// visit records how a search has reached an end. via is nil after a move back.
+type visit struct {
+	search int
+	from   end
+	via    *link
+}
+
+// NewChain returns the graph of some parts. It omits an open range unless its indexer has reached the given height.
+func NewChain(parts []Part, height uint64) *Chain {
+	c := newChain()
+	for i, p := range parts {
+		if !p.Forked {
+			c.addOrder(p)
+		}
+		if !p.LacksContent {
+			c.addLinks(parts, i, !p.Empty && p.Height >= height)
+		}
+	}
+	c.index()
+	return c
+}
+
+func newChain() *Chain {
+	return &Chain{ads: []string{"", ""}, older: make([][]end, 2), ends: map[string]end{"": genesis}}
+}
+
+// endAt returns the end for an advertisement, and adds it if it is new.
+func (c *Chain) endAt(ad string) end {
+	e, known := c.ends[ad]
+	if !known {
+		e = end(len(c.ads))
+		c.ends[ad] = e
+		c.ads = append(c.ads, ad)
+		c.older = append(c.older, nil)
+	}
+	return e
+}
+
+func (c *Chain) intervalOf(r admin.Range) interval {
+	if r.To == "" {
+		return interval{c.endAt(r.From), growingEnd}
+	}
+	return interval{c.endAt(r.From), c.endAt(r.To)}
+}
+
+// addOrder adds what a part shows about the order of the ends.
+func (c *Chain) addOrder(p Part) {
+	var runs []admin.Range
+	if p.Layout != nil {
+		runs = p.Layout.Runs
+	}
+	for _, ranges := range [][]admin.Range{p.Ranges, p.Spans, p.Borrowed, runs} {
+		for _, r := range ranges {
+			c.addPrecedence(r.From, r.To)
+		}
+	}
+	order := OrderOf(p.Layout)
+	for i := 1; i < len(order); i++ {
+		c.addPrecedence(order[i-1], order[i])
+	}
+}
+
+func (c *Chain) addPrecedence(older, newer string) {
+	if older == "" || newer == "" || older == newer {
+		return
+	}
+	from, to := c.endAt(older), c.endAt(newer)
+	c.older[to] = append(c.older[to], from)
+}
+
+// addLinks adds the ranges of parts[i].
+func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
+	p, keeper := parts[i], i
+	if p.Zone != "" {
+		keeper = slices.IndexFunc(parts, func(other Part) bool { return other.Zone == p.Zone })
+	}
+	for _, r := range p.all() {
+		if r.To == "" && !withOpen {
+			continue
+		}
+		l := link{interval: c.intervalOf(r), part: i, keeper: keeper}
+		if l.to == growingEnd {
+			for _, borrowed := range p.Borrowed {
+				l.loans = append(l.loans, c.intervalOf(borrowed))
+			}
+		}
+		if l.from != l.to {
+			c.links = append(c.links, l)
+		}
+	}
+}
+
+// index must be called after the last end and link have been added.
+func (c *Chain) index() {
+	c.visits = make([]visit, len(c.ads))
+	c.starting = make([][]*link, len(c.ads))
+	for i, l := range c.links {
+		c.starting[l.from] = append(c.starting[l.from], &c.links[i])
+	}
+}
+
+// position describes the advertisements that a search examines. Those are newer than the ends in after, and not newer than any in upTo.
+type position struct {
+	after, upTo []end
+	omitted     []int   // the keepers that are assumed to have them
+	lent        []*link // the open ranges that are assumed to have borrowed them
+}
+
+func (p position) excludes(l *link) bool {
+	return slices.Contains(p.omitted, l.keeper) || slices.Contains(p.lent, l)
+}
+
+// Replicas returns the number of replicas of the whole chain, up to the limit.
+func (c *Chain) Replicas(limit int) int { return c.replicasAt(position{}, limit) }
+
+func (c *Chain) replicasAt(at position, limit int) int {
+	for n := range limit {
+		c.steps = 0
+		if _, isShort := c.findShortage(at, n+1); isShort {
+			return n
+		}
+	}
+	return limit
+}
+
+// findShortage reports whether an advertisement at a position may have fewer than the wanted number of replicas. If so, it returns the
+// keepers that would have it.
+func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bool) {
+	if len(at.omitted) >= wanted {
+		return nil, false
+	}
+	path, found := c.findPath(at)
+	if !found {
+		return at.omitted, true
+	}
+	if c.hasSeparatePaths(at, path, wanted-len(at.omitted)) {
+		return nil, false
+	}
+	// The advertisement is within some link of the path. That link's keeper either has it, or has borrowed it.
+	for i, l := range path {
+		if !slices.ContainsFunc(path[:i], func(tried *link) bool { return tried.keeper == l.keeper }) {
+			next := at
+			next.omitted = append(slices.Clip(at.omitted), l.keeper)
+			if keepers, isShort := c.findShortage(next, wanted); isShort {
+				return keepers, true
+			}
+		}
+		for _, loan := range l.loans {
+			next := at
+			next.after, next.upTo = append(slices.Clip(at.after), loan.from), append(slices.Clip(at.upTo), loan.to)
+			next.lent = append(slices.Clip(at.lent), l)
+			if keepers, isShort := c.findShortage(next, wanted); isShort {
+				return keepers, true
+			}
+		}
+	}
+	return nil, false
+}
+
+// hasSeparatePaths reports whether a path is the first of n that have no keeper in common and borrow nothing. It is a shortcut for the
+// usual case, and can miss such paths.
+func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
+	for _, l := range path {
+		if len(l.loans) > 0 {
+			return false
+		}
+		at.omitted = append(slices.Clip(at.omitted), l.keeper)
+	}
+	if n == 1 {
+		return true
+	}
+	next, found := c.findPath(at)
+	return found && c.hasSeparatePaths(at, next, n-1)
+}
+
+// findPath returns the links of a shortest path across a position. The path is empty if no advertisement can be at that position.
+func (c *Chain) findPath(at position) (path []*link, found bool) {
+	c.search++
+	c.queue = c.queue[:0]
+	for _, start := range at.after {
+		c.reach(start, start, nil)
+	}
+	c.reach(genesis, genesis, nil)
+	for i := 0; i < len(c.queue) && c.steps < maxSteps; i++ {
+		e := c.queue[i]
+		if e == growingEnd || slices.Contains(at.upTo, e) {
+			return c.pathTo(e), true
+		}
+		for _, older := range c.older[e] {
+			c.reach(older, e, nil)
+		}
+		for _, l := range c.starting[e] {
+			if !at.excludes(l) {
+				c.reach(l.to, e, l)
+			}
+		}
+	}
+	return nil, false
+}
+
+// reach queues an end, unless the current search has reached it before.
+func (c *Chain) reach(e, from end, via *link) {
+	c.steps++
+	if c.visits[e].search != c.search {
+		c.visits[e] = visit{c.search, from, via}
+		c.queue = append(c.queue, e)
+	}
+}
+
+// pathTo returns the links through which the current search has reached an end, the last one first.
+func (c *Chain) pathTo(e end) (path []*link) {
+	for ; c.visits[e].from != e; e = c.visits[e].from {
+		if l := c.visits[e].via; l != nil {
+			path = append(path, l)
+		}
+	}
+	return path
+}

@@ -1,0 +1,209 @@
+package holdings
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file finds where a chain lacks replicas. The number of replicas changes only at the ends of ranges, so a hole extends from an end
+// at which more ranges start than stop, back to one at which more stop than start:
+//
+//	genesis ──A──► M1 ····· M2 ──E──► growing      The hole has the top M2, and the stop M1. Both sides of M3 have equally many ranges.
+//	genesis ────B────► M3 ────F─────► growing
+
+// Hole is a range of a chain that has too few replicas. Indexers are identified by the indexes of their parts.
+type Hole struct {
+	// Top is the hole's newest advertisement.
+	Top string
+	// Keepers are the indexers that have Top, if the unknown parts of the order are such that it has too few replicas.
+	Keepers []int
+	// Possible are the indexers that may have Top, including the Keepers. Growing are those that may have it in their open range.
+	Possible, Growing []int
+}
+
+// doubt ranks holes by the evidence that a copy is needed there.
+type doubt int
+
+const (
+	certain  doubt = iota // a range is missing, and too few indexers can have the top in any order
+	likely                // a range is missing
+	unproven              // the ranges are all there, but are not known to be on different indexers
+)
+
+// Holes returns the tops of the ranges with fewer than the wanted number of replicas, the newest first. A hole in one place can make
+// others seem possible, so it returns only those that have the best evidence. Filling all of them may reveal further ones.
+func (c *Chain) Holes(wanted int) []Hole {
+	var holes []Hole
+	least, surplus := unproven, c.surplus()
+	for _, top := range c.newestFirst() {
+		h, isShort := c.holeAt(top, wanted)
+		if !isShort {
+			continue
+		}
+		d := unproven
+		if surplus[top] > 0 {
+			d = likely
+			if c.countKeepers(h.Possible) < wanted {
+				d = certain
+			}
+		}
+		if d < least {
+			holes, least = nil, d
+		}
+		if d == least {
+			holes = append(holes, h)
+		}
+	}
+	return holes
+}
+
+// holeAt reports whether the advertisement at an end may have fewer than the wanted number of replicas.
+func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
+	older := c.olderThan(top)
+	at := position{upTo: []end{top}, after: c.older[top]}
+	for _, l := range c.links {
+		if l.to == top {
+			at.after = append(slices.Clip(at.after), l.from)
+		}
+	}
+	c.steps = 0
+	keepers, isShort := c.findShortage(at, wanted)
+	if !isShort || c.steps >= maxSteps {
+		return Hole{}, false
+	}
+	h, notOlder := Hole{Top: c.ads[top]}, c.notOlderThan(top)
+	isInLoan := func(loan interval) bool { return (loan.from == genesis || older[loan.from]) && notOlder[loan.to] }
+	for _, l := range c.links {
+		if notOlder[l.from] || older[l.to] || slices.ContainsFunc(l.loans, isInLoan) {
+			continue
+		}
+		h.Possible = append(h.Possible, l.part)
+		if slices.Contains(keepers, l.keeper) {
+			h.Keepers = append(h.Keepers, l.part)
+		}
+		if l.to == growingEnd {
+			h.Growing = append(h.Growing, l.part)
+		}
+	}
+	h.Possible, h.Keepers = slices.Compact(h.Possible), slices.Compact(h.Keepers)
+	return h, true
+}
+
+// Stops returns the advertisements at which the fill of a hole must stop, the newest first. Those are the possible starts of the hole, and
+// the ends of the ranges that the target has. isTarget selects the parts whose content the fill must not repeat.
+func (c *Chain) Stops(h Hole, isTarget func(part int) bool) (stops []string) {
+	isStop := make([]bool, len(c.ads))
+	for e, n := range c.surplus() {
+		isStop[e] = n < 0
+	}
+	for _, l := range c.links {
+		if !isTarget(l.part) {
+			continue
+		}
+		isStop[l.to] = true
+		for _, loan := range l.loans {
+			isStop[loan.from] = true
+		}
+	}
+	notOlder := c.notOlderThan(c.ends[h.Top])
+	for _, e := range c.newestFirst() {
+		if isStop[e] && !notOlder[e] {
+			stops = append(stops, c.ads[e])
+		}
+	}
+	return stops
+}
+
+// IsAtOrBefore reports whether the advertisement a is known not to be newer than b. The empty string is the genesis.
+func (c *Chain) IsAtOrBefore(a, b string) bool {
+	if a == "" || a == b {
+		return true
+	}
+	older, hasOlder := c.ends[a]
+	newer, hasNewer := c.ends[b]
+	return hasOlder && hasNewer && c.olderThan(newer)[older]
+}
+
+// Cycle returns an advertisement that precedes itself according to the parts, which shows that one of them is wrong.
+func (c *Chain) Cycle() (ad string, found bool) {
+	for e, ad := range c.ads {
+		if c.olderThan(end(e))[end(e)] {
+			return ad, true
+		}
+	}
+	return "", false
+}
+
+// surplus returns, for each end, the number of ranges that start there minus the number that stop there.
+func (c *Chain) surplus() []int {
+	surplus := make([]int, len(c.ads))
+	for _, l := range c.links {
+		surplus[l.from]++
+		surplus[l.to]--
+		for _, loan := range l.loans {
+			surplus[loan.from]--
+			surplus[loan.to]++
+		}
+	}
+	return surplus
+}
+
+func (c *Chain) countKeepers(parts []int) int {
+	keepers := make(map[int]bool)
+	for _, l := range c.links {
+		if slices.Contains(parts, l.part) {
+			keepers[l.keeper] = true
+		}
+	}
+	return len(keepers)
+}
+
+// newestFirst returns the ends of links and loans, other than those of the chain. Each precedes the ends that are known to be older.
+func (c *Chain) newestFirst() (ends []end) {
+	for _, l := range c.links {
+		ends = append(ends, l.from, l.to)
+		for _, loan := range l.loans {
+			ends = append(ends, loan.from, loan.to)
+		}
+	}
+	slices.Sort(ends)
+	ends = slices.DeleteFunc(slices.Compact(ends), func(e end) bool { return e == genesis || e == growingEnd })
+	newer := make([]int, len(c.ads)) // the number of ends that are known to be newer
+	for _, e := range ends {
+		for older := range c.olderThan(e) {
+			newer[older]++
+		}
+	}
+	slices.SortFunc(ends, func(a, b end) int { return cmp.Or(cmp.Compare(newer[a], newer[b]), cmp.Compare(c.ads[a], c.ads[b])) })
+	return ends
+}
+
+// olderThan returns the ends that are known to precede one, except the genesis.
+func (c *Chain) olderThan(e end) map[end]bool { return reachable(c.older, e) }
+
+// notOlderThan returns an end and those that are known to follow it, except the growing end.
+func (c *Chain) notOlderThan(e end) map[end]bool {
+	newer := make([][]end, len(c.ads))
+	for to, older := range c.older {
+		for _, from := range older {
+			newer[from] = append(newer[from], end(to))
+		}
+	}
+	found := reachable(newer, e)
+	found[e] = true
+	return found
+}
+
+// reachable returns the ends to which one or more edges lead from start.
+func reachable(edges [][]end, start end) map[end]bool {
+	found := make(map[end]bool)
+	for queue := []end{start}; len(queue) > 0; queue = queue[1:] {
+		for _, next := range edges[queue[0]] {
+			if !found[next] {
+				found[next] = true
+				queue = append(queue, next)
+			}
+		}
+	}
+	return found
+}
