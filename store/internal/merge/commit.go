@@ -23,8 +23,9 @@ func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error
 	}
 	for publisher, p := range m.active {
 		now, keeps := current[publisher]
+		mayMissRemovals := now.Follows && !p.source.Follows
 		switch {
-		case !keeps || now.Life != p.source.Life || now.Follows && !p.source.Follows:
+		case !keeps, now.Life != p.source.Life, mayMissRemovals:
 			m.abandon(p, errSourceChanged)
 		case now.Mark != p.source.Mark:
 			p.tail = nil // the source may have forgotten removals in the tail before it exported them
@@ -70,7 +71,7 @@ func (m *merge) commit(p *plan) error {
 // claim their content after a crash.
 func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	publisher, to := p.source.Publisher, p.checkpoint
-	if p.expected.Takes && !p.hasContent {
+	if p.loadsBody() {
 		if err := t.Assign(t.Publisher(publisher).Assignment.WithMerge(rows.Merge{After: p.floor, Last: to.pos})); err != nil {
 			return err
 		}
@@ -115,7 +116,7 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 // so that the pool would still need the lender although the target has the content too.
 func (p *plan) endLoadedLoans(t *state.Tx) error {
 	a := t.Publisher(p.source.Publisher).Assignment
-	if !p.expected.Takes || p.hasContent || len(a.Loans) == 0 {
+	if !p.loadsBody() || len(a.Loans) == 0 {
 		return nil
 	}
 	floor, passed := t.Stand(a.Publisher).Pos, append(slices.Clip(p.passed), *p.checkpoint)
@@ -164,11 +165,13 @@ func (m *merge) recordPassed(p *plan) error {
 // recordPassed records the outcome of the checkpoint or of an older ad.
 func (p *plan) recordPassed(t *state.Tx, s step) error {
 	verdict := rows.Verdict(s.Verdict)
+	needsNoEntry := s.known || p.hasContent
+	isReloaded := tookEffect(s.own) && tookEffect(verdict) && p.loadsBody()
 	switch {
-	case s.pos <= p.floor && (s.known || p.hasContent):
+	case s.pos <= p.floor && needsNoEntry:
 		return nil
 	case p.finishes(s):
-	case tookEffect(s.own) && tookEffect(verdict) && p.expected.Takes && !p.hasContent: // only its position changes
+	case isReloaded: // only its position changes
 	case s.own != 0 && s.own != rows.Pending:
 		return nil
 	case p.expected.Takes:
@@ -179,7 +182,7 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 			t.ChangePublisher(p.source.Publisher).LeftOut++
 		}
 	}
-	// If the content is at the checkpoint, the ad's entry goes where that of a copied ad would.
+	// As in a copy, the ledger entries are one position below the content.
 	if !s.Ad.Defined() && !p.hasContent {
 		s.pos = max(s.pos, p.checkpoint.pos-1)
 	}
@@ -196,7 +199,7 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	if err != nil || known && by != publisher {
 		return err
 	}
-	// The pool reports an ad some time after an indexer has applied it, so the time must be this store's.
+	// The pool confirms an ad once this time is old enough for frontends to know of it, so the source's time would be too early.
 	entry := rows.Ledger{Publisher: number, Pos: s.pos, Verdict: verdict, Time: time.Now()}
 	if verdict == rows.Verdict(s.Verdict) {
 		entry.Reason = rows.CutReason(s.Reason)
@@ -207,7 +210,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	return chains.PutLedger(t, ledgerKey(s.ChainAd), publisher, entry, prior)
 }
 
-// walkTail adds the unknown ads of the tail as pending, as a walk would. After each transaction, a gap marks where it has stopped.
+// walkTail adds the unknown ads of the tail as pending, newest first. Each transaction ends with a gap at the next ad, as that of a walk
+// does, so that a real walk can continue if the merge is interrupted.
 func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	publisher := p.source.Publisher
 	var unknown []step // newest first

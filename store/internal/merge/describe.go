@@ -44,8 +44,9 @@ func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok boo
 func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ storeapi.ChainSummary, keeps bool, err error) {
 	liveness, _, err := engine.Get[rows.PublisherState](r, publisher)
 	role, request := p.Assignment.Role, p.Requests
+	hasRole := role == rows.RoleOwner || role == rows.RoleHolder
 	removed := liveness.Phase == rows.PhaseRemoved || liveness.Phase == rows.PhaseReturning
-	if err != nil || removed || role != rows.RoleOwner && role != rows.RoleHolder {
+	if err != nil || removed || !hasRole {
 		return storeapi.ChainSummary{}, false, err
 	}
 	other := fnv.New64a()
@@ -104,7 +105,8 @@ func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pau
 		if d.Checkpoint != nil {
 			compared += d.Checkpoint.Height
 		}
-		if len(all) > 0 && (ads > storeapi.MaxMergedAds || compared > storeapi.MaxComparedAds) {
+		exceedsLimits := ads > storeapi.MaxMergedAds || compared > storeapi.MaxComparedAds
+		if exceedsLimits && len(all) > 0 {
 			break
 		}
 		all = append(all, d)
@@ -168,7 +170,7 @@ func (c Store) chainAd(row tailRow) storeapi.ChainAd {
 	return storeapi.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
 }
 
-// offerCheckpoint sets d.Checkpoint if this store is ahead of the target, and estimates by how many ads.
+// offerCheckpoint sets d.Checkpoint if the target can catch up with this store, and estimates by how many ads it is behind.
 func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.ChainSummary) (ads uint64, err error) {
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
@@ -176,12 +178,14 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	if !target.Takes { // it needs only the removals and updates
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
 	}
-	if !stand.Ad.Defined() || stand.Ad == floorAd && !target.Follows {
+	isLevel := stand.Ad == floorAd
+	if !stand.Ad.Defined() || isLevel && !target.Follows {
 		return 0, nil
 	}
 	// Content that is loaded below the target's mark must reflect all removals up to that mark.
 	theirMark, markKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
-	if err != nil || target.Mark.Defined() && (!markKnown || theirMark.Pos > stand.Pos) {
+	hasPassedTheirMark := !target.Mark.Defined() || markKnown && theirMark.Pos <= stand.Pos
+	if err != nil || !hasPassedTheirMark {
 		return 0, err
 	}
 	floor, floorKnown, err := chains.LedgerEntry(t, d.Publisher, floorAd)
@@ -211,16 +215,24 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	}
 	d.From = p.Assignment.Run()[0].From
 	d.Lossless = true
-	isMerged := slices.ContainsFunc(p.Assignment.Merges, func(m rows.Merge) bool { return uint64(m.Last) > d.Floor })
-	d.InPlace = p.Assignment.InPlace && !isMerged && !p.Assignment.HasFilledSpans() && p.Progress.Epoch == 0 && p.Runs.LeftTo() == 0
+	d.InPlace = isInPlaceAbove(p, rows.Position(d.Floor))
 	for _, name := range p.Runs.LeftNames() {
 		d.OffChain = append(d.OffChain, name)
 	}
 	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
 }
 
-// lacksContentBefore reports whether other stores have the content between the start of the last range and the store's checkpoint, or
-// a part of it.
+// isInPlaceAbove reports whether the content of each ad above a position is stored at that ad's own position. Copies, merges, resets and
+// forks put content elsewhere.
+func isInPlaceAbove(p *state.Publisher, floor rows.Position) bool {
+	isMerged := slices.ContainsFunc(p.Assignment.Merges, func(m rows.Merge) bool { return m.Last > floor })
+	isCopied := !p.Assignment.InPlace || p.Assignment.HasFilledSpans()
+	wasReset, hasOffChain := p.Progress.Epoch != 0, p.Runs.LeftTo() != 0
+	return !(isMerged || isCopied || wasReset || hasOffChain)
+}
+
+// lacksContentBefore reports whether the store's checkpoint has passed ads whose content it has left to other stores, since the start of
+// its last range.
 func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	if !a.Open() {
 		return a.Ranges[len(a.Ranges)-1].To != stand.Ad
@@ -228,12 +240,12 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last != 0 && l.First <= stand.Pos })
 }
 
-// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is the case if they all
-// follow the target's checkpoint, as they do if the source has copied its older content from the target. They then concern only content
-// that the target has anyway, and it takes over the request to apply them.
+// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is safe if all of those
+// removals follow the target's checkpoint, which is the case if the source has copied its older content from the target. The removals then
+// concern only content that the target already has, and the target inherits the request to apply them.
 //
-// A target that has taken over such a request cannot merge content from that source later. One that accepts no content therefore waits,
-// unless it has already skipped some, which prevents that merge anyway.
+// With that request, the target cannot merge content from this source later. A target that accepts no content at the moment therefore
+// waits. If it has already skipped content, that later merge is impossible anyway.
 func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
@@ -265,7 +277,8 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 	return c.addOutcome(r, &d.Checkpoint.ChainAd)
 }
 
-// withoutUnreadCopies omits the gaps that only mark the end of a copied range. No ad follows them, so a target could not place them.
+// withoutUnreadCopies omits each gap that only marks the end of a copied range. The store has read no ad that follows such a gap, so a
+// target could not tell where it belongs.
 func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []storeapi.ChainAd) {
 	for i, ad := range tail {
 		isFollowed := i+1 < len(tail) && !tail[i+1].Gap

@@ -116,7 +116,8 @@ func addGeneration(part *storeapi.MergedRecord, selection *storeapi.Selection, g
 		part.First = first
 	}
 	part.Last = max(part.Last, last)
-	if last > selection.Since && first <= selection.Until || includesAny(selection.Ads, first, last) {
+	overlapsBody := last > selection.Since && first <= selection.Until
+	if overlapsBody || includesAny(selection.Ads, first, last) {
 		part.Generations = append(part.Generations, storeapi.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
 	}
 }

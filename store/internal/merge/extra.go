@@ -22,7 +22,8 @@ type extraSearch struct {
 }
 
 func (s *extraSearch) includes(pos rows.Position) bool {
-	return s.after < pos && pos <= s.last || slices.ContainsFunc(s.filled, func(span rows.Span) bool { return span.Has(pos) })
+	isInTail := s.after < pos && pos <= s.last
+	return isInTail || slices.ContainsFunc(s.filled, func(span rows.Span) bool { return span.Has(pos) })
 }
 
 // ListExtraAds implements storeapi.Merger.
@@ -40,7 +41,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		}
 		search := &extraSearch{after: a.Stop.Pos}
 		search.filled = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool { return !s.Filled })
-		if len(a.Ranges) > 0 || len(search.filled) == 0 { // otherwise it has only followed the chain from there
+		if len(a.Ranges) > 0 || len(search.filled) == 0 { // a holder with only filled spans has no content up to its stop
 			search.After = a.Stop.Ad
 		}
 		switch n := len(a.Ranges); {
@@ -107,8 +108,9 @@ func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has boo
 		}
 		for _, key := range theirs.Keys {
 			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
-			// A comparison counts this store only if other stores have the content that it has borrowed.
-			if err != nil || !known || !tookEffect(entry.Verdict) && entry.Outcome() != storeapi.OutcomeBorrowed {
+			// A borrowed ad counts here, because the comparison of replicas checks separately that other stores have its content.
+			isDone := tookEffect(entry.Verdict) || entry.Outcome() == storeapi.OutcomeBorrowed
+			if err != nil || !known || !isDone {
 				return err
 			}
 		}

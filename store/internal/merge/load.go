@@ -85,7 +85,7 @@ func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) er
 // AddRecords implements storeapi.Merge.
 func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) error {
 	for _, r := range page {
-		// The ads of such a record would be recorded as applied, without their content.
+		// If the policy kept out the record, its ads would still be recorded as applied.
 		if p := m.active[r.Publisher]; p != nil && len(r.Generations) > 0 && !m.mayPublish(r.Publisher, r.Provider) {
 			m.abandon(p, nil)
 			p.result.Obstacle = differentRules
@@ -99,7 +99,8 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 			if p.replacesOlderContent(r) {
 				p.readded = append(p.readded, id)
 			}
-			if (r.Last > p.checkpoint.Pos || !p.expected.Takes) && p.before.Runs.LeftTo() > 0 {
+			mayStayUnloaded := r.Last > p.checkpoint.Pos || !p.expected.Takes
+			if mayStayUnloaded && p.before.Runs.LeftTo() > 0 {
 				p.continued = append(p.continued, id)
 			}
 		}
@@ -111,7 +112,7 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
 	floor := p.source.Floor + 1 // a copy puts content one position above its ledger entries
 	if !p.expected.Takes {
-		// The source can have older content at a higher position too. That is harmless only if the target loads it again.
+		// The source's older content can be above the floor, after a copy or a merge. This target would not load it again.
 		floor = max(floor, p.source.FloorContent)
 	}
 	return r.First > floor && !p.hasContent
@@ -167,8 +168,9 @@ func (m *merge) AddProviders(page []storeapi.MergedProvider) error {
 			p.providers[x.Provider] = true
 		}
 		registered, err := t.Has(rows.PeerKey(rows.PrefixProvider, x.Provider))
+		isNeeded := registered || p.expected.Takes
 		switch {
-		case err != nil || !m.mayPublish(x.Publisher, x.Provider) || !registered && !p.expected.Takes:
+		case err != nil, !isNeeded, !m.mayPublish(x.Publisher, x.Provider):
 			return err
 		case x.Extended:
 			return p.addExtended(t, ad, x.Row)
@@ -207,8 +209,9 @@ func (p *plan) addExtended(t *state.Tx, ad records.Ad, encoded []byte) (err erro
 	}
 	ad.Pos = p.valuePosition(uint64(written))
 	// The source has no position for a set that was deleted long ago, or that came with a copy.
-	unplaced := written == 0 && (!row.Held() || row.Publisher == ad.Publisher)
-	if unplaced && p.checkpoint != nil && (row.Held() || p.source.Lossless) {
+	isOwnSet := row.Held() && row.Publisher == ad.Publisher
+	isDeleted := !row.Held() && p.source.Lossless // a source that has rejected ads may never have had the set
+	if written == 0 && p.checkpoint != nil && (isOwnSet || isDeleted) {
 		ad.Pos = p.checkpoint.pos
 	}
 	if ad.Pos == 0 {

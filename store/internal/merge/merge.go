@@ -54,7 +54,8 @@ func (c Store) Begin(
 // activate completes a new plan, and adds it to the active ones if it has work to do.
 func (m *merge) activate(p *plan) {
 	p.result.Err = m.makePlan(p)
-	if p.result.Err == nil && (p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)) {
+	hasWork := p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)
+	if p.result.Err == nil && hasWork {
 		m.active[p.source.Publisher] = p
 	}
 }
@@ -77,20 +78,21 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// A copy omits the ledger entries of the ads that a walk has yet to read. Nothing then shows that a source with skipped or
-	// rejected ads has ever had the copied range.
+	// A copied span may have no ledger entries, because a copy omits those of the ads that a walk has yet to read. If the source has skipped
+	// or rejected ads, it may never have had that span. The span then stays unconfirmed, unless the scan finds one of its entries.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {
 			mayHaveGivenUp := !p.source.Lossless && span.Last > p.before.Progress.Mark.Pos
-			if span.Copied && (p.source.Stand != p.checkpoint.Ad || mayHaveGivenUp) {
+			sourceMayLack := p.source.Stand != p.checkpoint.Ad || mayHaveGivenUp
+			if span.Copied && sourceMayLack {
 				unproven[p] = append(unproven[p], span)
 			}
 		}
 	}
 	err := m.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
-		p := m.active[publisher]
-		if p == nil || p.checkpoint == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
+		p := m.catchUpOf(publisher)
+		if p == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
 			return
 		}
 		if _, confirmed := slices.BinarySearch(p.source.Applied, keyPrefix(key)); confirmed {
@@ -119,6 +121,14 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	return err
 }
 
+// catchUpOf returns a publisher's plan if it is active and has a checkpoint, and nil otherwise.
+func (m *merge) catchUpOf(publisher peer.ID) *plan {
+	if p := m.active[publisher]; p != nil && p.checkpoint != nil {
+		return p
+	}
+	return nil
+}
+
 // catchingUp returns the active plans that have a checkpoint.
 func (m *merge) catchingUp() (plans []*plan) {
 	for _, p := range m.active {
@@ -136,7 +146,7 @@ func (m *merge) Selections() (all []storeapi.Selection) {
 		switch {
 		case p.checkpoint != nil:
 			s.All, s.Since = true, p.source.Floor
-			if p.expected.Takes && !p.hasContent {
+			if p.loadsBody() {
 				s.Until = p.checkpoint.Pos
 			}
 		case p.source.Mark.Defined():

@@ -18,7 +18,7 @@ import (
 // Those ads have higher positions than anything that the merge writes, so they take precedence. They are also above the mark, so the
 // target remembers their removals.
 
-// newerRows counts the target's rows above an ad, as they are included in plan.expected.
+// newerRows counts the target's rows above an ad. Subtracting them from a summary shows whether anything else has changed.
 type newerRows struct {
 	after               rows.AdRef // its position is 0 if the plan tolerates no new ads
 	done, pending, gaps uint64

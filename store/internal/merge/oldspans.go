@@ -12,8 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A holder that takes over a publisher may start over behind its own spans. Their content then has positions below the epoch, although
-// it is newer than some of the ads that a merge brings. This file finds the true order, so that the merge does not delete that content.
+// When a holder takes a publisher over, it may reset its progress to an ad that is older than its own spans. Those spans keep their
+// positions, which are then below the epoch, and so seem older than every ad that a merge brings. This file finds their true order, so
+// that older removals do not delete their content.
 
 // oldSpan is a span of the target that has positions below the epoch.
 type oldSpan struct {

@@ -28,6 +28,9 @@ type step struct {
 	borrowed bool
 }
 
+// isUnapplied reports whether the target has not read the ad, or has not been able to fetch it.
+func (s step) isUnapplied() bool { return s.own == 0 || s.own == rows.Pending || s.own == givenUp }
+
 // layout describes the positions that the target uses.
 type layout struct {
 	mark rows.Position // of the mark, or else the epoch
@@ -89,7 +92,8 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			if i > 0 {
 				after = max(after, l.tail[i-1].Pos)
 			}
-			fits = after < l.tail[i].Pos && (piece[0].Gap || previous != 0)
+			hasKnownStart := piece[0].Gap || previous != 0
+			fits = after < l.tail[i].Pos && hasKnownStart
 		} else if previous == highest && highest >= l.mark {
 			fits = l.hasRoomAfter(after, piece[0].Gap, shared)
 		}
@@ -125,7 +129,8 @@ func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.P
 	if !newer[0].gap {
 		return shared[newer[0].Pos]
 	}
-	if afterGap && newer[0].endsCopy && (len(newer) == 1 || newer[1].gap) {
+	isFollowed := len(newer) > 1 && !newer[1].gap
+	if afterGap && newer[0].endsCopy && !isFollowed {
 		return false // the piece can be on either side of the copied range
 	}
 	next := slices.IndexFunc(newer, func(row tailRow) bool { return !row.gap })

@@ -19,8 +19,8 @@ import (
 const (
 	// batchSize is the number of ads or records in one transaction.
 	batchSize = 256
-	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all. It also limits the ads
-	// that are queued for reprocessing in a target that accepts no content.
+	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all. It also limits the queued
+	// ads that a catch-up drops in a target that accepts no content.
 	maxRejected = 1 << 16
 )
 
@@ -49,19 +49,21 @@ type plan struct {
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
 	passed     []step
-	// hasContent is true if the target has already applied or borrowed everything that the source has up to the checkpoint, except for the
-	// ads in unfetched. It then loads no other postings for that part, and its content keeps its positions.
+	// hasContent is true if the target has already applied or borrowed the ads up to the checkpoint. It then loads only the postings of
+	// the ads in unfetched, and its content keeps its positions.
 	hasContent bool
 	// unfetched maps the source's positions of the ads whose entries the target could not fetch to its own.
 	unfetched map[uint64]rows.Position
-	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. The content at or
-	// below keepBelow has no ledger entries, so it cannot be compared.
+	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. Their content is not pruned.
 	unconfirmed []uint64
-	keepBelow   rows.Position
-	// remaining has the local IDs of the records that the source has too, and readded those whose older content it has removed.
-	remaining, readded []uint64
-	// continued has the local IDs of the records whose newer content the target may not load, because that is beyond the checkpoint or
-	// because it accepts none. It is set only if the target has off-chain content.
+	// keepBelow is the position up to which no content is pruned, because it has no ledger entries to compare.
+	keepBelow rows.Position
+	// remaining has the local IDs of the records that the source has too.
+	remaining []uint64
+	// readded is the subset of remaining that the source has removed and added again, so that the target's older content is obsolete.
+	readded []uint64
+	// continued is the subset of remaining for which the source may have content that the target does not load. It is set only if the
+	// target has off-chain content.
 	continued []uint64
 	providers map[peer.ID]bool // those in the source's registry
 }
@@ -120,8 +122,8 @@ func checkChain(c storeapi.Chain) error {
 		return len(ad.Key) != rows.KeyHashBytes || rows.Verdict(ad.Verdict) < rows.Pending || rows.Verdict(ad.Verdict) > rows.MarkedDone
 	}
 	byPos := func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
-	if slices.ContainsFunc(named, malformed) || slices.ContainsFunc(c.Passed, malformed) ||
-		!slices.IsSortedFunc(c.Tail, byPos) || !slices.IsSorted(c.Applied) {
+	isSorted := slices.IsSortedFunc(c.Tail, byPos) && slices.IsSorted(c.Applied)
+	if !isSorted || slices.ContainsFunc(named, malformed) || slices.ContainsFunc(c.Passed, malformed) {
 		return fmt.Errorf("the description of the chain is malformed: %w", rows.ErrInvalid)
 	}
 	return cmp.Or(rows.CheckPeer("publisher", c.Publisher), rows.CheckAddrs(c.Addrs))
@@ -221,12 +223,14 @@ func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLed
 func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Requests
 	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
+	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere
+	// The target would not remember the removals that it passes, so a queued ad could bring back removed content. The catch-up drops the
+	// queued ads only if they were requested as skipped ones, or for their removals.
+	dropsQueue := request.All == nil && (request.Skipped != nil || request.Follow != nil)
 	switch {
-	case p.source.From.Defined() && (request.Fill != nil || own.HasFilledSpans() || startsElsewhere):
+	case p.source.From.Defined() && needsWholeChain:
 		return otherRange
-	case request.Fill != nil && !own.Whole(),
-		// The target would not remember the removals that it passes, so a queued ad could bring back removed content.
-		p.before.Progress.Again > 0 && (request.All != nil || request.Skipped == nil && request.Follow == nil):
+	case request.Fill != nil && !own.Whole(), p.before.Progress.Again > 0 && !dropsQueue:
 		return reprocessing
 	case !p.expected.Takes && p.before.Progress.Again > maxRejected:
 		return tooLarge
@@ -301,8 +305,9 @@ func (m *merge) planCatchUp(p *plan) error {
 	return nil
 }
 
-// findUnfetched sets p.unfetched if the target has borrowed content, and thus may have no room for all that the source has after the floor.
-// It leaves it empty if the source cannot select single ads, or if the target may have missed a removal.
+// findUnfetched sets p.unfetched, so that the target can load single ads. A target that has borrowed content needs that, because it may
+// have no room for all content above the floor. The map stays empty if the source cannot select single ads, or if the target may have
+// missed a removal.
 func (m *merge) findUnfetched(p *plan, passed []step) error {
 	if !p.source.InPlace || len(p.before.Assignment.Loans) == 0 {
 		return nil
@@ -326,7 +331,8 @@ func (m *merge) findUnfetched(p *plan, passed []step) error {
 // hasAppliedAll reports whether the target has all that the source has between the floor and its checkpoint. That is the case if only a
 // skipped or rejected ad has moved the source's mark. passed ends with the checkpoint, and floorHeight is the height of the floor.
 func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
-	if !p.expected.Takes || p.source.Follows || p.before.Requests.Follow != nil || p.before.Progress.Again > 0 {
+	awaitsRemovals := p.source.Follows || p.before.Requests.Follow != nil
+	if !p.expected.Takes || awaitsRemovals || p.before.Progress.Again > 0 {
 		return false
 	}
 	own := p.before.Runs.LeftNames()
@@ -337,7 +343,8 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	}
 	compared := make(map[string]bool)
 	for _, s := range passed {
-		if tookEffect(rows.Verdict(s.Verdict)) && !tookEffect(s.own) && !p.hasBorrowed(s) && p.unfetched[s.Pos] == 0 {
+		isCovered := tookEffect(s.own) || p.hasBorrowed(s) || p.unfetched[s.Pos] != 0
+		if tookEffect(rows.Verdict(s.Verdict)) && !isCovered {
 			return false
 		}
 		if s.Pos > p.source.Floor {
@@ -348,8 +355,8 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
 }
 
-// placeAtGaps gives the passed ads at which the target's walks are stuck the positions of those walks. It reports whether all passed ads
-// then have a position. Content can stay in place only if the ledger stays in the same order, because a copy may start at any ad.
+// placeAtGaps gives each passed ad at which the target has a gap the position of that gap. It reports whether all passed ads then have a
+// position. Otherwise the content must be loaded again, because later copies select content by the positions in the ledger.
 func (m *merge) placeAtGaps(p *plan) (complete bool) {
 	gaps := m.gapsByKey(p)
 	for i, s := range p.passed {
@@ -369,6 +376,9 @@ func (m *merge) gapsByKey(p *plan) map[string]rows.Position {
 	return gaps
 }
 
+// loadsBody reports whether a catch-up loads all of the source's content between the floor and the checkpoint.
+func (p *plan) loadsBody() bool { return p.expected.Takes && !p.hasContent }
+
 // hasBorrowed reports whether the target has processed an ad, and has left its content to a previous owner.
 func (p *plan) hasBorrowed(s step) bool {
 	return s.own == rows.MarkedDone && p.before.Assignment.Borrows(s.pos)
@@ -376,119 +386,3 @@ func (p *plan) hasBorrowed(s step) bool {
 
 // offChainPosition returns the position at which a transfer of storeapi.OffChainParts loads its content.
 func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }
-
-// placeTail sets p.tail from the steps of source.Tail.
-func (p *plan) placeTail(tail []step) {
-	base := rows.Position(0)
-	switch {
-	case !p.source.Mark.Defined() || len(tail) == 0:
-		if !p.before.Progress.Mark.Ad.Defined() {
-			base = p.layout.mark // the start of the chain
-		}
-	case p.checkpoint != nil && p.checkpoint.Ad == tail[0].Ad:
-		base, tail = p.checkpoint.pos, tail[1:]
-	default:
-		base, tail = tail[0].pos, tail[1:]
-		if !p.isAtOrBeyond(base) && p.result.Obstacle == "" {
-			p.result.Obstacle = p.whyBehind(base)
-		}
-	}
-	l := p.layout
-	if p.checkpoint != nil {
-		l = layout{mark: p.checkpoint.pos, tail: l.above(p.checkpoint.pos)}
-	}
-	if !l.place(tail, base) {
-		p.result.Obstacle = cmp.Or(p.result.Obstacle, unknownOrder)
-		p.planRoom(tail, base)
-	}
-	if len(p.moved) == 0 {
-		p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
-	}
-}
-
-// markBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
-func (p *plan) markBorrowed() {
-	for _, loan := range p.before.Assignment.Loans {
-		for i, s := range slices.Backward(p.tail) {
-			if !s.known && !s.Gap {
-				loan = chains.ExtendLoan(loan, rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos})
-			}
-			p.tail[i].borrowed = s.borrowed || loan.Has(s.pos)
-		}
-	}
-	p.planLoans()
-}
-
-// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content, but
-// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them. A target without room
-// also borrows what the source has stored.
-func (p *plan) planLoans() {
-	for i, s := range slices.Backward(p.tail) {
-		lacks := s.own == 0 || s.own == rows.Pending || s.own == givenUp
-		isElsewhere := storeapi.OutcomeOf(s.Verdict, s.Reason) == storeapi.OutcomeBorrowed || p.omits(s)
-		if !p.expected.Takes || s.borrowed || s.Gap || !lacks || !isElsewhere {
-			continue
-		}
-		n := len(p.loans)
-		switch {
-		case n > 0 && p.loans[n-1].From == s.Ad:
-		case n+len(p.before.Assignment.Loans) >= storeapi.MaxBorrowed:
-			return
-		default:
-			p.loans = append(p.loans, rows.Loan{Range: rows.Range{To: s.Ad}, Last: s.pos})
-		}
-		loan := &p.loans[len(p.loans)-1]
-		loan.From, loan.Next, loan.First = s.Prev, s.Prev, s.pos
-		p.tail[i].borrowed = true
-	}
-}
-
-// whyBehind returns the obstacle for a target whose mark stays below that of the source, which is at the given position, or at 0
-// if the target has not read it.
-func (p *plan) whyBehind(theirMark rows.Position) string {
-	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirMark }
-	switch {
-	case p.source.Stand == p.source.Mark && theirMark == 0:
-		return unknownOrder
-	case p.source.Stand == p.source.Mark:
-		return otherRange
-	case theirMark == 0 || slices.ContainsFunc(p.layout.tail, unread):
-		return skippedContent
-	}
-	return "" // the source has only the removals of those ads, and so has the target
-}
-
-// isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.
-func (p *plan) isAtOrBeyond(pos rows.Position) bool {
-	return pos != 0 && (pos <= p.layout.mark || p.checkpoint != nil && pos <= p.checkpoint.pos)
-}
-
-// finishes reports whether an ad gets the outcome that it has at the source.
-func (p *plan) finishes(s step) bool { return p.needsOutcome(s) && !p.omits(s) }
-
-// omits reports whether the target needs the content of an ad, but has no room for it.
-func (p *plan) omits(s step) bool {
-	return p.omitsContent && !s.borrowed && tookEffect(rows.Verdict(s.Verdict)) && p.needsOutcome(s)
-}
-
-// needsOutcome reports whether the source has processed an ad, and the target has yet to.
-func (p *plan) needsOutcome(s step) bool {
-	theirs := rows.Verdict(s.Verdict)
-	switch {
-	case s.Gap || !p.expected.Takes:
-		return false
-	case s.borrowed:
-		return (s.own == 0 || s.own == rows.Pending || s.own == rows.SkippedFrozen || s.own == givenUp) && theirs != rows.Pending
-	case s.own == 0 || s.own == rows.Pending:
-		return tookEffect(theirs) || theirs == rows.Rejected
-	case s.own == givenUp || s.own == rows.SkippedFrozen || s.own == rows.MarkedDone:
-		return tookEffect(theirs)
-	}
-	return false
-}
-
-// changes reports whether an ad of the tail changes the target.
-func (p *plan) changes(s step) bool {
-	// A target that accepts no content still needs the removals and updates.
-	return !s.known || p.finishes(s) || s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
-}

@@ -30,8 +30,8 @@ func (m *merge) prune(ctx context.Context) error {
 	visit := func(r engine.Reader, id uint64, rec rows.Record) error {
 		return records.Generations(r, id, rec, func(gen rows.Generation) error {
 			publisher, err := m.s.Peers.Name(r, gen.Publisher)
-			p := m.active[publisher]
-			if err != nil || p == nil || p.checkpoint == nil || !p.isMissingAtSource(id, gen) {
+			p := m.catchUpOf(publisher)
+			if err != nil || p == nil || !p.isMissingAtSource(id, gen) {
 				return err
 			}
 			// The source's operator may have removed the provider, which says nothing about this store.
@@ -68,7 +68,7 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// An off-chain copy has an old position, but can include newer content, which the merge may not load.
+	// Off-chain content has the lowest position, although it can be newer than the checkpoint. The merge would not load it again.
 	copied := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
 	if _, continued := slices.BinarySearch(p.continued, record); continued && copied {
 		return false

@@ -26,7 +26,7 @@ var errMadeRoom = errors.New("the replica has made room for an abandoned branch 
 // planRoom sets p.moved to the ads that are in the way of the first step without a position, if there are any.
 func (p *plan) planRoom(steps []step, base rows.Position) {
 	first := slices.IndexFunc(steps, func(s step) bool { return s.pos == 0 })
-	if first < 0 || p.checkpoint != nil || !p.expected.Takes || p.before.Progress.Again > 0 {
+	if first < 0 || p.checkpoint != nil || !p.mayRequeue() {
 		return
 	}
 	if first > 0 {
@@ -39,7 +39,8 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 	movable := make(map[rows.Position]step)
 	for _, s := range steps[first:] {
 		// An ad may become pending only if the source can supply it again.
-		if theirs := rows.Verdict(s.Verdict); s.known && !s.Gap && (!tookEffect(s.own) || tookEffect(theirs)) {
+		losesNothing := !tookEffect(s.own) || tookEffect(rows.Verdict(s.Verdict))
+		if s.known && !s.Gap && losesNothing {
 			movable[s.pos] = s
 		}
 	}
@@ -58,6 +59,9 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 	slices.Reverse(moved)
 	p.moved = moved
 }
+
+// mayRequeue reports whether the target accepts content, and has no ads queued for reprocessing, whose positions must not change.
+func (p *plan) mayRequeue() bool { return p.expected.Takes && p.before.Progress.Again == 0 }
 
 // makeRoom moves the ads. It starts with the newest one, so that they are in order after each transaction.
 func (m *merge) makeRoom(p *plan) error {

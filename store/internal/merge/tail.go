@@ -1,0 +1,137 @@
+package merge
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// This file plans the merge of the source's tail, and decides what happens to each of its ads.
+
+// placeTail sets p.tail from the steps of source.Tail.
+func (p *plan) placeTail(tail []step) {
+	base := rows.Position(0)
+	switch {
+	case !p.source.Mark.Defined() || len(tail) == 0:
+		if !p.before.Progress.Mark.Ad.Defined() {
+			base = p.layout.mark // the start of the chain
+		}
+	case p.checkpoint != nil && p.checkpoint.Ad == tail[0].Ad:
+		base, tail = p.checkpoint.pos, tail[1:]
+	default:
+		base, tail = tail[0].pos, tail[1:]
+		if !p.isAtOrBeyond(base) && p.result.Obstacle == "" {
+			p.result.Obstacle = p.whyBehind(base)
+		}
+	}
+	l := p.layout
+	if p.checkpoint != nil {
+		l = layout{mark: p.checkpoint.pos, tail: l.above(p.checkpoint.pos)}
+	}
+	if !l.place(tail, base) {
+		p.result.Obstacle = cmp.Or(p.result.Obstacle, unknownOrder)
+		p.planRoom(tail, base)
+	}
+	if len(p.moved) == 0 {
+		p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
+	}
+}
+
+// markBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
+func (p *plan) markBorrowed() {
+	for _, loan := range p.before.Assignment.Loans {
+		for i, s := range slices.Backward(p.tail) {
+			if !s.known && !s.Gap {
+				loan = chains.ExtendLoan(loan, rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos})
+			}
+			p.tail[i].borrowed = s.borrowed || loan.Has(s.pos)
+		}
+	}
+	p.planLoans()
+}
+
+// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content, but
+// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them. A target without room
+// also borrows what the source has stored.
+func (p *plan) planLoans() {
+	if !p.expected.Takes {
+		return
+	}
+	for i, s := range slices.Backward(p.tail) {
+		lacks := !s.Gap && !s.borrowed && s.isUnapplied()
+		isElsewhere := storeapi.OutcomeOf(s.Verdict, s.Reason) == storeapi.OutcomeBorrowed || p.omits(s)
+		if !lacks || !isElsewhere {
+			continue
+		}
+		n := len(p.loans)
+		switch {
+		case n > 0 && p.loans[n-1].From == s.Ad:
+		case n+len(p.before.Assignment.Loans) >= storeapi.MaxBorrowed:
+			return
+		default:
+			p.loans = append(p.loans, rows.Loan{Range: rows.Range{To: s.Ad}, Last: s.pos})
+		}
+		loan := &p.loans[len(p.loans)-1]
+		loan.From, loan.Next, loan.First = s.Prev, s.Prev, s.pos
+		p.tail[i].borrowed = true
+	}
+}
+
+// whyBehind returns the reason why the target's mark stays below the source's. theirMark is the target's position of the source's mark,
+// or 0 if the target has not read that ad.
+func (p *plan) whyBehind(theirMark rows.Position) string {
+	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirMark }
+	switch {
+	case p.source.Stand == p.source.Mark && theirMark == 0:
+		return unknownOrder
+	case p.source.Stand == p.source.Mark:
+		return otherRange
+	case theirMark == 0 || slices.ContainsFunc(p.layout.tail, unread):
+		return skippedContent
+	}
+	return "" // the source has only the removals of those ads, and so has the target
+}
+
+// isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.
+func (p *plan) isAtOrBeyond(pos rows.Position) bool {
+	mark := p.layout.mark
+	if p.checkpoint != nil {
+		mark = max(mark, p.checkpoint.pos)
+	}
+	return pos != 0 && pos <= mark
+}
+
+// finishes reports whether an ad gets the outcome that it has at the source.
+func (p *plan) finishes(s step) bool { return p.needsOutcome(s) && !p.omits(s) }
+
+// omits reports whether the target needs the content of an ad, but has no room for it.
+func (p *plan) omits(s step) bool {
+	needsContent := p.needsOutcome(s) && !s.borrowed && tookEffect(rows.Verdict(s.Verdict))
+	return p.omitsContent && needsContent
+}
+
+// needsOutcome reports whether the source has processed an ad, and the target has yet to.
+func (p *plan) needsOutcome(s step) bool {
+	theirs := rows.Verdict(s.Verdict)
+	switch {
+	case s.Gap || !p.expected.Takes:
+		return false
+	case s.borrowed:
+		return theirs != rows.Pending && (s.isUnapplied() || s.own == rows.SkippedFrozen)
+	case s.own == 0 || s.own == rows.Pending:
+		return tookEffect(theirs) || theirs == rows.Rejected
+	case s.own == givenUp || s.own == rows.SkippedFrozen || s.own == rows.MarkedDone:
+		return tookEffect(theirs)
+	}
+	return false
+}
+
+// changes reports whether an ad of the tail changes the target.
+func (p *plan) changes(s step) bool {
+	// A target that accepts no content still needs the removals and updates.
+	mayUpdate := s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
+	return !s.known || p.finishes(s) || mayUpdate
+}
