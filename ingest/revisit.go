@@ -86,12 +86,10 @@ func (s *session) dueRevisit() (*revisit, error) {
 	if wish.Copied { // the missing ads are copied from another indexer, so the walk need not fetch them
 		wish.Fill = false
 	}
-	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
 	spans := storeapi.Of(st).Bulk
 	transfer, hasTransfer := spans.TransferOf(s.publisher)
 	fillsRange := wish.Fill && hasTransfer && transfer.Extent == storeapi.OneRange
-	needsContent := wish.Skipped || wish.Fill && !fillsRange || wish.All && !wish.Follow
-	if !ok || wish.Walked || needsContent && !st.Takes(s.publisher) || fillsRange && st.Frozen() || s.i.diskQuota.Full() {
+	if !ok || !needsWalk(wish) || !s.mayStore(wish, fillsRange) {
 		s.w.dropRevisit()
 		return nil, nil
 	}
@@ -109,9 +107,9 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if !ok { // the indexer knows no ad of this chain yet
 			newest.Pos = 0
 		}
-		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow,
-			entireChain: wish.Fill && !fillsRange || wish.All && wish.Depth == 0,
-			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
+		backfills, resyncs := wish.Fill && !fillsRange, wish.All && wish.Depth == 0
+		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow, entireChain: backfills || resyncs,
+			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			sameAd: spans.SameAd, recovered: s.recovered}
 		if fillsRange {
 			rv.fill = &fetchedRange{stops: transfer.Stops}
@@ -132,10 +130,34 @@ func (s *session) dueRevisit() (*revisit, error) {
 		}
 		s.w.revisit = rv
 	}
-	if rv.trouble.Next.After(time.Now()) && s.repair == nil || s.pub.Load() == nil {
+	isBackingOff := rv.trouble.Next.After(time.Now()) && s.repair == nil
+	if isBackingOff || s.pub.Load() == nil {
 		return nil, nil
 	}
 	return rv, nil
+}
+
+// needsWalk reports whether a request has ads that no walk has queued yet.
+func needsWalk(w store.Revisit) bool {
+	return !w.Walked && (selectsRange(w) || len(w.Ads) > 0)
+}
+
+// selectsRange reports whether a request asks for a part of the chain, as opposed to single ads.
+func selectsRange(w store.Revisit) bool { return w.All || w.Skipped || w.Fill || w.Follow }
+
+// mayStore reports whether the store accepts what a request would apply. fillsRange is true if w.Fill asks for one range, which a holder
+// accepts too.
+func (s *session) mayStore(w store.Revisit, fillsRange bool) bool {
+	st := s.i.cfg.Store
+	backfills := w.Fill && !fillsRange
+	resyncs := w.All && !w.Follow // removals must not wait until the store accepts content
+	switch {
+	case s.i.diskQuota.Full():
+		return false
+	case w.Skipped || backfills || resyncs:
+		return st.Takes(s.publisher)
+	}
+	return !fillsRange || !st.Frozen()
 }
 
 // isOutdated reports whether the walk must start again for the current request. After Ingester.Skip has ended a request, the next one may
@@ -159,7 +181,8 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 		return rv.handleLoadError(ctx, s, rv.request.Top.Ad, err)
 	}
 	for n := 0; ; n++ {
-		if n >= minWalkAds && s.shouldYield() || s.i.diskQuota.Full() {
+		yields := n >= minWalkAds && s.shouldYield()
+		if yields || s.i.diskQuota.Full() {
 			return rv.flushQueued(s)
 		}
 		done, err := rv.step(ctx, s)
@@ -215,7 +238,8 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		}
 	}
 	var ad *schema.Advertisement
-	if !ok && !rv.request.Follow && !rv.request.Fill && rv.gap == nil {
+	wantsUnknown := rv.request.Follow || rv.request.Fill || rv.gap != nil
+	if !ok && !wantsUnknown {
 		if jumped, err := rv.jumpOverUnread(s); jumped || err != nil {
 			return false, err
 		}
@@ -271,7 +295,8 @@ func (rv *revisit) loadUnrecorded(ctx context.Context, s *session) (*schema.Adve
 		if err == nil {
 			superseded, err = rv.removed.supersedes(s, ad)
 		}
-		if err != nil && (ctx.Err() != nil || kindOf(err) != kindBlock) {
+		isLost := err != nil && ctx.Err() == nil && kindOf(err) == kindBlock
+		if err != nil && !isLost {
 			return nil, err
 		}
 		if superseded {

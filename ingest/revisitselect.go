@@ -23,6 +23,11 @@ type visitedAd struct {
 	removal bool
 }
 
+// has reports whether the ad has the given outcome in a publisher's chain.
+func (at visitedAd) has(verdict store.Verdict, publisher peer.ID) bool {
+	return at.state.Verdict == verdict && at.state.Publisher == publisher
+}
+
 // maySelectOlder reports whether the walk must continue, because the request may include older ads. The request's flags
 // All, Skipped and Follow each select a range of the chain. maySelectOlder clears a flag once the walk has left its
 // range.
@@ -31,7 +36,7 @@ func (rv *revisit) maySelectOlder() bool {
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
 	w.Skipped = w.Skipped && rv.above > w.Floor.Pos+1
 	w.Follow = w.Follow && rv.next != w.Until.Ad && !rv.sameAd(rv.next, w.Until.Ad)
-	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0 || rv.readmit > 0
+	return selectsRange(*w) || len(rv.wanted) > 0 || rv.readmit > 0
 }
 
 // selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
@@ -43,16 +48,23 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
 	settled := verdict == store.Applied || verdict == store.Superseded || verdict == store.Rejected
-	mayUpdate := at.bare || verdict == store.MarkedDone || verdict == store.Pending || rv.hasFilled && verdict == store.SkippedFrozen
-	filled := at.pos <= w.Top.Pos
+	isUnapplied := verdict == store.MarkedDone || verdict == store.Pending
+	mayUpdateSpan := rv.hasFilled && verdict == store.SkippedFrozen
+	mayUpdate := at.bare || isUnapplied || mayUpdateSpan
+	inFill := at.pos <= w.Top.Pos
 	if rv.fill != nil {
 		// The store's other content already reflects the removals in the range, and the walk omits the ads that they supersede.
-		filled = rv.fill.reached && !at.removal
+		inFill = rv.fill.reached && !at.removal
 	}
-	return w.All ||
-		w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen ||
-		w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate) ||
-		w.Fill && filled && (elsewhere || !settled)
+	switch {
+	case w.All:
+		return true
+	case w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen:
+		return true
+	case w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate):
+		return true
+	}
+	return w.Fill && inFill && (elsewhere || !settled)
 }
 
 // position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that
@@ -78,13 +90,14 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	if err != nil {
 		return err
 	}
-	readmitted := rv.readmit > 0 && at.state.Verdict == store.Rejected && at.state.Publisher == s.publisher &&
-		rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
+	mayBeReadmitted := rv.readmit > 0 && at.has(store.Rejected, s.publisher)
+	readmitted := mayBeReadmitted && rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
 	if readmitted {
 		rv.readmit--
 	}
 	// The ledger must not keep the ad as skipped, because other members would conclude that this indexer is missing its content.
-	skipped := at.state.Verdict == store.SkippedFrozen && at.state.Publisher == s.publisher && rv.selects(at, s.publisher)
+	skipped := at.has(store.SkippedFrozen, s.publisher) && rv.selects(at, s.publisher)
+	isLiveUpdate := at.bare && !ad.IsRm && !superseded
 	opened := false
 	if rv.wanted[ref.Ad] && rv.gap == nil {
 		if opened, err = rv.openGap(s, at, openedGap{ref: ref, ad: ad, superseded: superseded}); err != nil {
@@ -110,7 +123,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 			}
 		}
 	case rv.fill != nil: // the store requests the updates when it has the range
-	case rv.request.Fill && at.bare && !ad.IsRm && !superseded && at.state.Verdict == store.Applied && at.state.Publisher == s.publisher:
+	case rv.request.Fill && isLiveUpdate && at.has(store.Applied, s.publisher):
 		// This update may concern content that the backfill fetches. If the ad was copied from another indexer, the store does not have
 		// its effect, because a copy includes only the records with content.
 		if err := rv.queue(s, []store.AdRef{ref}, false); err != nil {

@@ -82,7 +82,10 @@ func (c *Copier) bestOffers(ctx context.Context, timeout time.Duration, publishe
 	all, _ := c.AskMembers(ctx, timeout, wanted)
 	for _, s := range all {
 		for _, p := range slices.Concat(s.Parts, s.Checkpoints) {
-			if known, ok := best[p.Publisher]; p.Offer != nil && (!ok || p.Offer.Height > known.Height) {
+			if p.Offer == nil {
+				continue
+			}
+			if known, ok := best[p.Publisher]; !ok || p.Offer.Height > known.Height {
 				best[p.Publisher] = memberOffer{p.Offer, s.ID}
 			}
 		}
@@ -96,7 +99,8 @@ func (c *Copier) offers() func(peer.ID) *admin.Offer {
 	byPublisher, registryErr := c.cfg.Store.ProvidersByPublisher()
 	return func(publisher peer.ID) *admin.Offer {
 		st, ok, err := c.cfg.Store.RoleState(publisher)
-		if registryErr != nil || err != nil || !ok || !st.Ad.Defined() {
+		hasCheckpoint := ok && st.Ad.Defined()
+		if registryErr != nil || err != nil || !hasCheckpoint {
 			return nil
 		}
 		o, err := c.cfg.Handover.Offer(store.Closed{Publisher: publisher, Stand: st.Stand}, byPublisher[publisher])

@@ -62,8 +62,8 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 	return errs
 }
 
-// orderQuestion returns the question with which other members tell this indexer where a requested range belongs. ok is false if the
-// publisher is available, so that the indexer can read the range itself.
+// orderQuestion returns a query that asks other members where a requested range lies among the ads that this indexer knows. ok is false
+// if the publisher is available, because the indexer can then find that out by reading the chain.
 func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
 	request, err := parseFill(r)
 	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports the error
@@ -141,7 +141,8 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 // publisher is unavailable or has lost a block.
 func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
 	request, _, _ := c.cfg.Store.Revisit(publisher) // health reports an unreadable store
-	return c.walkGap(publisher).Ad.Defined() || request.Skipped && c.PublisherUnavailable(publisher)
+	cannotFetchSkipped := request.Skipped && c.PublisherUnavailable(publisher)
+	return cannotFetchSkipped || c.walkGap(publisher).Ad.Defined()
 }
 
 func parseFill(r fill.Request) (storeapi.FillRequest, error) {
@@ -176,8 +177,8 @@ func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Orde
 	return c.cfg.Handover.SkipAhead(takeover, order, info)
 }
 
-// mayMergeNow returns the publishers whose offer comes from a member that has got other ranges since the last attempt to merge its
-// replica. The next attempt may succeed, and unlike skipping ahead, it applies the removals that this indexer has missed.
+// mayMergeNow returns the publishers for which a failed merge is worth repeating, because the ranges of the member that makes the offer
+// have changed since. A merge is better than skipping ahead, because it also applies the removals that this indexer has missed.
 func (c *Copier) mayMergeNow(ctx context.Context, offers map[peer.ID]memberOffer) map[peer.ID]bool {
 	find, sources := c.cfg.PoolMap.Members(), make(map[peer.ID]string)
 	for _, o := range offers {

@@ -27,9 +27,8 @@ import (
 // repair from recent blocks.
 const stalledAfter = 15 * time.Second
 
-// A broken publisher may keep advertising, so that its replica is never unchanged for that long. Such a replica is merged if its
-// checkpoint is stuck, and another member has a different one or knows of more. Such a difference can be permanent, so the
-// attempts back off.
+// maxStuckBackoff limits the interval between the merges of a replica that keeps growing beyond a stuck checkpoint, and so is never
+// unchanged for stalledAfter. The attempts back off, because its difference from other replicas can be permanent.
 const maxStuckBackoff = time.Hour
 
 // stuckCheckpoint schedules the merges of a replica whose checkpoint does not move.
@@ -62,7 +61,7 @@ type MergeStatus struct {
 	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
 	mark  cid.Cid
 	above uint64
-	// tried is a copy of stall.merged. It is set only with Stranded.
+	// tried has the summaries of the other members at the time of the failed merges. It is set only with Stranded.
 	tried map[peer.ID]storeapi.ChainSummary
 }
 
@@ -115,7 +114,7 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 // is more urgent than a merge, which mostly concerns a few advertisements, and which is repeated afterwards.
 func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	// The copier has just found no source for the earlier requests.
+	// The transfers of the last plan do not count, because no member can supply them at the moment.
 	earlier := c.planned
 	isNew := func(p copies.Part) bool { return !p.OnlyLeft && earlier[p.Publisher] != p.Top }
 	var watching sync.WaitGroup
@@ -223,8 +222,10 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 
 // mayAdd reports whether another replica may have something for this one.
 func mayAdd(theirs, ours storeapi.ChainSummary) bool {
-	return theirs.Above+theirs.Pending > 0 || theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows) ||
-		ours.Takes && theirs.Stand.Defined() && theirs.Stand != ours.Stand
+	hasTail := theirs.Above+theirs.Pending > 0
+	mayHaveRemovals := theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows)
+	mayHaveContent := ours.Takes && theirs.Stand.Defined() && theirs.Stand != ours.Stand
+	return hasTail || mayHaveRemovals || mayHaveContent
 }
 
 // mergeFrom merges the chains of one member, and reports whether that has changed any replica.
@@ -283,8 +284,8 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		// A stranded owner skips ahead, and misses the removals in between. A full disk is no reason for that: either it gets room
-		// again, or the indexer freezes and another takes over.
+		// The assigner makes a stranded owner skip ahead, so that it misses the removals in between. A disk that is completely full does
+		// not justify that, because the indexer will either get room again, or freeze and hand the publisher off.
 		switch {
 		case r.Obstacle == storeapi.NoRoom && budget == 0:
 			s.awaitsRoom = true

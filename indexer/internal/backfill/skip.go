@@ -130,7 +130,8 @@ func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.C
 			m.sources[member] = answers[i][j]
 		}
 	}
-	if ctx.Err() != nil || len(m.sources) == 0 && m.err == nil {
+	isLevelWithAll := len(m.sources) == 0 && m.err == nil
+	if ctx.Err() != nil || isLevelWithAll {
 		return nil, ctx.Err()
 	}
 	if len(m.sources) > 0 && !c.cfg.Policy.Replicates(publisher) {

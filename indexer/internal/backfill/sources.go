@@ -74,7 +74,8 @@ func (c *Copier) sortSources(all []Source) {
 	rank := make(map[peer.ID]int, len(all))
 	for _, s := range all {
 		isOutdated := func(p copies.Part) bool {
-			return p.Read < furthest[p.Publisher] && (c.PublisherUnavailable(p.Publisher) || p.Since.Ad == p.Top)
+			getsNewAds := p.Since.Ad != p.Top && !c.PublisherUnavailable(p.Publisher)
+			return p.Read < furthest[p.Publisher] && !getsNewAds
 		}
 		switch last := c.failedSource.Load(); {
 		case len(s.Parts) == 0:
@@ -120,8 +121,8 @@ func (s Source) divisibleParts() (n int) {
 	return n
 }
 
-// multihashes returns how much the source has stored for the publishers of the parts. A source with more may have content twice, and
-// would send it twice.
+// multihashes returns how many the source has stored for the publishers of the parts. The smallest source is preferred, because a larger
+// one may have duplicates, which it would send too.
 func (s Source) multihashes() (n uint64) {
 	for _, p := range s.Parts {
 		n += p.Multihashes

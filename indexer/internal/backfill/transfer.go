@@ -63,7 +63,9 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 		if now := p.Now().Multihashes; now > had {
 			had, moved, tries = now, time.Now(), 1
 		}
-		if tries >= maxCopyAttempts && (time.Since(moved) > min(maxCopyStall, moved.Sub(cp.Since)) || c.hasOtherSource(ctx, cp)) {
+		isStalled := tries >= maxCopyAttempts
+		hasWaitedEnough := time.Since(moved) > min(maxCopyStall, moved.Sub(cp.Since))
+		if isStalled && (hasWaitedEnough || c.hasOtherSource(ctx, cp)) {
 			log.Warn("copy abandoned; looking for another source")
 			c.failedSource.Store(&cp.From)
 			break
@@ -73,7 +75,7 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("cannot record the end of a copy", "err", err)
 	}
-	wait.Wake(c.wake) // check for further backfill requests, or for another source
+	wait.Wake(c.wake) // plan further transfers, or choose another source
 }
 
 // hasOtherSource reports whether another pool member could replace the source indexer of cp, because it stores all the
@@ -83,7 +85,7 @@ func (c *Copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
 	return slices.ContainsFunc(all, func(s Source) bool { return s.ID != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
-// Finish marks the backfill requests of a completed copy as fulfilled.
+// Finish ends the transfers of a completed copy.
 func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {

@@ -221,7 +221,8 @@ func (in *incoming) take(f frame) (last bool, err error) {
 		}
 		return false, in.load.Flush()
 	}
-	if in.tops == nil || (f.End || len(f.Ledger) > 0) && !in.postingsFlushed {
+	mustFollowPostings := f.End || len(f.Ledger) > 0
+	if in.tops == nil || mustFollowPostings && !in.postingsFlushed {
 		return true, errFrame
 	}
 	if len(f.Ledger) > 0 && !in.cp.HasLedger {
@@ -254,10 +255,10 @@ func (in *incoming) updateParts(a Answer) error {
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// Drop the part if the source indexer no longer has the same content. Also drop it if the source has fallen
-			// behind this indexer since the first list. The source was then restored from a snapshot, and may again
-			// have content that was removed.
-			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
+			startsElsewhere := has.From.Defined() && has.From != p.From
+			// A source that has fallen behind this indexer was restored from a snapshot, and may have removed content again.
+			wasRestored := has.Behind && !p.Behind
+			return !ok || has.Life != p.Life || startsElsewhere || wasRestored
 		})
 	} else {
 		cp.Parts = a.Parts
@@ -285,8 +286,8 @@ func (in *incoming) updateParts(a Answer) error {
 // removalsAppliedBySource returns the position in this store up to which the source of a part is known to have applied the removals. It
 // returns 0 for a part without off-chain content, whose position orders it correctly.
 //
-// If this store has read the chain after a fork, it loads the abandoned branch below the ads that precede the fork. Without this bound, a
-// removal among those ads would keep out what the branch has added to the same context.
+// Off-chain content is loaded at a position below all ads of the chain. Without this bound, a removal from before the fork would seem to be
+// newer than the abandoned branch, and would suppress what that branch has added to the same context.
 func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	if p.Left == 0 {
 		return 0, nil

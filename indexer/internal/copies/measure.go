@@ -14,8 +14,8 @@ import (
 // This file selects the content that fits into the target. The source assumes that a posting needs as much space in the target as the
 // average posting does in its own store. That errs on the large side, because the average includes the ledger of the whole chain.
 
-// Fit asks the source how much of the parts fits into some bytes, in the given order. In the result, Answer.Parts may end with a shortened
-// part, whose Stops make a copy select it. Answer.TooLarge has the other parts. The source scans its records, which can take minutes.
+// Fit asks the source which of the parts fit into the given number of bytes. Answer.Parts has those that fit, and Answer.TooLarge the
+// others. The source may shorten the last part by adding a stop. It scans its records, which can take minutes.
 func (c *Client) Fit(ctx context.Context, base string, parts []Part, bytes int64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: parts, Room: max(bytes, 1)}, func(f frame) (bool, error) {
 		if f.Has != nil {
