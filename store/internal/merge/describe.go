@@ -178,8 +178,11 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	if !target.Takes { // it needs only the removals and updates
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
 	}
-	isLevel := stand.Ad == floorAd
-	if !stand.Ad.Defined() || isLevel && !target.Follows {
+	// A catch-up to the target's own checkpoint still brings removals: those that the target has requested, and those among the ads that a
+	// holder has read since its handoff. Only a holder of the whole chain can show which content was removed.
+	hasLaterRemovals := p.Assignment.Role == rows.RoleHolder && p.Assignment.Whole() && mark.Pos > stand.Pos
+	hasNews := stand.Ad != floorAd || target.Follows || hasLaterRemovals
+	if !stand.Ad.Defined() || !hasNews {
 		return 0, nil
 	}
 	// Content that is loaded below the target's mark must reflect all removals up to that mark.

@@ -137,3 +137,37 @@ func TestMergeDuringIngestDeletesOnlyRemovedContent(t *testing.T) {
 		})
 	}
 }
+
+// A holder has handed the publisher off at the target's checkpoint. It has since read ads that the target cannot get.
+func TestMergeAppliesTheRemovalsThatOnlyAHolderHasRead(t *testing.T) {
+	for seed := range slowtest.Size[uint64](8, 40) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 4))
+			chain, handoff := randomChain(rng, 16), 3+rng.IntN(6)
+			holder, target := newReplica(t, chain), newReplica(t, chain)
+			holder.syncTo(handoff)
+			_, err := holder.CloseRoles([]peer.ID{publisher}, testTime)
+			holder.must(err)
+			holder.syncFully()
+			target.syncTo(handoff)
+			target.walk(len(chain)-1, 1+rng.IntN(4))
+			target.applyPending(func() bool { return true })
+			before := target.content()
+
+			target.merge(holder, true)
+			target.checkKept(before)
+			kept := holder.content()
+			for i := range target.content() {
+				if _, isLive := kept[i]; !isLive && i <= handoff {
+					t.Errorf("the target has the content of ad %d, want it removed as in the holder", i)
+				}
+			}
+			target.resumeWalks(func() int { return len(chain) })
+			target.applyPending(func() bool { return true })
+			reference := newReplica(t, chain)
+			reference.syncFully()
+			target.check(reference.applied())
+			target.verify()
+		})
+	}
+}
