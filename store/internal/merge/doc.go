@@ -26,6 +26,9 @@
 //  2. The source exports records (export.go), and the target loads them (load.go) and their postings.
 //  3. The target deletes removed content (prune.go), and records its progress (commit.go).
 //
+// The steps scan the ledger and the records once in each store. Neither has the publisher in its keys, so the cost of a merge is
+// proportional to the size of the stores, however small the difference is. All chains of a merge share those scans.
+//
 // A holder's content beyond its ranges is not merged. It is only compared (extra.go).
 //
 // # Guarantees
