@@ -45,10 +45,16 @@ func check(ctx context.Context, s *state.State, fn func(Damage) error) error {
 	defer snap.Close()
 	s.RecheckRows(func() bool {
 		intact := true
-		err = VerifyRows(ctx, s, snap, func(key []byte, err error) error {
+		report := func(d Damage) error {
 			intact = false
-			return fn(Damage{Part: "rows", What: fmt.Sprintf("row %q", key), Err: err})
+			return fn(d)
+		}
+		err = VerifyRows(ctx, s, snap, func(key []byte, err error) error {
+			return report(Damage{Part: "rows", What: fmt.Sprintf("row %q", key), Err: err})
 		})
+		if intact && err == nil { // otherwise a damaged block would be reported twice
+			err = verifyRowTables(ctx, s, nil, nil, report)
+		}
 		return intact && err == nil
 	})
 	if err != nil {

@@ -33,7 +33,7 @@ func (c Store) Scrub(ctx context.Context, at storeapi.ScrubCursor) (next storeap
 			next.Region = max(at.Region, 0) + 1
 			return c.s.Index.Scrub(ctx, uint8(next.Region-1))
 		}
-		next.Row, damagedRows, err = c.scrubRows(at.Row)
+		next.Row, damagedRows, err = c.scrubRows(ctx, at.Row)
 		if err != nil || next.Row != nil {
 			next.Region = regions
 			return err
@@ -44,9 +44,9 @@ func (c Store) Scrub(ctx context.Context, at storeapi.ScrubCursor) (next storeap
 	return next, damagedRows, err
 }
 
-// scrubRows reads the rows that start at a key, and returns the key at which to continue, or nil at the end. After damage, it
-// skips the remaining rows, because the database has to be replaced anyway.
-func (c Store) scrubRows(from []byte) (next []byte, damage string, err error) {
+// scrubRows reads the rows that start at a key, and the tables that start among them. It returns the key at which to continue, or nil at
+// the end. After damage, it skips the remaining rows, because the database has to be replaced anyway.
+func (c Store) scrubRows(ctx context.Context, from []byte) (next []byte, damage string, err error) {
 	if from == nil {
 		c.s.ForgetBlocks() // otherwise a pass would never read the blocks that lookups keep in the cache
 	}
@@ -63,6 +63,16 @@ func (c Store) scrubRows(from []byte) (next []byte, damage string, err error) {
 	})
 	if database.IsDamage(err) || errors.Is(err, rows.ErrCorrupt) {
 		return nil, fmt.Sprintf("the rows after %q are unreadable: %v", last, err), nil
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	err = verifyRowTables(ctx, c.s, from, next, func(d Damage) error {
+		damage = fmt.Sprintf("%s is unreadable: %v", d.What, d.Err)
+		return nil
+	})
+	if damage != "" {
+		return nil, damage, err
 	}
 	return next, "", err
 }
