@@ -237,3 +237,28 @@ func TestReclaimIsCompleteAfterACanceledCall(t *testing.T) {
 		}
 	}
 }
+
+// TestCompactReplacesASharedPageFile adds a posting to one of the regions that share a page file. The regions before it must not keep that
+// file in use.
+func TestCompactReplacesASharedPageFile(t *testing.T) {
+	x := openTest(t, memConfig())
+	const records = 200
+	fill(t, x, records)
+	if err := x.Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	before := x.tableBytes()
+	put(t, x, records+1, records, testHash(records*100))
+	flush(t, x)
+	if x.meta.Load().regions[0].bucketEntries() > 0 {
+		t.Fatal("the new posting is in the first region, want another one")
+	}
+	if err := x.Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if after := x.tableBytes(); after > before*11/10 {
+		t.Errorf("got %d bytes after one more posting, want about %d", after, before)
+	}
+	wantIDs(t, x, testHash(0), 0)
+	wantIDs(t, x, testHash(records*100), records)
+}

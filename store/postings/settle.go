@@ -169,7 +169,8 @@ func (x *Index) settleEach(
 	return dropped, err
 }
 
-// settleIf is like settleEach, for the one page file that starts at a region. It also returns the next region to consider.
+// settleIf is like settleEach, but writes at most one page file, if shouldCompact selects the given region. It also returns the next
+// region to consider.
 func (x *Index) settleIf(
 	ctx context.Context, region int, damageLog *losses, shouldCompact func(region int, r *regionMeta) (bool, error),
 ) (end int, dropped uint64, err error) {
@@ -177,6 +178,8 @@ func (x *Index) settleIf(
 	end, before := region+1, x.Entries()
 	yes, err := shouldCompact(region, &x.meta.Load().regions[region])
 	if err = errors.Join(err, ctx.Err()); yes && err == nil {
+		// The earlier regions in the same page file would otherwise keep all of that file on disk.
+		region = x.meta.Load().firstInFile(region)
 		err = x.checkRoom(region)
 	}
 	if yes && err == nil {
@@ -272,6 +275,15 @@ func (m *meta) files() (ps []*pageFile) {
 		}
 	}
 	return ps
+}
+
+// firstInFile returns the first of the regions that share a page file with the given one.
+func (m *meta) firstInFile(region int) int {
+	file := m.regions[region].pages
+	for file != nil && region > 0 && m.regions[region-1].pages == file {
+		region--
+	}
+	return region
 }
 
 // openPages opens the page files that the meta row m refers to. It deletes all other page files, which a crash may have
