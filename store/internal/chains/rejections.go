@@ -45,8 +45,11 @@ func countOnCommit(t *state.Tx, pub peer.ID, key []byte, reason string, delta in
 // maxCountedAtLoad limits the ledger entries that are read while the store opens.
 const maxCountedAtLoad = 10_000
 
-// LoadRejections rebuilds State.Rejections if the ledger is small. No transaction may be running.
+// LoadRejections rebuilds State.Rejections if SaveRejections has saved it, or if the ledger is small. No transaction may be running.
 func LoadRejections(s *state.State) {
+	if restoreRejections(s) {
+		return
+	}
 	s.Rejections.Reset()
 	_ = countRejections(context.Background(), s, s.Rows, maxCountedAtLoad) // CountRejections retries, and reports errors
 }

@@ -47,6 +47,9 @@ type DB struct {
 	Watches          Watches
 	ChangeLog        changetrack.Log
 
+	// AfterClose is called when Close has made all changes durable, while the directory is still locked. It may be nil.
+	AfterClose func()
+
 	load  func() error // loads the in-memory state of the layers above; called on open and after each recovery
 	tasks []*Task      // background tasks: those of the layers above, log truncation and the quota
 
@@ -327,6 +330,9 @@ func (s *DB) loadCounts() (err error) {
 	return s.ids.load(s.Rows)
 }
 
+// RowSeq returns the sequence number of the last batch of rows, which every release increments. No transaction may be running.
+func (s *DB) RowSeq() uint64 { return s.rowSeq }
+
 // Close makes everything durable and closes the store.
 func (s *DB) Close() error {
 	s.tail.close()
@@ -350,6 +356,9 @@ func (s *DB) Close() error {
 		err = errors.Join(err, s.stopIncarnation())
 	}
 	s.Syncer.stop()
+	if err == nil && s.Disk.Err() == nil && s.AfterClose != nil {
+		s.AfterClose()
+	}
 	err = errors.Join(err, s.unlock())
 	s.Config.Logger.Info("closed store", "dir", s.Config.Dir, "elapsed", time.Since(start), "err", err)
 	return err

@@ -30,6 +30,7 @@ func Store(cfg engine.Config) (*state.State, error) {
 		count.Soon()
 		return nil
 	}
+	s.AfterClose = func() { chains.SaveRejections(s) }
 	if err := s.Open(load, s.Reclaims, s.Moves, count); err != nil {
 		return nil, err
 	}
