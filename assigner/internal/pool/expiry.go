@@ -43,6 +43,26 @@ func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, 
 // HasExpired reports whether an indexer has found a publisher to be unresponsive for so long that no lookup depends on its replica.
 func HasExpired(r *admin.PublisherRole) bool { return r.Expiry == expiry.Due }
 
+// hasExpiredInPool reports whether the members that keep a publisher respond and agree to forget it. It ignores lost members, which
+// cannot vote.
+func hasExpiredInPool(members []Seen, publisher peer.ID) (expired bool) {
+	for _, m := range members {
+		if m.Facts == nil || m.LostDisk {
+			continue
+		}
+		role := m.Facts.Role(publisher)
+		if role == nil {
+			continue
+		}
+		agrees := HasExpired(role) || role.Expiry == expiry.Empty
+		if !m.Up || !agrees {
+			return false
+		}
+		expired = expired || HasExpired(role)
+	}
+	return expired
+}
+
 // newlyReturned returns an announce for each forgotten publisher that a poll reports as returned, unless the previous poll has too. old
 // may be nil.
 func newlyReturned(old, f *Facts) (announces []message.Announce) {

@@ -207,15 +207,24 @@ func (l *LostMembers) Drop(id peer.ID, why string) bool {
 	return true
 }
 
-// DropReplaced removes the placeholder for a lost indexer once other indexers have its content, or an operator has
-// abandoned that content.
+// DropReplaced removes the placeholder for a lost indexer once its content is on other indexers, has expired, or was abandoned by an
+// operator.
 func (l *LostMembers) DropReplaced(now time.Time) {
 	members := l.registry.Members(now)
+	isAwaited := func(r admin.PublisherRole) bool { return !hasExpiredInPool(members, r.Publisher) }
 	for _, m := range members {
-		if m.LostDisk && l.givenUp(m.ID()) {
+		if !m.LostDisk {
+			continue
+		}
+		if l.givenUp(m.ID()) {
 			l.Drop(m.ID(), "an operator removed it")
-		} else if m.LostDisk && len(l.missingRoles(members, m.Facts, true)) == 0 {
-			l.Drop(m.Facts.ID, "other indexers have its content")
+			continue
+		}
+		missing := l.missingRoles(members, m.Facts, true)
+		if len(missing) == 0 {
+			l.Drop(m.ID(), "other indexers have its content")
+		} else if !slices.ContainsFunc(missing, isAwaited) {
+			l.Drop(m.ID(), "the publishers of its missing content have expired")
 		}
 	}
 }
