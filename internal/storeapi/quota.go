@@ -16,7 +16,8 @@ type Quota interface {
 	SetLimits(QuotaLimits)
 	// Usage returns a recent measurement of the bytes that the store needs, and how many of them are reserved for compactions.
 	Usage() (needed, reserved int64)
-	// LedgerBytes returns a recent estimate of the size of the ledger. It is 0 while less than half of QuotaLimits.Content is used.
+	// LedgerBytes returns a recent estimate of the size of the ledger, including the rows of the advertisements that are done beyond a
+	// checkpoint. A full store cannot free those either. It is 0 while less than half of QuotaLimits.Content is used.
 	LedgerBytes() int64
 	// DataWithin returns the size of the largest store whose usage, including that reserve, does not exceed the given one.
 	DataWithin(usage int64) int64

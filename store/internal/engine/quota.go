@@ -244,14 +244,23 @@ func (q *quota) compactIfDue(ctx context.Context) error {
 func (q *quota) publish(f footprint, written int64) {
 	limits := q.limits.Load()
 	q.last.Store(&f)
-	var ledger uint64
+	var ledger int64
 	if f.usage() >= limits.Content/2 {
-		ledger, _ = q.s.Rows.EstimateDiskUsage([]byte{rows.PrefixLedger}, []byte{rows.PrefixLedger + 1}) // it only explains a full quota
+		ledger = q.measureLedger()
 	}
-	q.ledger.Store(int64(ledger))
+	q.ledger.Store(ledger)
 	q.noContent.Store(f.usage() >= limits.Content)
 	q.full.Store(f.usage() >= limits.Chains || q.full.Load() && q.noContent.Load())
 	q.writeUntil.Store(written + max(f.budget(limits), int64(q.StepBytes())))
+}
+
+// measureLedger estimates the value of LedgerBytes. It ignores errors, because the value only explains a full quota.
+func (q *quota) measureLedger() (bytes int64) {
+	for _, prefix := range []byte{rows.PrefixLedger, rows.PrefixAbove} {
+		size, _ := q.s.Rows.EstimateDiskUsage([]byte{prefix}, []byte{prefix + 1})
+		bytes += int64(size)
+	}
+	return bytes
 }
 
 // measure returns the store's footprint, and a value of q.written that the footprint includes.

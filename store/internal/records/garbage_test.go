@@ -241,10 +241,24 @@ func TestFullStoreGivesSpaceBack(t *testing.T) {
 		if usage, _ := s.Quota.Usage(); float64(usage) > 0.93*float64(full) {
 			t.Errorf("got a usage of %d bytes, want about 90 %% of %d", usage, full)
 		}
-		if got := s.Quota.LedgerBytes(); got < 20*contexts || got > 50*contexts {
+		const blockBytes = 8 << 10 // the estimate includes one block for the rows of a backlog, even if there are none
+		if got := s.Quota.LedgerBytes(); got < 20*contexts || got > 50*contexts+blockBytes {
 			t.Errorf("got a ledger of %d bytes, want about 28 for each of %d ads", got, contexts+contexts/10)
 		}
 	})
+}
+
+// TestLedgerOfAQuotaIncludesABacklog checks that the rows of an unfinished backlog count as ledger, so that health names the cause if they
+// fill a quota.
+func TestLedgerOfAQuotaIncludesABacklog(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	newAgedChain(removedContexts).applyBackward(t, s)
+	storetest.Must(t, s.EmptyLog(t.Context()))
+	s.Quota.SetLimits(storeapi.QuotaLimits{Content: 1, Chains: 1, Total: 1 << 30})
+	storetest.Must(t, s.Quota.Refresh(t.Context()))
+	if got, all := s.Quota.LedgerBytes(), s.RowsBytes(); got < all/2 {
+		t.Errorf("got a ledger of %d bytes, want most of the %d bytes of rows", got, all)
+	}
 }
 
 // TestRefrozenStoreForgetsRemovals freezes a store again before it has fetched the ads that it had skipped, as happens for ever if the live
