@@ -44,6 +44,9 @@ func (w *world) backUp() {
 	}
 }
 
+// checkpointReadTime makes a backup outlast a check of the disk, as a real one does.
+const checkpointReadTime = 300 * time.Millisecond
+
 // checkpointExporter copies a machine's checkpoint to the real file system before a request reads it. The store writes it to memory, but
 // the pool port serves real files.
 type checkpointExporter struct {
@@ -54,10 +57,11 @@ type checkpointExporter struct {
 func (e checkpointExporter) RoundTrip(r *http.Request) (*http.Response, error) {
 	if rest, reads := strings.CutPrefix(r.URL.Path, checkpoints.Path); reads && !strings.Contains(rest, "/") {
 		for _, m := range e.w.running(serveKind) {
-			if err := m.proc.disk.Export(backupfile.Checkpoints + "/" + rest); err != nil {
+			if err := m.proc.disk.ExportCheckpoint(backupfile.Checkpoints + "/" + rest); err != nil {
 				return nil, err
 			}
 		}
+		time.Sleep(checkpointReadTime)
 	}
 	return e.next.RoundTrip(r)
 }

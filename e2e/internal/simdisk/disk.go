@@ -110,14 +110,30 @@ func ReadImage(dir string) (Image, error) {
 	return image, (&Disk{Dir: dir}).read(image, vfs.Default, ".")
 }
 
-// Export copies a subdirectory that the store has written, if it exists, from memory to the real data directory.
-func (d *Disk) Export(subdir string) error {
+// ExportCheckpoint copies a checkpoint of the store, if it exists, from memory to the real data directory. The indexer counts the links
+// of a file to tell whether it needs additional space, so each file that the store still shares gets a second link.
+func (d *Disk) ExportCheckpoint(subdir string) error {
 	files := make(Image)
 	err := d.read(files, d.mem, subdir)
 	for name, content := range files {
-		err = errors.Join(err, writeReal(filepath.Join(d.Dir, name), content))
+		path := filepath.Join(d.Dir, name)
+		if !d.isSharedWithStore(strings.TrimPrefix(name, subdir)) {
+			err = errors.Join(err, writeReal(path, content))
+			continue
+		}
+		other := filepath.Join(d.Dir+".links", name) // not in the data directory, because it must not become part of an Image
+		err = errors.Join(err, writeReal(other, content), os.MkdirAll(filepath.Dir(path), 0o700))
+		if linkErr := os.Link(other, path); !errors.Is(linkErr, fs.ErrExist) {
+			err = errors.Join(err, linkErr)
+		}
 	}
 	return err
+}
+
+// isSharedWithStore reports whether a checkpoint links to the file with the given name, and the store has not deleted it.
+func (d *Disk) isSharedWithStore(name string) bool {
+	_, err := d.mem.Stat(filepath.Join(d.Dir, "store", name))
+	return err == nil && slices.Contains([]string{".sst", ".wal"}, filepath.Ext(name))
 }
 
 func writeReal(path string, content []byte) error {
