@@ -10,7 +10,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 // This file has the load balancer in front of a pool of signpost serve, and the clients that use it. The balancer chooses a machine for
@@ -95,6 +97,9 @@ func (w *world) observeBalancer() {
 			sent := time.Now()
 			err := w.lookUpThroughBalancer(round)
 			w.locked(func() {
+				if err != nil && w.mustServe(sent) && w.ownerHasFilledDuringStop() {
+					w.faultlessSince = time.Time{}
+				}
 				if err != nil && w.ctx.Err() == nil && w.mustServe(sent) {
 					text := "a lookup has failed without a fault: " + err.Error()
 					w.report(violation{property: plannedIsInvisible, text: text, known: w.explainOutage(err)})
@@ -107,6 +112,23 @@ func (w *world) observeBalancer() {
 // mustServe reports whether property 6 applies to a lookup that was sent at the given time. The caller must hold world.mu.
 func (w *world) mustServe(sent time.Time) bool {
 	return !w.shape.overlapping && !w.faultlessSince.IsZero() && !sent.Before(w.faultlessSince)
+}
+
+// ownerHasFilledDuringStop reports whether a machine is stopped, and a full one owns a publisher or may still appear to in the reports of
+// frontends. That is a fault in addition to the planned operation. Frontends cannot tell that the stopped machine ingests nothing, so
+// they need a replica that still ingests. The caller must hold world.mu.
+func (w *world) ownerHasFilledDuringStop() bool {
+	if !slices.ContainsFunc(w.members(), func(m *machine) bool { return !m.hasOpenStore() }) {
+		return false
+	}
+	return slices.ContainsFunc(w.usages(), func(u usage) bool {
+		owns := func(p *publisher) bool {
+			role, _ := u.machine.roleOf(p)
+			return role.Role == admin.RoleOwner
+		}
+		isFull := u.node.Frozen && u.node.FrozenBy == admin.FrozenByQuota
+		return isFull && (slices.ContainsFunc(w.publishers, owns) || time.Since(u.node.FrozenSince) < 2*holdings.PollEvery)
+	})
 }
 
 // lookUpThroughBalancer looks up a sample of the records, and then as many unknown multihashes as there are machines. A miss needs

@@ -12,7 +12,8 @@
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
 //     After overlapping faults, that may take the remedies that health suggests (remedy_test.go). Otherwise, an operator is needed
 //     only to give up content whose last replica was destroyed.
-//  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do.
+//  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do. A
+//     machine that fills up while another is stopped counts as a fault.
 //  7. A provider that the pool has blocked is never returned after 10 seconds, unless no daemon that knows of the block can be reached.
 //  8. If a frontend would answer without some indexers, the stores of the others have all reported content. If an indexer deletes a
 //     replica, other stores have all of its content. Scripts and histories check this even while nothing fails (verdicts_test.go).
