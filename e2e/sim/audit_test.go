@@ -19,7 +19,7 @@ import (
 const (
 	// maxAgedRatio limits the space of an aged pool, relative to that of a new one.
 	maxAgedRatio = 1.3
-	// maxReportRatio is the limit for the size of a report for each range with live content. A range has more fields after a handoff, and
+	// maxReportRatio is the limit for the size of a report for each range that the pool needs. A range has more fields after a handoff, and
 	// the new pool has had few of those.
 	maxReportRatio = 3
 	// slackDivisor gives the share of its quota that a store may use for its log, and for garbage that is too little to be reclaimed. That
@@ -108,8 +108,8 @@ func (w *world) explainsWarning(c health.Condition) bool {
 type footprint struct {
 	// storeBytes omits the ledger. excessBytes also omits each machine's slack.
 	storeBytes, excessBytes int64
-	// reportBytes is the size of the reports that assigners and frontends poll, and parts the number of ranges in them that are open
-	// or have live content. Both omit the broken chains, whose reports describe their faults.
+	// reportBytes is the size of the reports that assigners and frontends poll, and parts the number of ranges in them that the pool
+	// needs. Both omit the broken chains, whose reports describe their faults.
 	reportBytes, parts int
 }
 
@@ -130,21 +130,22 @@ func (w *world) footprint() (f footprint) {
 			covered := slices.DeleteFunc(slices.Clone(coverage.Publishers), isOther)
 			encoded, _ := json.Marshal([]any{role, covered}) // the admin API encodes the same types
 			f.reportBytes += len(encoded)
-			f.parts += p.liveParts(role)
+			f.parts += p.neededParts(role)
 		}
 	}
 	return f
 }
 
-// liveParts counts the ranges of a role that have live content. An owner counts even if it has none. The caller must hold world.mu.
-func (p *publisher) liveParts(role admin.PublisherRole) (parts int) {
+// neededParts counts the ranges of a role that are open or have live content. Each role has at least one, because an indexer keeps its
+// newest range. The size of the pool limits the number of roles, however long its history is. The caller must hold world.mu.
+func (p *publisher) neededParts(role admin.PublisherRole) (parts int) {
 	isLive := func(a *ad) bool { return a == a.record.added && a.record.removal == nil }
 	for _, r := range slices.Concat(role.Ranges, role.Spans) {
 		if r.To == "" || slices.ContainsFunc(p.adsIn(r), isLive) {
 			parts++
 		}
 	}
-	return parts
+	return max(parts, 1)
 }
 
 // footprintOfNewPool gives contexts of the same sizes as the live ones to a new pool with the same machine sizes, and measures it.
@@ -189,7 +190,7 @@ func (w *world) footprintDefects(fresh footprint) (defects []violation) {
 		defects = append(defects, violation{property: agesLikeNew, text: text})
 	}
 	if aged.reportBytes*fresh.parts > maxReportRatio*fresh.reportBytes*aged.parts {
-		text := fmt.Sprintf("the reports have %d bytes for %d ranges with live content, and those of a new pool %d for %d",
+		text := fmt.Sprintf("the reports have %d bytes for %d needed ranges, and those of a new pool %d for %d",
 			aged.reportBytes, aged.parts, fresh.reportBytes, fresh.parts)
 		defects = append(defects, violation{property: agesLikeNew, text: text})
 	}
