@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,6 +34,7 @@ func (ix *Indexer) newBoard() *health.Board {
 		{Code: health.StoreUnreadable, Look: func(time.Time) string { return errorString(ix.store.Condition().Unreadable) }},
 		{Code: health.StoreRestored, Look: func(time.Time) string { return ix.restored.Detail() }},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
+		{Code: health.StoreInconsistent, Look: ix.storeInconsistent},
 	}...)
 	checks = append(checks, ix.lag.Checks()...)
 	checks = append(checks,
@@ -145,4 +147,13 @@ func (ix *Indexer) unfetched(time.Time) string {
 		detail += ": " + st.ScanHistory[0].Error
 	}
 	return detail
+}
+
+// storeInconsistent returns the detail of health.StoreInconsistent.
+func (ix *Indexer) storeInconsistent(now time.Time) string {
+	violation := storeapi.Of(ix.store).LastViolation()
+	if violation == nil || now.Sub(violation.Time) > recentWindow {
+		return ""
+	}
+	return violation.Err.Error()
 }

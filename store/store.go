@@ -66,6 +66,8 @@ func newHandle(s *state.State) *storeapi.Handle {
 		Changes:      &s.ChangeLog,
 		Rejections:   &s.Rejections,
 		Skimmed:      skimmed.NewTracker(s.ChangeLog.Note),
+
+		LastViolation: s.LastViolation,
 	}
 }
 

@@ -37,6 +37,7 @@ const (
 	StoreUnreadable       Code = "store-unreadable"
 	StoreRestored         Code = "store-restored"
 	StoreSlow             Code = "store-slow"
+	StoreInconsistent     Code = "store-inconsistent"
 	PublisherGap          Code = "publisher-gap"
 	PublisherLagging      Code = "publisher-lagging"
 	PublishersUnreachable Code = "publishers-unreachable"
@@ -127,6 +128,8 @@ var definitions = []Definition{
 		"wait; if a publisher that the detail names is permanently gone, mark the store as complete" + seeHealth},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
 		"find out what else is using the disk, or move the store to a faster one"},
+	{StoreInconsistent, Warning, "indexer", "the store has detected a change that makes a publisher's ranges inconsistent",
+		"report the detail as a bug; if the publisher's content is incomplete, resync it"},
 	{PublisherGap, Warning, "indexer", "a publisher's chain has a gap: an advertisement cannot be fetched",
 		"ask the publisher to serve the advertisement, or skip it" + seeHealth},
 	{PublisherLagging, Warning, "indexer", "a publisher's advertisements have been pending for half an hour",

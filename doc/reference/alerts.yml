@@ -102,6 +102,15 @@ groups:
           doc: doc/reference/health.md#store-slow
           summary: "commits take more than 5 seconds to reach the disk"
           remedy: "find out what else is using the disk, or move the store to a faster one"
+      - alert: SignpostStoreInconsistent
+        expr: signpost_health_condition{code="store-inconsistent"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: store-inconsistent
+          doc: doc/reference/health.md#store-inconsistent
+          summary: "the store has detected a change that makes a publisher's ranges inconsistent"
+          remedy: "report the detail as a bug; if the publisher's content is incomplete, resync it"
       # An indexer also reports the next three conditions for dead and broken publishers, which
       # are normal. The alerts stay silent while an assigner says that those are the only cause.
       # If this Prometheus also scrapes other pools or standalone indexers, add a label that

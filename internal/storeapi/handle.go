@@ -8,6 +8,8 @@
 package storeapi
 
 import (
+	"time"
+
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
@@ -26,6 +28,14 @@ type Handle struct {
 	Changes      *changetrack.Log
 	Rejections   *rejected.Tally
 	Skimmed      *skimmed.Tracker
+	// LastViolation returns the latest violation since the store was opened, or nil.
+	LastViolation func() *Violation
+}
+
+// Violation describes a transaction that has broken an invariant of a publisher's ranges or progress, or would have.
+type Violation struct {
+	Err  error
+	Time time.Time
 }
 
 // Wrapper holds a Handle. It has no exported fields or methods, so a type that embeds it does not offer the Handle to other modules.

@@ -19,6 +19,8 @@ var (
 	ErrUnplaced = errors.New("the indexer has not read that part of the chain yet")
 	// ErrChainBusy means that a store must finish other work on a chain before it can fill a range.
 	ErrChainBusy = errors.New("the indexer is still reprocessing or filling the chain")
+	// ErrNoSlot means that a store has no position left for a range that it has not read. Another store must fill that range.
+	ErrNoSlot = errors.New("the indexer has too many old ranges of the chain")
 )
 
 // Spans adds closed ranges of a chain to a store, in either role. They are copied from another store with the methods of [Bulk],

@@ -124,7 +124,8 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
 	err = bulk.RequestFill(r.Publisher, request)
-	if errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher) {
+	isStuck := errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
+	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {
 		// That can last for hours, so the assigner should choose another indexer, as it does if the range does not fit.
 		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
 	}

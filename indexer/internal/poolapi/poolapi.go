@@ -222,7 +222,7 @@ func (k *Keeper) errorText(id peer.ID, err error) string {
 		return "not owned or held here"
 	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid),
 		errors.Is(err, storeapi.ErrUnplaced), errors.Is(err, storeapi.ErrChainBusy), errors.Is(err, admin.ErrBusy),
-		errors.Is(err, liveness.ErrNotExpired):
+		errors.Is(err, storeapi.ErrNoSlot), errors.Is(err, liveness.ErrNotExpired):
 		return err.Error()
 	}
 	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)

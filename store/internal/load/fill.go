@@ -106,7 +106,8 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	top := w.Fill.Top
 	span := rows.Span{Range: rows.Range{From: p.From, To: top.Ad}, First: top.Pos, Last: top.Pos, Copied: true}
 	if top.Pos != slot+1 {
-		span.First = rows.FirstBelow(top.Pos, t.Progress(pub).Epoch)
+		own := t.Publisher(pub)
+		span.First = own.Assignment.FirstBelow(top.Pos, own.Progress.Epoch, rows.SlotStride(own.Progress, own.Runs))
 		before, known, err := chains.LedgerEntry(t, pub, p.From)
 		if err != nil {
 			return err
@@ -289,7 +290,12 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			case top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
 				continue // the ad may be in a section that a walk has yet to read, and the entry would stop that walk
 			default:
-				pos = fill.Slot
+				if pos, err = takeSlot(t, e.Publisher); err != nil {
+					return err
+				}
+			}
+			if pos == 0 {
+				continue // no slot is left, and a span is complete without the entries of its ads
 			}
 			copied := rows.Ledger{Publisher: n, Pos: pos, Verdict: rows.Verdict(e.Verdict), Time: e.Time, Reason: rows.CutReason(e.Reason)}
 			if err := chains.PutLedger(t, key, e.Publisher, copied, w); err != nil {
@@ -298,6 +304,19 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 		}
 		return nil
 	})
+}
+
+// takeSlot returns the slot of a publisher's fill, or 0 if none is left. It allocates the slot when it is first needed, so a range that the
+// store has read takes none.
+func takeSlot(t *state.Tx, pub peer.ID) (rows.Position, error) {
+	a := t.Publisher(pub).Assignment
+	if a.Fill.Slot != 0 {
+		return a.Fill.Slot, nil
+	}
+	fill := *a.Fill
+	fill.Slot = t.Publisher(pub).FreeSlot()
+	a.Fill = &fill
+	return fill.Slot, t.Assign(a)
 }
 
 // addImported copies the ledger entry of an imported advertisement, unless this store already has an entry for the

@@ -83,7 +83,10 @@ func (c *Store) extendRanges(operation string, publishers []peer.ID, changeFn fu
 			if errs[n] != nil {
 				continue
 			}
-			_, err := c.s.Update(func(t *state.Tx) error { return changeFn(t, n) })
+			_, err := c.s.Update(func(t *state.Tx) error {
+				t.RefuseViolations()
+				return changeFn(t, n)
+			})
 			if err == nil {
 				result = nil
 			} else if !errors.Is(err, engine.ErrStop) {

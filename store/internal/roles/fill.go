@@ -99,10 +99,6 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		// The assigner has not recognized the result of an earlier request. Another copy would store the same content again.
 		return fmt.Errorf("the store has already filled a range with that end: %w", rows.ErrInvalid)
 	}
-	slot := a.FreeSlot(progress.Epoch)
-	if slot == 0 {
-		return fmt.Errorf("the store has too many ranges of the chain: %w", rows.ErrInvalid)
-	}
 	entry, known, err := chains.LedgerEntry(t, pub, request.Top)
 	if err != nil {
 		return err
@@ -110,9 +106,14 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
 	// Only an ad that is older than the point where the store took the publisher over can be unknown below the mark.
 	isBelowMark := progress.Height >= request.Height || request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
+	var slot rows.Position
 	switch {
 	case known:
 	case isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
+		slot = t.Publisher(pub).FreeSlot()
+		if slot == 0 {
+			return storeapi.ErrNoSlot
+		}
 		top.Pos = slot + 1
 	case request.Order == nil:
 		return storeapi.ErrUnplaced
@@ -135,11 +136,7 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 // narrowFetch turns a running fetch of all older ads into one of a range. The ads that it has applied keep their positions.
 func narrowFetch(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	a := t.Publisher(pub).Assignment
-	slot := a.FreeSlot(t.Progress(pub).Epoch)
-	if slot == 0 {
-		return fmt.Errorf("the store has too many ranges of the chain: %w", rows.ErrInvalid)
-	}
-	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
+	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom}
 	return errors.Join(t.Assign(a), t.SetRequests(pub, t.Requests(pub).Restarted()))
 }
 

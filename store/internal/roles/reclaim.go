@@ -40,6 +40,7 @@ func (c Fills) ExtendRange(publisher peer.ID, r storeapi.Section, from cid.Cid) 
 		return err
 	}
 	return c.s.AdministerPeer("extend an empty range of", publisher, func(t *state.Tx) error {
+		t.RefuseViolations()
 		p := t.Publisher(publisher)
 		if _, ok := withoutRange(p, rows.Range(r)); !ok || from == r.To {
 			return errNotReclaimable
@@ -88,5 +89,5 @@ func isOld(p *state.Publisher, s rows.Span) bool {
 // hasSameSlots reports whether two assignments show the same use of slots. The ledger keeps its entries in the slot of a dropped span, so
 // no other span may get that slot.
 func hasSameSlots(a, b rows.Assignment, epoch rows.Position) bool {
-	return a.FreeSlot(epoch) == b.FreeSlot(epoch) && a.HasSpanInSlot(epoch) == b.HasSpanInSlot(epoch)
+	return a.LowestSlot(epoch) == b.LowestSlot(epoch) && a.HasSpanInSlot(epoch) == b.HasSpanInSlot(epoch)
 }

@@ -75,7 +75,7 @@ func (a Assignment) MergedUpTo(pos Position) (last Position) {
 type Fill struct {
 	Stops     []cid.Cid // see storeapi.FillRequest
 	KeepsRoom bool
-	Slot      Position // becomes Span.Slot
+	Slot      Position // becomes Span.Slot; 0 until the fill needs a slot
 	// From and First describe the start of a range that is fetched from the publisher. First is 0 until a walk has reached it.
 	From  cid.Cid
 	First Position
@@ -152,45 +152,4 @@ func (a Assignment) HasFilledSpans() bool {
 func (a Assignment) WithSpan(s Span) Assignment {
 	a.Spans = append(slices.Clip(a.Spans), s)
 	return a
-}
-
-// A filled range that is older than all ads that the store has read gets a slot: a block of positions in the lower half of those that a
-// takeover leaves free. Each new slot is below the earlier ones, whatever their order in the chain. That is correct because a copy
-// already reflects the removals that its source has read. A later walk gives each ad a lower position than the ads that it has passed,
-// so it applies the remaining removals to the newest slot, and no removal to content that is newer than the removal.
-const (
-	// firstSlot is the distance of the first slot from Progress.Epoch. It is odd, unlike the positions that a backfill chooses.
-	firstSlot Position = 1<<31 - 1
-	// slotStride leaves room for the longest reprocessing walk between two slots.
-	slotStride Position = 1 << 24
-)
-
-// FreeSlot returns the position of a new slot, or 0 if none is left.
-func (a Assignment) FreeSlot(epoch Position) Position {
-	slot := epoch + firstSlot
-	for _, s := range a.Spans {
-		if s.Slot > epoch && s.Slot <= slot {
-			slot = s.Slot - min(slotStride, s.Slot)
-		}
-	}
-	if slot < epoch+2*slotStride {
-		return 0
-	}
-	return slot
-}
-
-// HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
-func (a Assignment) HasSpanInSlot(epoch Position) bool {
-	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && s.Last <= epoch+firstSlot+1 })
-}
-
-// IsAboveSlots reports whether a position is higher than those of all slots.
-func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
-
-// FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start.
-func FirstBelow(last, epoch Position) Position {
-	if IsAboveSlots(last, epoch) {
-		return epoch + firstSlot + 2
-	}
-	return last - min(slotStride/2, last-epoch-1)
 }

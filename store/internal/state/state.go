@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -34,6 +35,8 @@ type State struct {
 	Records    *RecordCache
 	Rejections rejected.Tally
 	Frozen     atomic.Bool // the store is frozen, and the freeze is durable
+
+	lastViolation atomic.Pointer[storeapi.Violation]
 
 	// Background tasks, which are set before the store is opened.
 	Reclaims *engine.Task
@@ -76,6 +79,11 @@ type Publisher struct {
 	// OnlySkipped is true if the store accepts content again, but has yet to apply any ad after the floor of Requests.Skipped.
 	// It is not persisted: after a restart, the store assumes that it has applied some.
 	OnlySkipped bool
+}
+
+// FreeSlot returns the position of a new slot for a filled range, or 0 if none is left.
+func (p *Publisher) FreeSlot() rows.Position {
+	return p.Assignment.FreeSlot(p.Progress.Epoch, rows.SlotStride(p.Progress, p.Runs))
 }
 
 // Unfinished reports whether the publisher has advertisements that are waiting to be applied or reprocessed.

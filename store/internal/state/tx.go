@@ -18,6 +18,8 @@ type Tx struct {
 	Batch   *rowcache.Batch // the batch of engine.Tx, with cached point reads
 	State   *State
 	changed map[peer.ID]*Publisher
+
+	refusesViolations bool
 }
 
 // Update runs fn as a transaction and returns the commit's sequence number. If fn returns an error, nothing is
@@ -81,11 +83,14 @@ func (s *State) Read(fn func(*Tx) error) error {
 func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 
 // finish writes the Progress and Runs rows of each changed publisher. These rows are written only at the end, because a
-// transaction may update them many times. finish also schedules the in-memory updates.
+// transaction may update them many times. finish also checks the invariants, and schedules the in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
 		t.Peers = append(t.Peers, id)
 		before := t.State.publisher(id)
+		if err := t.checkChange(id, before, p); err != nil {
+			return err
+		}
 		if p.Progress != before.Progress {
 			if err := t.Put(id, &p.Progress); err != nil {
 				return err

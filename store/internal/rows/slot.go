@@ -1,0 +1,70 @@
+package rows
+
+import "slices"
+
+// A slot is a position for the ads of a filled range that the store has not read; see doc/engineers/positions.md. Slots are in the lower
+// half of the positions that a takeover leaves free. Each new slot is below the earlier ones, whatever their order in the chain.
+
+const (
+	// firstSlot is the distance of the first slot from Progress.Epoch. All slots are odd, unlike the positions that a backfill chooses.
+	firstSlot Position = 1<<31 - 1
+	// minSlotStride and maxSlotStride bound the distance between two slots. The maximum leaves room for the longest reprocessing walk.
+	minSlotStride Position = 1 << 8
+	maxSlotStride Position = 1 << 24
+)
+
+// SlotStride returns the distance to leave below a slot. A reprocessing walk that passes a slot numbers the older ads downward from there,
+// and must stay above the next one. Such a walk takes at most a quarter of the stride, and FirstBelow another half.
+func SlotStride(w Progress, heights Runs) Position {
+	height := heights.At(w.Mark.Pos).Height
+	if height == 0 || w.Scans > 0 { // the length of the chain is unknown
+		return maxSlotStride
+	}
+	ads := min(height+w.Above+w.Pending, uint64(maxSlotStride))
+	return min(minSlotStride+4*Position(ads), maxSlotStride)
+}
+
+// LowestSlot returns the lowest slot of the epoch that a span uses, or 0 if there is none.
+func (a Assignment) LowestSlot(epoch Position) (lowest Position) {
+	for _, s := range a.Spans {
+		if s.Slot > epoch && (lowest == 0 || s.Slot < lowest) {
+			lowest = s.Slot
+		}
+	}
+	return lowest
+}
+
+// FreeSlot returns the position of a new slot, or 0 if none is left. stride is the result of SlotStride.
+func (a Assignment) FreeSlot(epoch, stride Position) Position {
+	lowest := a.LowestSlot(epoch)
+	switch {
+	case lowest == 0:
+		return epoch + firstSlot
+	case lowest < epoch+2*maxSlotStride+stride:
+		return 0
+	}
+	return lowest - stride
+}
+
+// HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
+func (a Assignment) HasSpanInSlot(epoch Position) bool {
+	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && !IsAboveSlots(s.Last, epoch) })
+}
+
+// IsAboveSlots reports whether a position is higher than those of all slots and of their content.
+func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
+
+// FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start. The result
+// excludes the lower slots, whose content is one position above them. stride is the result of SlotStride.
+func (a Assignment) FirstBelow(last, epoch, stride Position) Position {
+	if IsAboveSlots(last, epoch) {
+		return epoch + firstSlot + 2
+	}
+	first := last - min(stride/2, last-epoch-1)
+	for _, s := range a.Spans {
+		if s.Slot+1 < last {
+			first = max(first, s.Slot+2)
+		}
+	}
+	return first
+}
