@@ -57,25 +57,40 @@ func InterruptFetch(t *state.Tx, pub peer.ID) error {
 		return nil
 	}
 	onlyFill := w.All == nil && w.Skipped == nil && w.Follow == nil && len(w.Ads) == 0
-	top, next := w.Fill.Top, w
+	next := w
 	var stored []rows.Span
-	if onlyFill && t.Progress(pub).Again > 0 {
-		oldest, err := ListRefs(t.Batch, rows.PrefixAgain, pub, 0, 1)
-		newest, newestErr := NewestAd(t.Batch, rows.PrefixAgain, pub, 0, rows.MaxPosition)
-		if err := errors.Join(err, newestErr); err != nil || len(oldest) == 0 {
+	if onlyFill && w.Phase == rows.Applying && fill.First != 0 {
+		var err error
+		if stored, err = appliedEnds(t, pub, *fill, w.Fill.Top); err != nil {
 			return err
 		}
-		if w.Phase == rows.Applying && fill.First != 0 && fill.First < oldest[0].Pos {
-			start := rows.Range{From: fill.From, To: oldest[0].Prev}
-			stored = append(stored, rows.Span{Range: start, First: fill.First, Last: oldest[0].Pos - 1})
-		}
-		if newest.Pos < top.Pos {
-			stored = append(stored, rows.Span{Range: rows.Range{From: newest.Ad, To: top.Ad}, First: newest.Pos + 1, Last: top.Pos})
-		}
-		if len(stored) > 0 {
-			next = updatesAfter(t, pub, rows.AdRef{Ad: stored[0].To, Pos: stored[0].Last})
-		}
+	}
+	if len(stored) > 0 {
+		next = updatesAfter(t, pub, rows.AdRef{Ad: stored[0].To, Pos: stored[0].Last})
 	}
 	next.Fill, next.Number = nil, w.Number
 	return errors.Join(EndFill(t, pub, stored...), t.SetRequests(pub, next.Restarted()))
+}
+
+// appliedEnds returns the parts of a fetched range that precede and follow all of its queued ads. The walk must have queued the whole
+// range. The queue may also have other ads, which an earlier request has left behind.
+func appliedEnds(t *state.Tx, pub peer.ID, fill rows.Fill, top rows.AdRef) (ends []rows.Span, _ error) {
+	newest, err := NewestAd(t.Batch, rows.PrefixAgain, pub, fill.First-1, top.Pos+1)
+	if err != nil {
+		return nil, err
+	}
+	if !newest.Ad.Defined() {
+		return []rows.Span{{Range: rows.Range{From: fill.From, To: top.Ad}, First: fill.First, Last: top.Pos}}, nil
+	}
+	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, fill.First-1, 1)
+	if err != nil {
+		return nil, err
+	}
+	if oldest := queued[0]; fill.First < oldest.Pos {
+		ends = append(ends, rows.Span{Range: rows.Range{From: fill.From, To: oldest.Prev}, First: fill.First, Last: oldest.Pos - 1})
+	}
+	if newest.Pos < top.Pos {
+		ends = append(ends, rows.Span{Range: rows.Range{From: newest.Ad, To: top.Ad}, First: newest.Pos + 1, Last: top.Pos})
+	}
+	return ends, nil
 }

@@ -49,11 +49,16 @@ func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 	return l
 }
 
-// settleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
+// SettleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
 // into gaps between the ranges, and drops the spans that the open range now includes.
-func settleLoans(t *state.Tx, pub peer.ID) error {
+//
+// It waits for the end of a backfill, which extends the newest adjoining ranges and would therefore claim a new gap too.
+func SettleLoans(t *state.Tx, pub peer.ID) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
+		return nil
+	}
+	if t.Publisher(pub).IsBackfilling() {
 		return nil
 	}
 	settled := Settled(a, t.Stand(pub).Pos, t.Progress(pub).Epoch)

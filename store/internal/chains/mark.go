@@ -122,7 +122,7 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			return pos <= w.Mark.Pos, err
 		}))
 	}
-	return errors.Join(err, settleLoans(t, pub))
+	return errors.Join(err, SettleLoans(t, pub))
 }
 
 // maxPointDeletes is the maximum number of rows that are deleted individually. More rows are deleted with a range

@@ -92,7 +92,8 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 		if err != nil {
 			return err
 		}
-		if pending {
+		// A pending ad is applied anyway. A fill must still queue it, because a holder or a borrower would skip its content.
+		if pending && !t.Publisher(pub).FetchesRangeAt(ad.Pos) {
 			continue
 		}
 		known, err := getAdRow(t, rows.PrefixAgain, pub, ad.Pos)

@@ -150,7 +150,7 @@ func advanceRevisit(t *state.Tx, pub peer.ID) error {
 	if err := advance(t, pub); err != nil {
 		return err
 	}
-	return settleLoans(t, pub)
+	return SettleLoans(t, pub)
 }
 
 // completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill,
@@ -201,7 +201,9 @@ func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) err
 	}
 	// The ad may have no ledger entry. This happens if the ads that follow it were copied from another indexer.
 	notApplied := !known || entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen
-	if notApplied && !lastRequested.Equals(t.Progress(a.Publisher).Mark.Ad) {
+	progress := t.Progress(a.Publisher)
+	isNewest := lastRequested == progress.Mark.Ad && progress.Above+progress.Pending+progress.Scans == 0
+	if notApplied && !isNewest {
 		a.Ranges = slices.Clone(a.Run())
 		a.Ranges[0].From = cid.Undef
 		if known {

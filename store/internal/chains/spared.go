@@ -10,21 +10,26 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// SpansReflecting returns the spans that already reflect the removal at pos, although their positions are lower. A store has such spans
-// if it has started over in a takeover, and reads the chain again. A walk then passes the end of a span before any older removal.
+// SpansReflecting returns the spans that already reflect the removal at pos, although their positions are lower. The removal must not
+// delete their content, which is newer. A span is in that state if a walk has given its last ad a higher position since it was stored:
+//
+//   - The store has started a new epoch, and reads the chain again.
+//   - The store had copied the span without reading it, and its checkpoint has jumped over it.
 //
 // passed lists ads that are not older than the removal, but that the ledger may lack.
 func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.Cid) (spans []rows.Span, _ error) {
 	a, progress := t.Publisher(pub).Assignment, t.Progress(pub)
 	for _, s := range a.Spans {
-		if s.Last > progress.Epoch {
+		isOfOlderEpoch := s.Last <= progress.Epoch
+		mayBeJumped := s.Copied && s.Last < pos && pos <= progress.Mark.Pos
+		if !isOfOlderEpoch && !mayBeJumped {
 			continue
 		}
 		end, known, err := LedgerEntry(t, pub, s.To)
 		if err != nil {
 			return nil, err
 		}
-		if !known && bordersUnreadLoan(t, a, s) {
+		if !known && isOfOlderEpoch && bordersUnreadLoan(t, a, s) {
 			end.Pos, known = progress.Mark.Pos, true // a lower bound, because loans follow the checkpoint
 		}
 		isEnd := func(ad cid.Cid) bool { return t.State.KeySecret.SameAd(ad, s.To) }

@@ -96,7 +96,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 				return err
 			}
 		}
-		return t.Assign(a)
+		return errors.Join(t.Assign(a), chains.SettleLoans(t, publisher))
 	})
 }
 

@@ -50,7 +50,7 @@ func (c *Change) ChangeRecord(w Written, e Effect) error {
 		return nil
 	}
 	if e.Kind != EffectContent && c.ID != 0 {
-		if err := c.dropAttempt(); err != nil {
+		if err := c.dropAttempt(e); err != nil {
 			return err
 		}
 	}
@@ -111,11 +111,14 @@ func (c *Change) countPostings(w Written) error {
 
 // dropAttempt removes the postings that an earlier, uncommitted attempt at this ad left behind. Postings can be removed
 // only as a whole generation (group with one record ID), so it does nothing if another ad is in the same generation.
-// Nor does it remove the content of a copied range that ends at this ad.
-func (c *Change) dropAttempt() error {
+// Nor does it remove the content of a copied range that ends at this ad, or committed content of an ad that is only skipped this time.
+func (c *Change) dropAttempt(e Effect) error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, c.Ad.Pos)
 	if err != nil || !ok || gen.Last != c.Ad.Pos || c.Publisher(c.Ad.Publisher).CopyEndsAt(c.Ad.Pos) {
 		return err
+	}
+	if isCommitted := gen.Postings > 0; isCommitted && e.Verdict != rows.Rejected {
+		return nil
 	}
 	return endGeneration(c.Tx, c.ID, &c.Rec, gen)
 }

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -35,8 +37,7 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 	}
 	mark := t.Progress(ad.Publisher).Mark
 	followsMark := ad.Prev.Defined() && ad.Prev.Equals(mark.Ad) && ad.Pos > mark.Pos
-	// A generation is removed as a whole, so it must not span a rejected removal that may be applied later.
-	if ok && followsMark && !isLarge(t, gen) && !t.State.Rejections.MayReadmit(ad.Publisher) {
+	if ok && followsMark && !isLarge(t, gen) && !awaitsRemovals(t, ad.Publisher, gen) {
 		gen.Last = ad.Pos
 		return gen, false, setGeneration(t, *recID, rec, gen)
 	}
@@ -53,6 +54,15 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 		return gen, false, err
 	}
 	return gen, true, setGeneration(t, *recID, rec, gen)
+}
+
+// awaitsRemovals reports whether the store may still apply a removal that is newer than a generation, but not newer than the mark. A
+// generation is removed as a whole, so it must not be extended past such a removal.
+func awaitsRemovals(t *state.Tx, pub peer.ID, gen rows.Generation) bool {
+	w := t.Requests(pub)
+	isFollowed := w.Follow != nil && gen.Last < w.Follow.Since.Pos
+	isBeingFilled := w.Fill != nil && gen.Last <= w.Fill.Top.Pos // the source of a copy may have missed removals
+	return isFollowed || isBeingFilled || t.State.Rejections.MayReadmit(pub)
 }
 
 // isLarge reports whether a generation must take no further ads. It is copied as a whole, so it must stay small enough for the pool to move

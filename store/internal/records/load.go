@@ -50,7 +50,8 @@ func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err erro
 			return 0, false, err
 		}
 	}
-	same := rec.Held() && rec.Publisher == ad.Publisher && bytes.Equal(rec.Metadata, ad.Metadata)
+	// Equal metadata still needs the position of the load. An older removal would otherwise clear it, and so hide the loaded content.
+	same := rec.Publisher == ad.Publisher && rec.Pos >= ad.Pos && bytes.Equal(rec.Metadata, ad.Metadata)
 	if same || !rec.Accepts(ad.Publisher, ad.Pos, true) {
 		return gen.ID, created, nil
 	}

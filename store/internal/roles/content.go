@@ -29,8 +29,7 @@ func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) 
 
 // Fetches reports whether an ad is queued for a range that the store fills from the publisher.
 func Fetches(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
-	w := t.Requests(publisher)
-	return again && t.Fills(publisher) && w.IsFetching() && pos <= w.Fill.Top.Pos
+	return again && t.Fills(publisher) && t.Publisher(publisher).FetchesRangeAt(pos)
 }
 
 // follows reports whether the store needs only the removals and updates of the queued ad at pos, because another indexer has its content.
@@ -39,9 +38,8 @@ func follows(p *state.Publisher, pos rows.Position) bool {
 	if w.Follow == nil || pos <= w.Follow.Until.Pos || pos > w.Follow.Since.Pos {
 		return false
 	}
-	isBackfilling := w.Fill != nil && p.Assignment.Fill == nil // unlike the fill of one range, a backfill wants all older content
 	isSkipped := w.Skipped != nil && pos > w.Skipped.Floor.Pos
-	return !isBackfilling && !isSkipped
+	return !p.IsBackfilling() && !isSkipped
 }
 
 // Passed implements store.Store.Passed.

@@ -145,7 +145,14 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	t.ChangeProgress(pub).Height = at.Height
 	chains.SetPlace(t, pub, at.Pos, o.Place)
 	if !knows {
-		return at, nil
+		// A store that has started over without reading anything can still have content of an earlier epoch.
+		older := t.Publisher(pub).Assignment.Ended(rows.Stand{})
+		if len(older.Ranges)+len(older.Spans) == 0 {
+			return at, nil
+		}
+		if n := len(older.Ranges); n > 0 {
+			until = older.Ranges[n-1].To
+		}
 	}
 	return at, chains.AddRequests(t, pub, rows.RequestFollow(rows.AdRef{Ad: at.Ad, Pos: at.Pos}, rows.AdRef{Ad: until}))
 }

@@ -208,3 +208,11 @@ func (p *Publisher) CopyEndsAt(pos rows.Position) bool {
 	}
 	return p.Assignment.Fill != nil && p.Requests.IsCopying() && p.Requests.Fill.Top.Pos == pos
 }
+
+// FetchesRangeAt reports whether the store fills a range from the publisher, and that range may include a position.
+func (p *Publisher) FetchesRangeAt(pos rows.Position) bool {
+	return p.Assignment.Fill != nil && p.Requests.IsFetching() && pos <= p.Requests.Fill.Top.Pos
+}
+
+// IsBackfilling reports whether the store has requested all content before its newest adjoining ranges, as opposed to one range.
+func (p *Publisher) IsBackfilling() bool { return p.Requests.Fill != nil && p.Assignment.Fill == nil }
