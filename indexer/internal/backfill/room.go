@@ -91,13 +91,19 @@ func (c *Copier) expireUnfilled() {
 	}
 }
 
-// copyBudget returns the number of bytes that a copy may load, which can be negative. The room must be known.
-func copyBudget(space diskwatch.Space, keepsRoom bool) int64 {
-	budget := space.Room - space.Capacity()/slackDivisor
+// usableRoom returns the number of bytes that copies may use in all, which can be negative. The room must be known.
+func usableRoom(space diskwatch.Space, keepsRoom bool) int64 {
+	room := space.Room - space.Capacity()/slackDivisor
 	if keepsRoom {
-		budget -= space.Capacity() / ingestDivisor
+		room -= space.Capacity() / ingestDivisor
 	}
-	return budget - budget/marginDivisor
+	return room
+}
+
+// copyBudget returns the part of usableRoom that one copy may load.
+func copyBudget(space diskwatch.Space, keepsRoom bool) int64 {
+	room := usableRoom(space, keepsRoom)
+	return room - room/marginDivisor
 }
 
 // mergeBudget returns the number of bytes that a merge may load, or -1 if the room is unknown.
@@ -133,6 +139,8 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 		case isWorthFetching(p, space) && mayFetch(p.Publisher) && !c.situationOf(p).walkBusy:
 			c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
 			err = errors.Join(err, c.perform(fetchFromPublisher, p))
+		case len(cp.Parts) == 0 && isMostlyEmpty(space) && bytes <= usableRoom(space, p.KeepsRoom):
+			cp.Parts = []copies.Part{p} // it cannot be divided, so a margin would keep it from fitting on any indexer of this size
 		default:
 			c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
 			err = errors.Join(err, c.decline(p, bytes, space.Room))
@@ -144,9 +152,10 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 // isWorthFetching reports whether a range that is too large to copy should be fetched from its publisher. That is the case if this indexer
 // is mostly empty, because no other would have more room. Unlike a copy, a fetch keeps what it has stored when the indexer freezes.
 func isWorthFetching(p copies.Part, space diskwatch.Space) bool {
-	isMostlyEmpty := space.Room >= space.Capacity()/2
-	return p.OneRange && !p.KeepsRoom && isMostlyEmpty
+	return p.OneRange && !p.KeepsRoom && isMostlyEmpty(space)
 }
+
+func isMostlyEmpty(space diskwatch.Space) bool { return space.Room >= space.Capacity()/2 }
 
 // abandonForRoom declines the parts of a copy that has filled the indexer, and deletes what the copy has loaded. parts must be those that
 // were planned, including any whose transfers have ended since.
