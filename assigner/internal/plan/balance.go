@@ -138,11 +138,19 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 			return // the remaining publishers are larger, so they do not fit either
 		}
 		gain := now - source.imbalance(-o.rate) - dest.imbalance(o.rate)
-		if gain > best.gain && o.movable && (allowReturn || o.previousOwner != dest.ID) && !dest.incoming[o.publisher] && !dest.Plain &&
-			t.canAccept(dest.entry, o.publisher) && t.staysSpread(o.publisher, source.entry, dest.entry) {
+		isForbiddenReturn := !allowReturn && o.previousOwner == dest.ID
+		if gain > best.gain && !isForbiddenReturn && t.mayMove(o, source, dest) {
 			*best = move{source, dest, n, gain}
 		}
 	}
+}
+
+// mayMove reports whether dest can take a publisher over from source.
+func (t *tally) mayMove(o owned, source, dest *participant) bool {
+	if !o.movable || dest.Plain || dest.incoming[o.publisher] {
+		return false
+	}
+	return t.canAccept(dest.entry, o.publisher) && t.staysSpread(o.publisher, source.entry, dest.entry)
 }
 
 // imbalance returns how far the indexer's load would be outside its bounds if the load changed by delta. A load outside
@@ -161,7 +169,7 @@ func (t *tally) participants() []*participant {
 	var participants []*participant
 	by := make(map[*entry]*participant)
 	for _, e := range t.indexers {
-		if !e.Frozen && !e.Lost && !e.Draining && !e.NoNew && !e.Standby {
+		if e.isActive() && !e.NoNew && !e.Standby {
 			by[e] = &participant{entry: e, incoming: make(map[peer.ID]bool)}
 			participants = append(participants, by[e])
 		}
@@ -244,7 +252,8 @@ func (s *participant) needsBalancing() bool {
 // movable reports whether the given indexer can hand off publisher p to balance load. It returns false if p needs any
 // other step.
 func (t *tally) movable(p peer.ID, from *entry) bool {
-	if from.Plain || t.busy[p] || t.denied[p] || from.refused[p] || t.isStale(p) {
+	cannotHandOff := from.Plain || from.refused[p]
+	if cannotHandOff || t.isExempt(p) || t.isStale(p) {
 		return false
 	}
 	owners := 0
@@ -252,7 +261,8 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 		if c.denied || c.blocked {
 			return false // it causes no load any more
 		}
-		if c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost) || c.on == from && c.Filling {
+		isAbsentOwner := c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost)
+		if isAbsentOwner || c.on == from && c.Filling {
 			return false
 		}
 		if c.on == from && c.beyondGap != "" && t.fillsRanges(p) {

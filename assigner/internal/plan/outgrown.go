@@ -10,20 +10,22 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// This file keeps the replicas of a chain in separate zones once it has outgrown an indexer. A replica that continued in the zone of
-// another would use up that zone's space twice as fast, and separating them later would store the same ranges a third time. It therefore
-// waits for room in another zone, while the other replica ingests. It does not wait for a zone that is lost.
+// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up its
+// space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits for room in another zone,
+// provided that some owner still ingests. It does not wait for a zone that is lost.
 
-// SetFrozenBy records why an indexer has frozen. Its room does not show that, because a compaction can free much of it afterwards.
+// SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether it was full, because a compaction can free much space.
 // It is a function and not a field, because Indexer is part of the exported API.
 func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
 	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
-// keepsZonesApart reports whether the rule applies to publisher p.
+// keepsZonesApart reports whether publisher p has filled an indexer, so that its replicas wait for room in separate zones.
 func (t *tally) keepsZonesApart(p peer.ID) bool {
-	return t.usesZones(p) && t.fillsRanges(p) && !t.pinned[p] &&
-		slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
+	if !t.usesZones(p) || t.pinned[p] {
+		return false
+	}
+	return t.fillsRanges(p) && slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
 }
 
 // takenDomains returns the domains that should not get the next owner of publisher p, because they have or will have the same
@@ -116,7 +118,8 @@ func (t *tally) chooseApart(p peer.ID, previous *entry) *entry {
 	return t.among(elsewhere, p, previous)
 }
 
-// matchSourceApart is like matchSource. It prefers a replica that can stay in its zone, and mixes zones only to keep ingest going.
+// matchSourceApart is like matchSource. It prefers a source whose successor is in the same zone, and uses a taken zone only if the publisher
+// would otherwise have no owner.
 func (t *tally) matchSourceApart(s *shortage, sources []placement) (best int, successor *entry) {
 	for n, source := range sources {
 		if n >= s.missing+t.v.Unread && source.Role != admin.RoleOwner {

@@ -25,9 +25,8 @@ type Relocation struct {
 	entries   int64  // an upper bound of the entries of all its publishers
 }
 
-// SurplusAfter predicts the result of Surplus once the relocations are done.
-// It includes the releases that are running. It also includes those that an indexer has rejected for now, as it does until it has checked
-// the records of a large provider.
+// SurplusAfter predicts the result of Surplus once the relocations are done. It includes the releases that are in progress, and those that
+// an indexer has rejected for now. An indexer rejects a release until it has checked the records of a large provider.
 func SurplusAfter(v View, relocations []Relocation) []Step {
 	v.Busy, v.Indexers = nil, slices.Clone(v.Indexers)
 	for i := range v.Indexers {
@@ -86,8 +85,8 @@ func (r Relocation) Plan(v View) RelocationPlan {
 			s.Why = reasonDuplicates
 		}
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
-			// The indexer would deduct room for new advertisements in addition to its own margin, and divide a copy that fits. It could
-			// not always finish such a copy, because a store of an older release may be unable to select the older part alone.
+			// fitsOn has already left room for new advertisements. If the target did that again, it would divide the copy needlessly,
+			// and a source of an older release may be unable to send the rest.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)
@@ -104,7 +103,7 @@ func (r Relocation) Fits(v View) bool {
 	}
 	source.Draining = true
 	bytes := r.bytesAt(source)
-	usable := make(map[*entry]bool)
+	usable := make(map[*entry]bool) // the indexers whose room can be used for some publisher
 	for _, p := range r.Publishers {
 		s := t.shortageOf(p)
 		t.handOff(&s, nil)
@@ -153,5 +152,8 @@ func (e *entry) spareRoom() float64 {
 func (t *tally) mayRelocate(p peer.ID) bool {
 	cs := t.placements[p]
 	unsettled := func(c placement) bool { return !c.on.Reachable || c.on.Damaged || !c.countsAsReplica() }
-	return t.fillsRanges(p) && !isHidden(cs) && !slices.ContainsFunc(cs, unsettled) && !t.lacksReplicas(p, t.desiredReplicas(p))
+	if isHidden(cs) || slices.ContainsFunc(cs, unsettled) {
+		return false
+	}
+	return t.fillsRanges(p) && !t.lacksReplicas(p, t.desiredReplicas(p))
 }

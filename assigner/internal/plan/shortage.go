@@ -44,13 +44,10 @@ const (
 func (t *tally) shortages() []shortage {
 	var short []shortage
 	check := func(p peer.ID) {
-		if t.busy[p] || t.denied[p] {
+		if t.isExempt(p) {
 			return
 		}
-		s := t.shortageOf(p)
-		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0 || t.replacedOwner(&s) != nil
-		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil || t.strandedOwner(p) != nil
-		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) || t.findUnreached(p) != nil {
+		if s := t.shortageOf(p); t.needsStep(&s) {
 			short = append(short, s)
 		}
 	}
@@ -64,6 +61,19 @@ func (t *tally) shortages() []shortage {
 	}
 	slices.SortFunc(short, func(a, b shortage) int { return cmp.Compare(a.publisher, b.publisher) })
 	return short
+}
+
+// needsStep reports whether some phase of the plan has to examine s's publisher.
+func (t *tally) needsStep(s *shortage) bool {
+	switch p := s.publisher; {
+	case s.missing > 0, s.surplus > 0, s.owned == 0, t.replacedOwner(s) != nil:
+		return true // it needs other owners
+	case t.lacksReplicas(p, s.desired), t.lacksOffChainReplicas(p), t.findUnreached(p) != nil:
+		return true // some content must be copied
+	case t.mergeSource(p) != nil, t.strandedOwner(p) != nil:
+		return true // an owner cannot catch up by itself
+	}
+	return s.stale || t.isOnDrainingIndexer(s.publisher)
 }
 
 func (t *tally) shortageOf(p peer.ID) shortage {
@@ -138,9 +148,9 @@ func (t *tally) isStale(p peer.ID) bool {
 
 // handoffReason returns the reason why the publisher should be handed off from c's indexer, or "" if it should not.
 func (t *tally) handoffReason(c placement) Reason {
-	_, holds := c.last()
+	mayHaveContent := len(c.Ranges) > 0 || c.on.Plain || c.canLend()
 	switch {
-	case c.on.Lost || !holds && !c.on.Plain && !c.canLend():
+	case c.on.Lost || !mayHaveContent:
 		return ""
 	case c.on.Plain && !c.on.Frozen:
 		return "" // an indexer without the roles API cannot be told to stop
@@ -156,126 +166,6 @@ func (t *tally) handoffReason(c placement) Reason {
 	return ""
 }
 
-// withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
-func withSuccessor(copies []placement) map[*entry]bool {
-	if len(copies) < 2 {
-		return nil
-	}
-	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
-	done, lends := continuedByRanges(sorted), hasSpans(copies)
-	for _, c := range sorted {
-		// The ID of the previous owner is the only evidence if either indexer has no roles API, or if the successor has no range. It also
-		// decides if ranges are lent, because successive owners can then stop at the same ad.
-		isNamedBy := func(d placement) bool {
-			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
-				return false
-			}
-			if c.on.Plain || d.on.Plain {
-				return true
-			}
-			rangesDoNotShow := c.Role == admin.RoleHolder && (lends || len(d.Ranges) == 0)
-			return rangesDoNotShow && !isDeadEnd(d, sorted, len(sorted))
-		}
-		done[c.on] = done[c.on] || slices.ContainsFunc(sorted, isNamedBy)
-	}
-	return done
-}
-
-// continuedByRanges returns the set of indexers whose last range ends where a range of another indexer starts. If several indexers have
-// stopped at the same ad, each needs a different successor.
-func continuedByRanges(cs []placement) map[*entry]bool {
-	ends := make(map[string][]*rangeEnd)
-	for _, c := range cs {
-		for n, r := range c.Ranges {
-			if r.To != "" {
-				ends[r.To] = append(ends[r.To], &rangeEnd{on: c.on, last: n == len(c.Ranges)-1, isOwner: c.Role == admin.RoleOwner})
-			}
-		}
-	}
-	done := make(map[*entry]bool)
-	markContinued := func(e *rangeEnd) {
-		e.continued = true
-		done[e.on] = done[e.on] || e.last
-	}
-	successors := slices.DeleteFunc(slices.Clone(cs), func(d placement) bool { return d.on.Lost })
-	for _, d := range successors {
-		isPredecessorKnown := slices.ContainsFunc(cs, func(c placement) bool { return c.on.ID == d.Continued })
-		for n, r := range d.Ranges {
-			if n > 0 && d.Ranges[n-1].To == r.From {
-				continue
-			}
-			named := peer.ID("")
-			if isPredecessorKnown && n == lastRunStart(d.Ranges) {
-				named = d.Continued
-			}
-			if e := findPredecessor(ends[r.From], d, named); e != nil {
-				markContinued(e)
-			}
-		}
-	}
-	// A filled span can have replaced the range of a successor that has left the pool. Another handoff would store that content again.
-	for _, d := range successors {
-		for _, span := range d.spans {
-			if e := findPredecessor(ends[span.From], d, ""); d.filled && e != nil && !e.isOwner {
-				markContinued(e)
-			}
-		}
-	}
-	return done
-}
-
-// isDeadEnd reports whether a former owner has nothing to hand off, and neither has any of its successors. The publisher must then be
-// handed off from its predecessor again. depth limits the search, because successors can form a cycle.
-func isDeadEnd(c placement, copies []placement, depth int) bool {
-	if c.Role != admin.RoleHolder || len(c.Ranges) > 0 || c.canLend() {
-		return false
-	}
-	return depth == 0 || !slices.ContainsFunc(copies, func(next placement) bool {
-		return next.Continued == c.on.ID && !next.on.Lost && !isDeadEnd(next, copies, depth-1)
-	})
-}
-
-// lastRunStart returns the smallest index n such that ranges[n:] covers a part of the chain without gaps. An indexer
-// has two ranges with no gap between them if it stopped ingesting the publisher and later resumed at the same ad.
-func lastRunStart(ranges []admin.Range) int {
-	n := max(len(ranges)-1, 0)
-	for n > 0 && ranges[n-1].To == ranges[n].From {
-		n--
-	}
-	return n
-}
-
-// rangeEnd is a point at which an indexer stopped ingesting a chain.
-type rangeEnd struct {
-	on        *entry
-	last      bool // the indexer has not ingested any later part of the chain
-	isOwner   bool // the indexer is frozen, and has not been closed
-	continued bool
-}
-
-// findPredecessor determines from which indexer successor took over the chain. ends lists the indexers that stopped at
-// the ad where successor started. The result is one of these, or nil.
-//
-// If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has
-// left the pool. findPredecessor then prefers the indexer from which the successor has last taken over, because a borrowed
-// span may have divided its range. The next choice is an indexer that also stores a later part of the chain, because some
-// other indexer must have ingested the part in between. In a tie, it returns the first candidate.
-func findPredecessor(ends []*rangeEnd, successor placement, predecessorID peer.ID) *rangeEnd {
-	var best *rangeEnd
-	for _, e := range ends {
-		if e.continued || e.on == successor.on || predecessorID != "" && e.on.ID != predecessorID {
-			continue
-		}
-		if e.on.ID == successor.Continued {
-			return e
-		}
-		if best == nil || best.last && !e.last {
-			best = e
-		}
-	}
-	return best
-}
-
 func (t *tally) handOff(s *shortage, steps []Step) []Step {
 	sources := slices.Clone(s.sources)
 	for s.missing > 0 {
@@ -287,7 +177,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		n, e := t.matchSource(s, sources)
 		if e == nil {
 			s.waiting = WaitsTarget
-			s.missing = 0 // a new replica must not take the place of one that waits for its zone
+			s.missing = 0 // the handoff is only delayed, so assign must not start another owner in its place
 			break
 		}
 		from := sources[n]
@@ -307,8 +197,8 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// matchSource returns the index of the next source of a handoff, and its successor, which is nil if no indexer can accept the publisher.
-// That is the first source, unless its successor belongs to the zone or the replica of another stopped owner.
+// matchSource returns the index of the next source of a handoff, and its successor. The successor is nil if no indexer can accept the
+// publisher. It is chosen for the first source, but continues another stopped owner if its zone or its content suits that one better.
 func (t *tally) matchSource(s *shortage, sources []placement) (int, *entry) {
 	p, first := s.publisher, sources[0].on
 	if t.keepsZonesApart(p) {
@@ -380,9 +270,11 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 func (t *tally) replacedOwner(s *shortage) *placement {
 	cs := t.placements[s.publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool {
-		return c.Role == admin.RoleOwner && c.on.Frozen && !c.on.Plain && c.on.Reachable && !c.on.refused[s.publisher]
+		isFrozenOwner := c.Role == admin.RoleOwner && c.on.Frozen
+		return isFrozenOwner && !c.on.Plain && c.acceptsSteps()
 	})
-	if i < 0 || s.stale || s.missing > 0 || s.owned < s.desired {
+	lacksOwners := s.missing > 0 || s.owned < s.desired
+	if i < 0 || s.stale || lacksOwners {
 		return nil
 	}
 	return &cs[i]

@@ -54,10 +54,11 @@ func Advise(v View) Advice {
 	for i := range v.Indexers {
 		ix := &v.Indexers[i]
 		growth += ix.Growth
+		isRegular := ix.acceptsPublishers() && !ix.Standby && !ix.Plain
 		switch {
 		case ix.Lost || ix.Draining:
 			room -= float64(ix.Stored) // the indexer's content must move to the other indexers
-		case !ix.acceptsPublishers() || ix.Standby || ix.Plain || ix.Room < 0:
+		case !isRegular || ix.Room < 0:
 		case !ix.Watched:
 			return Advice{Why: fmt.Sprintf("the growth rate of indexer %s is unknown until it has been observed for a day", ix.ID)}
 		default:

@@ -28,9 +28,9 @@ type tally struct {
 	pinnedTo   map[peer.ID][]*entry
 	scale      scale
 	zoned      bool             // some indexer has a zone
-	moves      int              // what is left of View.Moves
+	moves      int              // the number of moves that View.Moves still allows
 	moved      map[peer.ID]bool // the publishers for which this plan has a move
-	allFill    bool             // see fillsRanges
+	allFill    bool             // all responding indexers with the roles API can fill single ranges
 	unfilled   Unfilled
 	// unprovenQuota is how many more publishers may be assigned under View.MaxStrangers. A negative value means no
 	// limit.
@@ -64,8 +64,14 @@ type placement struct {
 
 // owns reports whether c is an active owner: its indexer ingests the publisher's new ads, and will keep doing so.
 func (t *tally) owns(c placement) bool {
-	return c.Role == admin.RoleOwner && !c.on.Frozen && !c.on.Lost && !c.on.Draining && t.allowed(c.on, c.Publisher)
+	return c.Role == admin.RoleOwner && c.on.isActive() && t.allowed(c.on, c.Publisher)
 }
+
+// isActive reports whether the indexer stores new content, or will again once it responds.
+func (ix *Indexer) isActive() bool { return !ix.Frozen && !ix.Lost && !ix.Draining }
+
+// acceptsSteps reports whether c's indexer can be sent a step for the publisher now.
+func (c placement) acceptsSteps() bool { return c.on.Reachable && !c.on.refused[c.Publisher] }
 
 // countsAsReplica reports whether c's content counts toward replicas. The content counts unless the indexer is lost or
 // draining.
@@ -116,8 +122,9 @@ func newTally(v View) *tally {
 			t.pinnedTo[p] = append(t.pinnedTo[p], e)
 		}
 	}
-	t.allFill = slices.ContainsFunc(t.indexers, func(e *entry) bool { return e.fills }) &&
-		!slices.ContainsFunc(t.indexers, func(e *entry) bool { return e.Reachable && !e.Plain && !e.fills })
+	fills := func(e *entry) bool { return e.fills }
+	isOlderRelease := func(e *entry) bool { return e.Reachable && !e.Plain && !e.fills }
+	t.allFill = slices.ContainsFunc(t.indexers, fills) && !slices.ContainsFunc(t.indexers, isOlderRelease)
 	t.setUnprovenQuota()
 	t.weigh()
 	return t
@@ -131,6 +138,9 @@ func (t *tally) desiredReplicas(p peer.ID) int {
 	return t.v.Replication
 }
 
+// isExempt reports whether the plan must have no steps for publisher p.
+func (t *tally) isExempt(p peer.ID) bool { return t.busy[p] || t.denied[p] }
+
 // allowed reports whether the pins allow indexer e to own publisher p: either p is not pinned, or it is pinned to e.
 func (t *tally) allowed(e *entry, p peer.ID) bool {
 	return !t.pinned[p] || e.presets[p]
@@ -143,16 +153,17 @@ func (e *entry) isCandidate() bool {
 
 // acceptsPublishers reports whether the indexer's state allows it to accept publishers.
 func (ix *Indexer) acceptsPublishers() bool {
-	return ix.Reachable && !ix.Frozen && !ix.Lost && !ix.Draining && !ix.NoNew
+	return ix.Reachable && ix.isActive() && !ix.NoNew
 }
 
 // canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
 // without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
-	return e.isCandidate() && !e.refused[p] && t.allowed(e, p) &&
-		!slices.ContainsFunc(t.placements[p], func(c placement) bool {
-			return c.on == e && (c.Role == admin.RoleOwner || e.Plain)
-		})
+	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) {
+		return false
+	}
+	isOwner := func(c placement) bool { return c.on == e && (c.Role == admin.RoleOwner || e.Plain) }
+	return !slices.ContainsFunc(t.placements[p], isOwner)
 }
 
 // choose returns the best new owner for p, or nil if no indexer can accept it. previous is the source of the handoff, or nil.

@@ -13,14 +13,12 @@ import (
 
 // This file has the rules that keep a publisher's replicas in different zones. spread.go repairs the publishers that break them.
 //
-// A publisher is spread if all of these are true:
+// A publisher is spread if both of these are true:
 //
 //   - Its owners are distributed over the zones as evenly as the available indexers and its pins allow.
-//   - If the owners are in n zones, n-1 complete replicas remain after the loss of any one zone.
-//   - One complete replica remains after the loss of any n-1 zones, but at most maxFailedDomains.
+//   - Each advertisement is in as many zones as the owners are.
 //
-// A replica may thus span several zones, provided that no other replica depends on them. That saves a copy in most handoffs. If
-// there are only as many zones as replicas, it follows that each zone has a complete replica.
+// Different advertisements may be in different zones, which saves a copy in most handoffs.
 //
 // An indexer without a zone is a failure domain of its own. No rule applies unless some indexer has a zone, and the publisher
 // has at least two replicas.
@@ -60,8 +58,8 @@ func countDomains(cs []placement, counts func(placement) bool) (n int) {
 // zoneRank rates the domain of a possible new owner. Lower values are better.
 type zoneRank struct {
 	owners int // the publisher's other owners in the domain
-	// shared is 1 if the domain has older content, and is not that of the previous owner. The content probably belongs to another
-	// replica, so a backfill would be needed to separate the two.
+	// shared is 1 if the domain has content of the publisher, and is not that of the previous owner. It may already have some of the
+	// advertisements that the new owner would ingest.
 	shared int
 	// overlaps is true if the indexer may already have content that it would ingest. It is the only field that is set without zones.
 	overlaps bool
@@ -91,8 +89,9 @@ func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *e
 	cs := t.placements[p]
 	parts := partsOf(cs, byIndexer)
 	for i, c := range cs {
-		hasWholeChain := c.on.Plain && c.Continued == "" || c.Filling && t.owns(c)
-		if hasWholeChain {
+		hasWholeChain := c.on.Plain && c.Continued == ""
+		willHaveWholeChain := c.Filling && t.owns(c)
+		if hasWholeChain || willHaveWholeChain {
 			parts[i].Ranges, parts[i].Borrowed = []admin.Range{{}}, nil
 		}
 		parts[i].Empty = c.on == stopping

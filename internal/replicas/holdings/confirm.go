@@ -24,7 +24,8 @@ import (
 // unknown. An indexer that is higher may have taken the publisher over after the advertisement, and then has no content that it could
 // remove. If such an indexer has the start of the chain, it is on another branch instead.
 func MustProcess(ranges []admin.Range, checkpointHeight, height uint64) bool {
-	return height == 0 || checkpointHeight < height || len(ranges) > 0 && ranges[0].From == ""
+	hasStart := len(ranges) > 0 && ranges[0].From == ""
+	return height == 0 || checkpointHeight < height || hasStart
 }
 
 // Domain is a failure domain: a zone, or an indexer that has no zone. The loss of all of its indexers counts as one failure.

@@ -64,10 +64,12 @@ func Without(replicas []Replica, omit func(Replica) bool) []Replica {
 
 // part returns what the indexer contributes to a replica of the given height.
 func (r *Replica) part(height uint64) Part {
-	if r.Plain && r.Current && !r.TookOver && !r.Frozen {
+	hasSkippedNothing := !r.TookOver && !r.Frozen
+	if r.Plain && r.Current && hasSkippedNothing {
 		return Part{Ranges: []admin.Range{{}}, Height: height}
 	}
-	empty := r.Plain || r.Mark == "" && max(r.Height, r.Top) == 0 && !r.HasOnlyTail
+	hasCheckpoint := r.Mark != "" || max(r.Height, r.Top) > 0
+	empty := r.Plain || !hasCheckpoint && !r.HasOnlyTail
 	return Part{
 		Ranges: r.Ranges, Spans: r.Spans, Borrowed: r.Borrowed, Layout: r.Layout,
 		Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0,

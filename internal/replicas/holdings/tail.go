@@ -37,7 +37,12 @@ func (c *comparison) hasTail(r *extent) bool {
 		return false
 	}
 	hasNewest := c.hasNewestBeforeGaps(r) && c.hasNewestBeyondGaps(r)
-	return hasNewest && !c.missesAnsweredAd(r) && !c.missesListedAd(r) && !c.isStuckAtNewerGap(r)
+	return hasNewest && !c.missesOlderAd(r)
+}
+
+// missesOlderAd reports whether r is known to lack an advertisement in the middle of needed's tail.
+func (c *comparison) missesOlderAd(r *extent) bool {
+	return c.missesAnsweredAd(r) || c.missesListedAd(r) || c.isStuckAtNewerGap(r)
 }
 
 // hasMatchedLists reports whether needed is held, and one of the two indexers has found in its ledger that r has all of needed's content.
@@ -48,22 +53,30 @@ func (c *comparison) hasMatchedLists(r *extent) bool {
 	}
 	hasReadAsMuch := r.state == growing && !r.tail.uncounted && r.read()+r.tolerance >= c.needed.processed()
 	matched := c.hasListedTail(r) || c.lacksOnlyExaminedAds(r) && hasReadAsMuch
-	return matched && (c.scope != AllContent || hasReadAsMuch && c.hasNewestBeyondGaps(r))
+	if c.scope != AllContent {
+		return matched
+	}
+	return matched && hasReadAsMuch && c.hasNewestBeyondGaps(r)
 }
 
 // mayDifferInOrder reports whether r may have as many advertisements as needed without having all of needed's. Replicas that consist of
 // several indexers are divided at different places, so they do not apply a backlog in the same order.
 func (c *comparison) mayDifferInOrder(r *extent) bool {
 	n := &c.needed
-	if c.height(r) >= n.read() && c.height(r) >= n.processed() || len(n.body.spans)+len(n.body.borrowed)+len(r.body.borrowed) == 0 {
+	hasPassedAll := c.height(r) >= max(n.read(), n.processed())
+	isDivided := len(n.body.spans)+len(n.body.borrowed)+len(r.body.borrowed) > 0
+	if hasPassedAll || !isDivided {
 		return false
 	}
 	if n.state == growing {
 		return r.tail.reading || r.tail.truncated // otherwise the lists of pending advertisements decide
 	}
-	// A gap of r can be within a span, and newer advertisements can make up for those behind it. Nobody asks a holder about gaps.
-	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && (len(r.tail.missing) > 0 || r.end.Beyond != "")
-	hasBacklog := r.tail.reading || r.tail.waiting > 0 || r.tail.uncounted // the latter includes what it has skipped while it was frozen
+	// If r is stuck at a gap within one of needed's spans, newer advertisements can still give it an equal count. That would go unnoticed,
+	// because frontends ask only owners about the advertisements that others are missing.
+	hasGap := len(r.tail.missing) > 0 || r.end.Beyond != ""
+	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && hasGap
+	// An uncounted tail can include advertisements that r has skipped while it was frozen, and has yet to fetch.
+	hasBacklog := r.tail.reading || r.tail.waiting > 0 || r.tail.uncounted
 	return hasBacklog || mayStopInSpan
 }
 
@@ -107,8 +120,8 @@ func (c *comparison) missesAnsweredAd(r *extent) bool {
 // have the same ones. Otherwise, the numbers of advertisements that they have read are not comparable.
 func (c *comparison) missesListedAd(r *extent) bool {
 	n := &c.needed
-	listsPendingAds := n.state != held && !n.tail.truncated
-	if !listsPendingAds || n.tail.applied == 0 || len(r.tail.pending) == 0 || c.height(r) >= n.read() {
+	listsTail := n.state != held && !n.tail.truncated && n.tail.applied > 0
+	if !listsTail || len(r.tail.pending) == 0 || c.height(r) >= n.read() {
 		return false
 	}
 	if len(n.tail.unread) > 0 && !slices.Equal(n.tail.unread, r.tail.unread) {
@@ -144,7 +157,8 @@ func (c *comparison) rank(r *extent, pending int) uint64 {
 // isStuckAtNewerGap reports whether r cannot reach the content between two of needed's unread sections.
 func (c *comparison) isStuckAtNewerGap(r *extent) bool {
 	n := &c.needed
-	if len(n.tail.unread) < 2 || n.tail.truncated || r.body.checkpoint != n.body.checkpoint || r.end.Beyond == "" {
+	listsSeveralGaps := len(n.tail.unread) > 1 && !n.tail.truncated
+	if !listsSeveralGaps || r.body.checkpoint != n.body.checkpoint || r.end.Beyond == "" {
 		return false
 	}
 	oldest := n.tail.unread[len(n.tail.unread)-1]
