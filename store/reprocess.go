@@ -34,8 +34,8 @@ func (s *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return s.chains.RevisitGivenUp(publisher, number)
 }
 
-// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It is idempotent, and ignores
-// pending ads unless a fill needs them. A queued ad is dequeued when an ad with the same position is committed. Advancing the
+// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads that
+// are pending, and is idempotent. A queued ad is dequeued when an ad with the same position is committed. Advancing the
 // progress mark does not dequeue ads.
 //
 // If setPending is true, the outcome of each ad is reset to Pending. An outcome is kept if it is Applied, because the

@@ -60,12 +60,6 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, reprocessing bool)
 	if !reprocessing && t.Progress(ad.Publisher).Passed(ad.Pos) {
 		return Plan{Passed: true}, nil
 	}
-	if !reprocessing && roles.Fetches(t, ad.Publisher, ad.Pos, true) { // a fill may have queued the ad while it was pending
-		var err error
-		if reprocessing, err = t.Has(rows.PeerPosKey(rows.PrefixAgain, ad.Publisher, ad.Pos)); err != nil {
-			return Plan{}, err
-		}
-	}
 	takes := roles.TakesWithin(t, ad.Publisher, ad.Pos, reprocessing)
 	p := Plan{Effect: records.Effect{Kind: kind, Verdict: rows.Applied, HeldOnly: !takes}}
 	if kind != records.EffectContent {

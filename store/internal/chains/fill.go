@@ -49,8 +49,8 @@ func updatesAfter(t *state.Tx, pub peer.ID, ad rows.AdRef) rows.Requests {
 	return rows.RequestFollow(rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}, ad)
 }
 
-// InterruptFetch ends a fill from the publisher, because the store is about to accept no more content. The ads that it has applied at
-// either end of the range become spans, so that the pool needs to fill only the rest.
+// InterruptFetch ends a fill from the publisher before it is complete. The ads that the store has applied at either end of the range
+// become spans, so that the pool needs to fill only the rest.
 func InterruptFetch(t *state.Tx, pub peer.ID) error {
 	w, fill := t.Requests(pub), t.Publisher(pub).Assignment.Fill
 	if fill == nil || !w.IsFetching() {

@@ -92,8 +92,11 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 		if err != nil {
 			return err
 		}
-		// A pending ad is applied anyway. A fill must still queue it, because a holder or a borrower would skip its content.
-		if pending && !t.Publisher(pub).FetchesRangeAt(ad.Pos) {
+		if pending && t.Publisher(pub).FetchesRangeAt(ad.Pos) {
+			// The fill cannot queue this ad, and so would claim it although its content may be skipped. The pool will ask again.
+			return InterruptFetch(t, pub)
+		}
+		if pending {
 			continue
 		}
 		known, err := getAdRow(t, rows.PrefixAgain, pub, ad.Pos)

@@ -4,7 +4,7 @@
 //
 //  1. A store has the live content of each range that it claims.
 //  2. A store that has read the chain and has no work left returns no removed content.
-//  3. No transaction violates an invariant of the rows.
+//  3. No transaction violates an invariant, and the rows pass the integrity check.
 //
 // The store has four known exceptions, which the test leaves out:
 //

@@ -36,6 +36,9 @@ func TestRangesMatchTheModel(t *testing.T) {
 			for seed := start; seed < min(start+sequencesPerPool, end); seed++ {
 				t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runSequence(t, seed, stores) })
 			}
+			for _, s := range stores {
+				storetest.Must(t, storetest.Sound(s))
+			}
 		})
 	}
 }

@@ -3,6 +3,7 @@ package rangetest
 import (
 	"slices"
 
+	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
@@ -65,7 +66,8 @@ func (m member) reprocess() bool {
 			continue
 		}
 		if !removed[ad.context] {
-			m.must(chains.On(m.s).AddAgain(m.c.id, []rows.AdRef{ref}, true))
+			queued := []storeapi.QueuedAd{{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}}
+			m.must(chains.ReprocessingOn(m.s).Queue(m.c.id, w.Number, queued, true))
 		} else if isSkipped {
 			writer := must(apply.Begin(m.s, m.c.record(ref)))
 			must(writer.Commit(records.Effect{Verdict: rows.Superseded}))
