@@ -29,8 +29,8 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	return t.Assign(a)
 }
 
-// endFetchedFill is called when a fill from the publisher has no more ads queued. The walk has left out the newer ads, which may
-// have changed the metadata of the fetched content, so it returns a request for their updates.
+// endFetchedFill ends a fill from the publisher whose queued ads are all applied. Ads after the range may have changed the metadata of the
+// fetched content, so it returns a request to apply their updates.
 func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Requests, err error) {
 	fill := t.Publisher(pub).Assignment.Fill
 	if fill.First == 0 { // the chain does not contain the range

@@ -61,9 +61,9 @@ func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readDurable, readSummary)
 }
 
-// cachedProgress returns the in-memory copy of a publisher's progress. Its counters show that most publishers have no rows
-// above the progress mark, which saves the caller a snapshot. ok is false if the store is not open, or if a commit is in
-// progress, because the copy may then be older than what other methods have already read from the rows.
+// cachedProgress returns the in-memory copy of a publisher's progress. If its counters show that there are no rows above the progress
+// mark, the caller needs no snapshot. ok is false if the store is not open. It is also false during a commit, when the copy may be older
+// than the rows.
 func (c *Store) cachedProgress(publisher peer.ID) (w rows.Progress, ok bool) {
 	if c.s.Enter() != nil {
 		return w, false
@@ -228,9 +228,11 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 	return newest, err
 }
 
-// NewestDoneHeight returns the height of a publisher's newest done ad between the progress mark and the oldest unfinished chain walk.
-// It returns 0 if there is no such ad, or if more than limit older ads are pending. If more than limit ads are done on each side of that
-// walk, the result is an upper bound.
+// NewestDoneHeight returns the height of a publisher's newest done ad beyond the progress mark. It ignores the ads that follow an
+// unfinished walk, because their heights are unknown. It returns 0 if there is no such ad.
+//
+// limit bounds the rows that it reads. If more older ads than that are pending, the result is 0. If more ads are done both before and
+// after the walk, the result is only an upper bound.
 func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
 	if w.Above == 0 {
 		return 0, nil

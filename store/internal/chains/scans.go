@@ -186,8 +186,9 @@ func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 // maxExaminedAds limits the pending ads that HasReadRemovals examines.
 const maxExaminedAds = 1024
 
-// HasReadRemovals reports whether the store has applied all removals at the positions in the interval (after, last], although the mark
-// may be lower. That is the case if it has read all of those ads, and the pending ones wait only for their entries.
+// HasReadRemovals reports whether the store has applied all removals in the interval (after, last], even if the mark is lower. A walk
+// applies removals as it reads them. The result is therefore true if no ad in the interval is unread, and each pending one is known to
+// have entries.
 func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last rows.Position) (bool, error) {
 	scans, err := ListScans(r, pub, w)
 	if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return after < s.Pos && s.Pos < last }) {

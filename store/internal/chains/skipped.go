@@ -13,14 +13,14 @@ import (
 // The progress mark passes the ads whose content the store skips, during a freeze or after a handoff. This file determines which of
 // them are still missing once the store accepts content again.
 
-// queueIsSkippedContent reports whether the reprocessing queue has all skipped ads that are still missing, and no ad that is applied.
+// queueIsSkippedContent reports whether the reprocessing queue consists of exactly those skipped ads whose content is still missing.
 func queueIsSkippedContent(w rows.Requests) bool {
 	hasOthers := w.All != nil || w.Fill != nil || w.Follow != nil
 	return w.Skipped != nil && !hasOthers && w.Phase == rows.Applying
 }
 
-// raiseFloor advances the request's floor, and with it the reported progress, to just below the oldest skipped ad that is still missing.
-// One ad that cannot be fetched would otherwise hide all older ones that have been applied.
+// raiseFloor advances the reported progress to just below the oldest skipped ad that is still missing. Without it, one ad that cannot be
+// fetched would keep the store from reporting the older ones, although it has applied them.
 func raiseFloor(t *state.Tx, pub peer.ID) error {
 	w, progress := t.Requests(pub), t.Progress(pub)
 	if !queueIsSkippedContent(w) || w.Skipped.Floor.Pos >= progress.Mark.Pos {
@@ -48,8 +48,8 @@ func raiseFloor(t *state.Tx, pub peer.ID) error {
 	return t.SetRequests(pub, w)
 }
 
-// FailedSkipped returns the skipped ads that are still missing, oldest first. It returns nil unless they are all known, the store has
-// failed to fetch each of them, and there are at most limit.
+// FailedSkipped returns the skipped ads that are still missing, oldest first, if the store has tried and failed to fetch every one. It
+// returns nil if some are untried or not yet queued, or if there are more than limit.
 func FailedSkipped(r engine.Reader, pub peer.ID, w rows.Progress, request rows.Requests, limit uint64) ([]rows.AdRef, error) {
 	if !queueIsSkippedContent(request) || w.Again > limit {
 		return nil, nil

@@ -16,7 +16,7 @@ import (
 //   - The store has started a new epoch, and reads the chain again.
 //   - The store had copied the span without reading it, and its checkpoint has jumped over it.
 //
-// passed lists ads that are not older than the removal, but that the ledger may lack.
+// passed lists ads that the caller knows to be at least as new as the removal. They need not be in the ledger.
 func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.Cid) (spans []rows.Span, _ error) {
 	a, progress := t.Publisher(pub).Assignment, t.Progress(pub)
 	for _, s := range a.Spans {

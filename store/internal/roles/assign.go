@@ -67,10 +67,9 @@ func isNew(t *state.Tx, pub peer.ID) bool {
 	return !t.Progress(pub).Chain() && t.Progress(pub).Multihashes == 0
 }
 
-// extendRanges makes the store accept more content of the given publishers, unless it is frozen.
-// It runs changeFn as one transaction per publisher,
-// syncs once at the end, and returns one error per publisher. changeFn must return ErrStop if a publisher needs no
-// change.
+// extendRanges runs changeFn in one transaction for each publisher, syncs the log once, and returns an error or nil for each. It is for
+// changes that make the store accept more content, so it fails with ErrFrozen while the store is frozen. changeFn must return ErrStop if a
+// publisher needs no change.
 func (c *Store) extendRanges(operation string, publishers []peer.ID, changeFn func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
 	err := c.s.Administer(operation, func() error {
@@ -162,7 +161,8 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil
 	}
-	// After a takeover, at is where another indexer has stopped, and this store may have newer content.
+	// The store has no content after at if it has stopped there itself, and had nothing beyond its checkpoint. In a takeover, at is where
+	// another indexer has stopped, so that does not follow.
 	p := t.ChangePublisher(id)
 	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
 	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0

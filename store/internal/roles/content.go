@@ -24,7 +24,8 @@ func (c *Store) TakesAd(publisher peer.ID, pos rows.Position, again bool) bool {
 
 // TakesWithin is like TakesAd, but runs within a transaction.
 func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
-	return Fetches(t, publisher, pos, again) || t.Takes(publisher) && (!again || !follows(t.Publisher(publisher), pos))
+	isFollowed := again && follows(t.Publisher(publisher), pos)
+	return Fetches(t, publisher, pos, again) || t.Takes(publisher) && !isFollowed
 }
 
 // Fetches reports whether an ad is queued for a range that the store fills from the publisher.
@@ -55,26 +56,30 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 //   - ErrTaken if the ad's content was skipped, but the store accepts content again. The store searches for
 //     skipped ads only when it resumes accepting content, so it would miss this one.
 //
-// ErrTaken is not returned if the previous owner has the ad's content. That is the case for ads covered by
-// a rows.FollowRequest, and for ads at or below the progress mark that are not queued for reprocessing.
+// ErrTaken is not returned if a previous owner has the ad's content. That is the case for borrowed ads, for those of a rows.FollowRequest,
+// and for those at or below the progress mark that are not queued for reprocessing.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
-	skips, takes := e.HeldOnly || e.Verdict == rows.SkippedFrozen, t.Takes(ad.Publisher)
-	if e.Kind == records.EffectContent && !takes && !Fetches(t, ad.Publisher, ad.Pos, true) {
+	pub := ad.Publisher
+	takes := t.Takes(pub)
+	if e.Kind == records.EffectContent && !takes && !Fetches(t, pub, ad.Pos, true) {
 		return engine.ErrFrozen
 	}
+	skips := e.HeldOnly || e.Verdict == rows.SkippedFrozen
 	borrows := storeapi.OutcomeOf(e.Verdict, e.Reason) == storeapi.OutcomeBorrowed
-	if !skips && !borrows || !takes && !t.Fills(ad.Publisher) {
+	omitsContent, acceptsContent := skips || borrows, takes || t.Fills(pub)
+	if !omitsContent || !acceptsContent {
 		return nil
 	}
-	again, err := t.Has(rows.PeerPosKey(rows.PrefixAgain, ad.Publisher, ad.Pos))
-	switch {
-	case err != nil:
+	isQueued, err := t.Has(rows.PeerPosKey(rows.PrefixAgain, pub, ad.Pos))
+	if err != nil {
 		return err
-	case Fetches(t, ad.Publisher, ad.Pos, again):
-		return engine.ErrTaken
-	case borrows || !takes:
-		return nil
-	case again && !follows(t.Publisher(ad.Publisher), ad.Pos), !again && ad.Pos > t.Progress(ad.Publisher).Mark.Pos:
+	}
+	isOwn := ad.Pos > t.Progress(pub).Mark.Pos
+	if isQueued {
+		isOwn = !follows(t.Publisher(pub), ad.Pos)
+	}
+	ownerNeedsContent := takes && isOwn && !borrows
+	if ownerNeedsContent || Fetches(t, pub, ad.Pos, isQueued) {
 		return engine.ErrTaken
 	}
 	return nil

@@ -13,9 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file finds a position for a range that the store cannot read, because the publisher has failed since another store applied it.
-// The position decides which removals affect the content, so it must be in the order of the chain. Other stores tell this one which of
-// its landmarks precede the end of the range. The store then records an unfinished walk at that end, where any later walk stops:
+// This file finds a position for a range that the store must copy without reading it, because the publisher has failed. The position
+// decides which removals affect the content, so it must agree with the order of the chain.
+//
+// The store lists some ads that it knows, its landmarks, and other stores say which of them are older than the end of the range. That
+// shows which unread section has the range. The store then records an unfinished walk at the end of the range, so that any later walk
+// stops there and keeps the position:
 //
 //	before   ✓ ✓ ? ? ? ? ? ? ? ✓ ✓        The landmarks are the checkpoint, the end of each unread section, and the newest ad.
 //	           ▲             ▲   ▲
@@ -82,7 +85,8 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 	if err != nil || at == 0 {
 		return order, err
 	}
-	// If the store has read everything between the other store's checkpoint and the ad, the landmarks that it has not seen are newer.
+	// The first landmark is the other store's checkpoint. If this store has read everything from there to the ad, a landmark that it has
+	// not seen must be newer than the ad.
 	places, hasReadCheckpoint := t.Publisher(pub).Runs, false
 	for i, landmark := range landmarks {
 		if !landmark.Defined() {
@@ -90,10 +94,11 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 			continue
 		}
 		pos, seen, err := orderedPosition(t, pub, landmark, scans)
+		hasReadUpToAd := hasReadCheckpoint && at <= t.Progress(pub).Mark.Pos
 		switch {
 		case err != nil:
 			return order, err
-		case pos > at, !seen && hasReadCheckpoint && at <= t.Progress(pub).Mark.Pos:
+		case pos > at, !seen && hasReadUpToAd:
 			order.Newer = append(order.Newer, landmark)
 		case pos != 0 && pos < at:
 			order.Older = append(order.Older, landmark)
@@ -116,7 +121,8 @@ func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (p
 	p := t.Publisher(pub)
 	inSlot := slices.ContainsFunc(p.Assignment.Spans, func(s rows.Span) bool { return s.Slot == entry.Pos })
 	isIngested := p.Assignment.InPlace && entry.Verdict == rows.Applied || p.Runs.At(entry.Pos).Height > 0
-	if inSlot || entry.Pos < p.Progress.Mark.Pos && (!isIngested || p.Assignment.MergedUpTo(entry.Pos+1) != 0) {
+	mayBeMoved := !isIngested || p.Assignment.MergedUpTo(entry.Pos+1) != 0
+	if inSlot || entry.Pos < p.Progress.Mark.Pos && mayBeMoved {
 		return 0, true, nil
 	}
 	return entry.Pos, true, nil
@@ -158,14 +164,16 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 	if _, isCut := storeapi.KeyOfAd(ad); isCut {
 		return placeCut(t, pub, ad)
 	}
-	if low.Ad.Defined() && !slices.Contains(order.Older, low.Ad) || pos-floor < minUnreadPositions {
+	followsLow := !low.Ad.Defined() || slices.Contains(order.Older, low.Ad)
+	if !followsLow || pos-floor < minUnreadPositions {
 		return 0, storeapi.ErrUnplaced
 	}
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
 }
 
-// placeCut is like placeUnread for an ad at which a source has shortened a range. No walk can resume there, so the rest of the range gets
-// the position of the part that the store has copied. Its source has applied the removals in between.
+// placeCut is like placeUnread for a range that ends where an earlier copy was cut short. That ad is known only by its ledger key, so no
+// walk can resume there. The range shares the position of the earlier copy instead. That is safe because the source has applied the
+// removals of both.
 func placeCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
 	for _, s := range t.Publisher(pub).Assignment.Spans {
 		if s.Copied && s.From == ad && s.Last > t.Progress(pub).Mark.Pos {

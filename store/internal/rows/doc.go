@@ -1,6 +1,6 @@
 // Package rows defines the schema of the store's row database. It has one type for each kind of row, with its
 // encoding and the rules that depend only on the row, such as which advertisement (ad) may overwrite a value.
-// The package performs no I/O.
+// The package performs no I/O. doc/engineers/positions.md explains the numbers that order the ads.
 //
 // Decoding accepts only what the encoder can produce. Any other input causes ErrCorrupt, never a panic. The
 // encoding is part of the store's on-disk format, so changing it requires a new format number.

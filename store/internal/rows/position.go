@@ -62,8 +62,8 @@ func (w *PendingAd) fields(c *codec) {
 	w.Trouble.fields(c)
 }
 
-// removalTag marks a removal under PrefixAbove. It takes the place of the reason for a failure, which a done ad does not have, so that all
-// formats can decode the row.
+// removalTag marks a row under PrefixAbove as that of a removal. It is stored in Trouble.Reason, which is otherwise empty for a done ad,
+// so older releases can still decode the row.
 const removalTag = "r"
 
 // DoneRemoval returns the row under PrefixAbove of an ad that removes a context.
@@ -71,8 +71,8 @@ func DoneRemoval(ad AdRef) PendingAd {
 	return PendingAd{AdRef: ad, Trouble: Trouble{Reason: removalTag}}
 }
 
-// IsDoneRemoval reports whether a row under PrefixAbove is known to be that of a removal. Merges and older releases do not record that.
-// It is not a method, because PendingAd is part of the exported API.
+// IsDoneRemoval reports whether a row under PrefixAbove is marked as that of a removal. Merges and older releases write no such mark. It
+// is not a method, because that would become part of the exported API.
 func IsDoneRemoval(w PendingAd) bool { return w.Trouble.Reason == removalTag }
 
 // DecodeAd decodes a row under PrefixAbove, PrefixPending or PrefixAgain.

@@ -13,12 +13,12 @@ type Progress struct {
 	// Height is the number of ads at or below the progress mark, including ads that previous owners applied.
 	// Multihashes is the number of multihashes that committed ads have put into this store.
 	Height, Multihashes uint64
-	// Epoch separates the positions used before the last reset of the publisher's progress from those used after it.
-	// All positions that were in use before the reset are at or below Epoch, and ledger entries at those positions are
+	// Epoch is above all positions that were in use when the publisher's progress was last reset. Ledger entries at or below it are
 	// ignored.
 	Epoch Position
-	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. A provider whose
-	// number is higher has been deleted since. The value is meaningless while Epoch is 0, and older releases reset it to 0.
+	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. Deleting a provider
+	// gives it a new number, so a higher number shows that this has happened since. The value is meaningless while Epoch is 0, and older
+	// releases reset it to 0.
 	LastPeerAtRelease uint64
 }
 

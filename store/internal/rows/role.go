@@ -60,8 +60,8 @@ type Lack struct {
 	Ads  []cid.Cid
 }
 
-// maxRanges is the number of ranges per publisher beyond which the oldest two adjacent ranges are merged. If no ranges are adjacent, the
-// list grows, because each range may have content. The assigner has empty ranges dropped.
+// maxRanges is a soft limit on the ranges of a publisher. Beyond it, the oldest two adjoining ranges are merged. If none adjoin, the list
+// keeps growing, until the assigner tells the store to drop the empty ones.
 const maxRanges = 256
 
 // Assignment is the row that holds the store's role and ranges for a publisher. The publisher's ID is stored in
@@ -72,21 +72,19 @@ type Assignment struct {
 	Time      time.Time
 	Role      Role
 	Ranges    []Range // oldest first; immutable
-	// Tail marks the start of the newest contiguous part of the chain that the store has. It is the position of the ad
-	// just before that part. It is 0 if the part starts at the first ad of the chain, or if the position is unknown.
+	// Tail is the position of the ad just before the ranges that Run returns. It is 0 if they start the chain, or if it is unknown.
 	Tail Position
 
 	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
-	// Above is set when a handoff or a freeze stops ingestion. Ads finish out of order, so the store may already have
-	// applied ads that are newer than the progress it reports. If so, Above contains one of them, followed by
-	// the newest, which may be the same ad. Otherwise it is empty. Older stores have only the first entry.
+	// Above shows whether the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. It is empty if
+	// not. Otherwise it has one such ad and then the newest, which may be the same. Older releases stored only the first.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 
-	// Claimed is true if Spans includes all the content that Above stands for. It has no meaning if Above is empty.
+	// Claimed is true if Spans includes all content beyond that checkpoint. It has no meaning if Above is empty.
 	Claimed bool
-	// InPlace is true if the content of each ad in Ranges is at the ad's position, except within Merges. If it is false, only the known
-	// heights show where that is the case.
+	// InPlace is true if the content of each ad in Ranges is stored at that ad's position, except within Merges. If it is false, a copy
+	// may have put content elsewhere, and only an ad whose height is known is certain to be in place.
 	InPlace bool
 
 	// These fields are immutable; see span.go.
@@ -176,9 +174,8 @@ func (a Assignment) Ended(at Stand) Assignment {
 	return a
 }
 
-// Filled returns a copy of the assignment after a backfill. The store's newest contiguous part of the chain now starts
-// just after the given ad, and the caller must set Assignment.Tail to that ad's position. An undefined ad means that
-// the backfill reached the start of the chain, and Tail need not be set.
+// Filled returns a copy of the assignment whose newest adjoining ranges are extended backward, so that they start after the given ad. If
+// that ad is undefined, they start the chain, and replace all older ranges. Otherwise the caller must set Assignment.Tail to its position.
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From

@@ -13,8 +13,9 @@ const (
 	maxSlotStride Position = 1 << 24
 )
 
-// SlotStride returns the distance to leave below a slot. A reprocessing walk that passes a slot numbers the older ads downward from there,
-// and must stay above the next one. Such a walk takes at most a quarter of the stride, and FirstBelow another half.
+// SlotStride returns the distance to leave below a slot. A reprocessing walk that passes the slot numbers the older ads downward from
+// there, and a span that ends at one of those can reach another half stride lower; see FirstBelow. Four times the chain's length keeps
+// both above the next slot.
 func SlotStride(w Progress, heights Runs) Position {
 	height := heights.At(w.Mark.Pos).Height
 	if height == 0 || w.Scans > 0 { // the length of the chain is unknown
