@@ -292,7 +292,7 @@ type RoleKeeper interface {
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	//
-	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
+	// With other members, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
 	// only sets that field, so that a call within the next 15 seconds waits for less.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.

@@ -136,6 +136,9 @@ func (c *Coverage) meetsRequirements(unresponsive []string, now time.Time) bool 
 	for _, name := range unresponsive {
 		replicated := c.replicated[name]
 		staysFrozen := !now.After(c.frozen[name].until) && c.covers(question{key, name, holdings.ReportedContent}, unresponsive)
+		if staysFrozen && replicated.until.IsZero() && c.isReleasing(unresponsive) {
+			return false // in an unreplicated pool, the release may have left the frozen backend as the only replica
+		}
 		if replicated.replicas > 0 && (!staysFrozen || c.isReleasing(unresponsive)) {
 			replicas = min(replicas, replicated.replicas)
 			if !slices.Contains(failed, replicated.domain) {

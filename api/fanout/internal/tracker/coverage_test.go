@@ -180,3 +180,17 @@ func TestReleasingBackendDoesNotReplaceAllOtherReplicas(t *testing.T) {
 		}
 	}
 }
+
+func TestReleasingBackendReplacesNoneInAnUnreplicatedPool(t *testing.T) {
+	for _, releasing := range []bool{false, true} {
+		now := time.Now()
+		spare, frozen := replica("a", now, "p[..]@3"), replica("b", now, "p[..]@3")
+		spare.Coverage.Replicas, frozen.Coverage.Replicas = 1, 1
+		spare.Coverage.Releasing = releasing
+		frozen.Coverage.Frozen, frozen.Coverage.HeldSeconds = true, 60
+		c := newCoverage([]Holdings{spare, frozen}, new(Coverage), now)
+		if got := c.CompleteWithout([]string{"b"}, now); got == releasing {
+			t.Errorf("with Releasing %v: got %v without the frozen backend", releasing, got)
+		}
+	}
+}
