@@ -185,3 +185,40 @@ func TestOneIndexerReplacesPartsOfBothReplicas(t *testing.T) {
 		t.Errorf("got the steps %+v and %d unfilled bytes, want N to fill up to x", d.Steps, d.Unfilled.Bytes)
 	}
 }
+
+// The successors of both holders have left the pool, and both holders have followed the chain to its head.
+func TestHandoffContinuesTheNewestContent(t *testing.T) {
+	older, newer := filler("A", 0, "..x"), filler("B", 0, "+x..y y..z")
+	older.Held[0].layout = &admin.Layout{Heights: map[string]uint64{"x": 2}}
+	newer.Held[0].layout = &admin.Layout{Heights: map[string]uint64{"x": 2, "y": 4, "z": 7}}
+	steps := Plan(View{Indexers: []Indexer{older, newer, filler("N", 100, "")}, Replication: 1})
+	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "B" {
+		t.Errorf("got the steps %+v, want a handoff from B", steps)
+	}
+}
+
+// No range adjoins the borrowed one, but it is part of the open range, so N's copy of the older content cannot overlap it.
+func TestBorrowedRangeIsNewerThanTheTakeover(t *testing.T) {
+	copied := filler("N", 100, "+..x")
+	copied.Held[0].filled = true
+	steps := Plan(View{Indexers: []Indexer{copied, filler("E", 1, "x.. -y..z")}, Replication: 1})
+	if len(steps) != 1 || steps[0].Indexer != "N" || FillOf(steps[0]).Top != "z" {
+		t.Errorf("got the steps %+v, want N to fill up to z", steps)
+	}
+}
+
+// B and C name each other as predecessors, so only A seems to lack a successor. The content after A has enough replicas.
+func TestHandoffSkipsAnOutdatedSource(t *testing.T) {
+	holder := func(id string, previous peer.ID, content string, heights map[string]uint64) Indexer {
+		ix := filler(id, 0, content)
+		ix.Held[0].Continued, ix.Held[0].layout = previous, &admin.Layout{Heights: heights}
+		return ix
+	}
+	steps := Plan(View{Replication: 1, Indexers: []Indexer{
+		holder("A", "", "+..w", map[string]uint64{"w": 2}), holder("B", "C", "x..y", map[string]uint64{"y": 6}),
+		holder("C", "B", "w..x y..z", map[string]uint64{"z": 8}), filler("N", 100, ""),
+	}})
+	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "C" {
+		t.Errorf("got the steps %+v, want a handoff from C", steps)
+	}
+}

@@ -67,12 +67,21 @@ func hints(cs []placement) (parts []holdings.Part) {
 		}
 		part.Forked = false
 		parts = append(parts, part)
+		for _, loan := range c.borrowed {
+			last, _ := c.last()
+			parts = append(parts, orderHint(last.From, loan.From))
+		}
 	}
-	heights := new(admin.Layout)
+	var ads []string
 	for _, height := range slices.Sorted(maps.Keys(byHeight)) {
-		heights.Order = append(heights.Order, byHeight[height])
+		ads = append(ads, byHeight[height])
 	}
-	return append(parts, holdings.Part{Layout: heights}.OrderOnly())
+	return append(parts, orderHint(ads...))
+}
+
+// orderHint returns a part without content that shows the order of some advertisements, which are listed oldest first.
+func orderHint(ads ...string) holdings.Part {
+	return holdings.Part{Layout: &admin.Layout{Order: ads}}.OrderOnly()
 }
 
 // hole is a range of a chain that has too few replicas. Its indexes refer to the placements.

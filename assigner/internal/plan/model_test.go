@@ -119,6 +119,10 @@ func (p *modelPool) report(m *modelMember) admin.PublisherRole {
 	for _, s := range m.spans {
 		role.Spans = append(role.Spans, p.rangeOf(s))
 	}
+	if n := len(m.ranges); n > 0 && m.role == admin.RoleHolder {
+		stop := m.ranges[n-1].to
+		role.Layout.Heights = map[string]uint64{p.name(stop): uint64(stop)}
+	}
 	if m.ingests() {
 		role.Ranges[len(role.Ranges)-1].To = ""
 	}

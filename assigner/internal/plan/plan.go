@@ -299,7 +299,7 @@ type Step struct {
 //  2. A missing owner is created by a handoff if there is a source, and otherwise by an assignment. A source is an
 //     indexer that has to give the publisher up: it is frozen or draining, a Close step has stopped it, or the
 //     publisher is pinned elsewhere. An indexer is no longer a source once another indexer has taken over from it, so a
-//     completed handoff is never repeated or reversed. If the source is unreachable, the plan waits until it returns or
+//     completed handoff is never repeated or reversed; replaceOutdatedSources has the only exception. If the source is unreachable, the plan waits until it returns or
 //     is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the
 //     new owner could not fetch the older ads after a handoff.
 //  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, has none of

@@ -111,11 +111,12 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		}
 	}
 	s.surplus -= s.desired
-	slices.SortFunc(s.sources, highestFirst)
+	slices.SortFunc(s.sources, newestContentFirst)
 	if hasSpans(copies) { // only the last owner knows all ranges that its successor can borrow
 		slices.SortStableFunc(s.sources, func(a, b placement) int {
 			return falseFirst(a.Role != admin.RoleOwner, b.Role != admin.RoleOwner)
 		})
+		t.replaceOutdatedSources(p, s.sources)
 	}
 	return s
 }

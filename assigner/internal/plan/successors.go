@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -9,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file determines which handoffs have already taken place, so that a plan does not repeat them.
+// This file determines which handoffs have already taken place, so that a plan does not repeat them, and where the next one starts.
 
 // withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
 func withSuccessor(copies []placement) map[*entry]bool {
@@ -130,4 +131,41 @@ func findPredecessor(ends []*rangeEnd, successor placement, predecessorID peer.I
 		}
 	}
 	return best
+}
+
+// newestContentFirst orders the sources of a handoff, so that the successor ingests as little as possible.
+func newestContentFirst(a, b placement) int {
+	return cmp.Or(cmp.Compare(cmp.Or(b.contentHeight(), b.Height), cmp.Or(a.contentHeight(), a.Height)), highestFirst(a, b))
+}
+
+// contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that is unknown, and for an owner.
+// Height does not show it, because a holder still follows the chain.
+func (h Held) contentHeight() uint64 {
+	if h.Role != admin.RoleHolder || h.layout == nil || len(h.layout.Heights) == 0 {
+		return 0
+	}
+	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
+}
+
+// replaceOutdatedSources replaces each holder among the sources by one that has stopped after all of its content, even if that one has
+// a successor already. The reports do not show all earlier handoffs, so a holder can seem to lack a successor although the content after
+// it has enough replicas. A later start never stores too much, because fills add only what is missing before it.
+func (t *tally) replaceOutdatedSources(p peer.ID, sources []placement) {
+	if !t.fillsRanges(p) {
+		return
+	}
+	for i, source := range sources {
+		newest := source.contentHeight()
+		if newest == 0 {
+			continue
+		}
+		for _, c := range t.placements[p] {
+			last, _ := c.last()
+			isTaken := slices.ContainsFunc(sources, func(other placement) bool { return other.on == c.on })
+			isAvailable := c.acceptsSteps() && !c.on.spent[p] && !isTaken
+			if stop := c.heightOf(last.To); stop > newest && c.Role == admin.RoleHolder && isAvailable {
+				sources[i], newest = c, stop
+			}
+		}
+	}
 }
