@@ -228,13 +228,16 @@ func (w *world) leftovers() (defects []violation) {
 }
 
 // checkRestart restarts the member with the most entries, and checks that it repeats no work: it must neither write an entry nor fetch
-// a block again.
+// a block again. It may fetch the advertisements that it records for the first time. Once its quota is full, it records none until it
+// has room for content again, but a restart ends that state as soon as it is below the limit for advertisements.
 func (w *world) checkRestart() {
 	var m *machine
 	w.locked(func() {
 		m = slices.MaxFunc(w.usages(), func(a, b usage) int { return int(a.store.Postings) - int(b.store.Postings) }).machine
 		w.faultlessSince = time.Time{} // the pool may have a single replica
 	})
+	var recordedBefore int
+	w.locked(func() { recordedBefore = m.recordedAds() })
 	m.stop()
 	m.start()
 	time.Sleep(restartObservedFor)
@@ -249,8 +252,21 @@ func (w *world) checkRestart() {
 			}
 		}
 	}
-	if written > 0 || fetched > len(w.publishers) { // it may fetch each head
-		text := fmt.Sprintf("has written %d entries and fetched %d blocks after a restart", written, fetched)
+	recorded := max(m.recordedAds()-recordedBefore, 0)
+	if written > 0 || fetched > recorded+len(w.publishers) { // it may fetch each head
+		text := fmt.Sprintf("has written %d entries and fetched %d blocks after a restart, to record %d advertisements",
+			written, fetched, recorded)
 		w.report(violation{property: agesLikeNew, machine: m, text: text})
 	}
+}
+
+// recordedAds returns the number of advertisements that a running indexer has recorded in its store. The caller must hold world.mu.
+func (m *machine) recordedAds() (ads int) {
+	for _, p := range m.w.publishers {
+		progress, err := m.proc.indexer.IngestOperator().Progress(context.Background(), p.id)
+		if err == nil { // it does not keep the other publishers
+			ads += len(p.adsIn(admin.Range{To: progress.Mark})) + progress.Above + progress.Pending
+		}
+	}
+	return ads
 }
