@@ -4,8 +4,8 @@ package ingest
 //
 // A walk records every advertisement, even in a frozen store, so its disk usage grows with the chain. When the store has no room for
 // that, the worker skims the unread sections of the chain instead. It applies removals, metadata and addresses to the existing records,
-// and keeps its progress only in memory. The stored progress does not change, so ordinary walks read the same sections when there is
-// room again. Package skimmed passes the progress on to the indexer's reports.
+// and keeps its progress outside the store's rows. Those do not change, so ordinary walks read the same sections when there is room
+// again. Package skimmed passes the progress on to the indexer's reports, and to the next run after a clean restart.
 
 import (
 	"context"
@@ -76,20 +76,58 @@ type section struct {
 	providers map[peer.ID]bool              // the providers whose addresses a newer ad has set
 }
 
-// startSkim returns the worker's skim. It starts from scratch if there is none, or if the store has recovered from a failure.
-func (s *session) startSkim() *skim {
-	if s.w.skim == nil || s.w.skim.recovered != s.recovered {
-		s.w.dropSkim()
-		s.w.skim = &skim{recovered: s.recovered, cursors: make(map[store.Position]bool)}
+// startSkim returns the worker's skim. If there is none, or if the store has recovered from a failure, it starts one at the publisher's
+// checkpoint, or else from scratch. scans are the store's unfinished walks.
+func (s *session) startSkim(scans []store.Scan) *skim {
+	if s.w.skim != nil && s.w.skim.recovered == s.recovered {
+		return s.w.skim
 	}
-	return s.w.skim
+	s.w.dropSkim()
+	k := &skim{recovered: s.recovered, cursors: make(map[store.Position]bool)}
+	s.w.skim = k
+	saved, ok := s.i.skimmed().Checkpoint(s.publisher)
+	if !ok {
+		return k
+	}
+	now, err := s.skimCheckpoint(scans) // after an error, the chain is skimmed again
+	if err == nil && saved.Top == now.Top && slices.Equal(saved.Cursors, now.Cursors) {
+		k.head, k.belowCursors, k.belowHeads = saved.Head, saved.BelowCursors, saved.BelowHead
+		for _, sc := range scans {
+			k.cursors[sc.Pos] = true
+		}
+		s.i.skimmed().SetProgress(s.publisher, k.progress())
+	}
+	return k
+}
+
+// skimCheckpoint returns the checkpoint of the worker's skim, which must have no unfinished sections.
+func (s *session) skimCheckpoint(scans []store.Scan) (skimmed.Checkpoint, error) {
+	top, err := s.i.cfg.Store.Top(s.publisher)
+	k := s.w.skim
+	c := skimmed.Checkpoint{
+		Publisher: []byte(s.publisher), Head: k.head, Top: uint64(top), BelowCursors: k.belowCursors, BelowHead: k.belowHeads,
+	}
+	for _, sc := range scans {
+		c.Cursors = append(c.Cursors, uint64(sc.Pos))
+	}
+	return c, err
 }
 
 // endSkim ends skimming, and requests a sync that records the skimmed heads.
 func (w *worker) endSkim() {
+	w.i.skimmed().DropCheckpoint(w.publisher)
 	if w.skim != nil {
 		w.dropSkim()
 		w.requeue(syncRequest{}, time.Now())
+	}
+}
+
+// stopSkim is called when the worker ends. The checkpoint remains only if the ingester is closing. Otherwise, the store may get content
+// that lacks the skimmed removals.
+func (w *worker) stopSkim() {
+	w.dropSkim()
+	if w.i.ctx.Err() == nil {
+		w.i.skimmed().DropCheckpoint(w.publisher)
 	}
 }
 
@@ -105,11 +143,11 @@ func (i *Ingester) skimmed() *skimmed.Tracker { return storeapi.Of(i.cfg.Store).
 
 // skimFromHead schedules the ads from a new head back to the previous one.
 func (s *session) skimFromHead(head cid.Cid, depth int) error {
-	k, st := s.startSkim(), s.i.cfg.Store
 	scans, err := s.loadStopAds()
 	if err != nil {
 		return err
 	}
+	k, st := s.startSkim(scans), s.i.cfg.Store
 	if known, err := s.isKnown(head); err != nil || known || head == k.head {
 		return err
 	}
@@ -151,7 +189,7 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 	if err != nil || len(scans) == 0 && s.w.skim == nil {
 		return false, err
 	}
-	k := s.startSkim()
+	k := s.startSkim(scans)
 	for _, sc := range scans {
 		if !k.cursors[sc.Pos] {
 			if err := s.addSection(&section{next: sc.Next, pos: sc.Pos}); err != nil {
@@ -172,6 +210,13 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 		k.finish(n)
 	}
 	s.i.skimmed().SetProgress(s.publisher, k.progress())
+	if err != nil || len(k.sections) > 0 {
+		return true, err
+	}
+	checkpoint, err := s.skimCheckpoint(scans)
+	if err == nil && s.checkNotRecovered() == nil {
+		s.i.skimmed().SetCheckpoint(checkpoint)
+	}
 	return true, err
 }
 

@@ -121,7 +121,7 @@ func (w *worker) put(t syncRequest) (over []notice) {
 
 func (w *worker) run() {
 	defer w.stop()
-	defer w.dropSkim()
+	defer w.stopSkim()
 	for w.ctx.Err() == nil {
 		if w.runRepair() {
 			continue

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 
-	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
@@ -65,7 +64,7 @@ func newHandle(s *state.State) *storeapi.Handle {
 		Damage:       integrity.On(s),
 		Changes:      &s.ChangeLog,
 		Rejections:   &s.Rejections,
-		Skimmed:      skimmed.NewTracker(s.ChangeLog.Note),
+		Skimmed:      s.Skimmed,
 
 		LastViolation: s.LastViolation,
 	}

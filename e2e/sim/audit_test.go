@@ -228,8 +228,8 @@ func (w *world) leftovers() (defects []violation) {
 }
 
 // checkRestart restarts the member with the most entries, and checks that it repeats no work: it must neither write an entry nor fetch
-// a block again. It may fetch the advertisements that it records for the first time. Once its quota is full, it records none until it
-// has room for content again, but a restart ends that state as soon as it is below the limit for advertisements.
+// a block again. It may fetch the advertisements that it records for the first time. It has only skimmed those while its quota was
+// full, and may have got room since.
 func (w *world) checkRestart() {
 	var m *machine
 	w.locked(func() {

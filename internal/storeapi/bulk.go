@@ -83,7 +83,7 @@ type Bulk interface {
 	// given position. This store then stops reporting that content as off-chain.
 	OffChainCopied(publisher peer.ID, to uint64) error
 
-	// BackfillByCopy requests a Transfer of OlderAds for each of the owned publishers, or of OffChainParts if the store has the whole chain.
+	// BackfillByCopy requests a Transfer of OlderAds for each owned publisher, or of OffChainParts if the store has the whole chain.
 	// It leaves an unfinished transfer unchanged. It syncs the log once, and returns an error or nil for each publisher.
 	BackfillByCopy(publishers []peer.ID) []error
 	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the

@@ -1,8 +1,8 @@
 // Package skimmed tracks the advertisements that an indexer has read while its disk quota was too full to record them.
 //
 // Such an indexer still applies removals and updates (ingest/skim.go). Its reports must say so. Otherwise the pool would wait for it before
-// it confirms an advertisement, and frontends would consider its replicas stale. The state is kept only in memory, and its size does not
-// depend on the length of the chains.
+// it confirms an advertisement, and frontends would consider its replicas stale. The size of the state does not depend on the length of
+// the chains. Only the checkpoints survive a clean restart, because the store saves them when it closes.
 package skimmed
 
 import (
@@ -24,11 +24,25 @@ type Progress struct {
 	Complete bool
 }
 
+// Checkpoint is the state of a chain that has been skimmed completely. A restart resumes there, instead of reading all advertisements
+// since the quota became full.
+type Checkpoint struct {
+	Publisher []byte
+	Head      cid.Cid // the newest skimmed head; undefined if only the sections below Cursors were skimmed
+	// Top and Cursors are the store's highest position and those of its unfinished walks. The checkpoint is valid only for these values.
+	Top     uint64
+	Cursors []uint64
+	// BelowCursors and BelowHead are the numbers of skimmed advertisements.
+	BelowCursors, BelowHead uint64
+}
+
 // Tracker is safe for concurrent use.
 type Tracker struct {
 	changed func(...peer.ID)
 	ads     *lru.Cache[cid.Cid, struct{}]
 	chains  sync.Map // Progress by peer.ID
+
+	checkpoints sync.Map // Checkpoint by peer.ID
 }
 
 // NewTracker returns an empty Tracker, which calls changed after each call of SetProgress.
@@ -58,4 +72,33 @@ func (t *Tracker) Progress(publisher peer.ID) Progress {
 	stored, _ := t.chains.Load(publisher)
 	p, _ := stored.(Progress)
 	return p
+}
+
+// SetCheckpoint replaces the checkpoint of a publisher.
+func (t *Tracker) SetCheckpoint(c Checkpoint) { t.checkpoints.Store(peer.ID(c.Publisher), c) }
+
+// DropCheckpoint deletes the checkpoint of a publisher, if it has one.
+func (t *Tracker) DropCheckpoint(publisher peer.ID) { t.checkpoints.Delete(publisher) }
+
+// Checkpoint returns the checkpoint of a publisher.
+func (t *Tracker) Checkpoint(publisher peer.ID) (c Checkpoint, ok bool) {
+	stored, _ := t.checkpoints.Load(publisher)
+	c, ok = stored.(Checkpoint)
+	return c, ok
+}
+
+// Export returns all checkpoints.
+func (t *Tracker) Export() (all []Checkpoint) {
+	for _, stored := range t.checkpoints.Range {
+		all = append(all, stored.(Checkpoint))
+	}
+	return all
+}
+
+// Import replaces all checkpoints.
+func (t *Tracker) Import(all []Checkpoint) {
+	t.checkpoints.Clear()
+	for _, c := range all {
+		t.SetCheckpoint(c)
+	}
 }

@@ -8,13 +8,14 @@ import (
 	"io"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
 // Counting the rejections reads the whole ledger, which grows with history. A store therefore saves the counts when it closes. The file
 // is only a cache, and is valid until the rows change. After a crash, or after a release that ignores the file has written to the store,
-// the ledger is counted again.
+// the ledger is counted again. The file also has the checkpoints of skimmed chains, which are valid under the same condition.
 //
 //	file:  savedTally in JSON | CRC-32 of that (4B, big-endian)
 
@@ -22,8 +23,9 @@ const tallyFile = "rejections"
 
 // savedTally is the content of tallyFile.
 type savedTally struct {
-	RowSeq uint64 // see engine.DB.RowSeq
-	Chains []rejected.Chain
+	RowSeq  uint64 // see engine.DB.RowSeq
+	Chains  []rejected.Chain
+	Skimmed []skimmed.Checkpoint `json:",omitempty"`
 }
 
 func tallyPath(s *state.State) string { return s.Config.FS.PathJoin(s.Config.Dir, tallyFile) }
@@ -34,9 +36,12 @@ func SaveRejections(s *state.State) {
 	if !ok {
 		return
 	}
-	content, err := json.Marshal(savedTally{RowSeq: s.RowSeq(), Chains: chains})
+	content, err := json.Marshal(savedTally{RowSeq: s.RowSeq(), Chains: chains, Skimmed: s.Skimmed.Export()})
 	if err == nil {
 		err = database.WriteFile(s.Config.FS, tallyPath(s), binary.BigEndian.AppendUint32(content, crc32.ChecksumIEEE(content)))
+	}
+	if err == nil {
+		err = database.SyncDir(s.Config.FS, s.Config.Dir)
 	}
 	if err != nil {
 		s.Config.Logger.Info("cannot save the counts of rejected advertisements; the next start will count them again", "err", err)
@@ -49,9 +54,14 @@ func restoreRejections(s *state.State) bool {
 	if err != nil || saved.RowSeq != s.RowSeq() {
 		// After a repair has discarded rows, their sequence numbers are used again, and the file could then appear to be valid.
 		_ = s.Config.FS.Remove(tallyPath(s)) // it may not exist, or the disk may be read-only
+		s.Skimmed.Import(nil)
 		return false
 	}
 	s.Rejections.Import(saved.Chains)
+	s.Skimmed.Import(saved.Skimmed)
+	if len(saved.Skimmed) > 0 {
+		s.Quota.NoteWasFull()
+	}
 	return true
 }
 

@@ -74,6 +74,7 @@ type quota struct {
 	loaded     atomic.Int64 // bytes that have bypassed the log since it was last emptied
 	noContent  atomic.Bool
 	full       atomic.Bool
+	wasFull    atomic.Bool // see NoteWasFull
 	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. The limits are not
 	// applied in between. It changes only while measuring is held.
 	compactionDue atomic.Bool
@@ -130,6 +131,9 @@ func (q *quota) Headroom() float64 {
 
 // Full implements storeapi.Quota.
 func (q *quota) Full() bool { return q.full.Load() }
+
+// NoteWasFull makes the next measurement assume that Full was true before a restart. It then stays true until there is room for content.
+func (q *quota) NoteWasFull() { q.wasFull.Store(true) }
 
 // StepBytes implements storeapi.Quota.
 func (q *quota) StepBytes() int {
@@ -250,7 +254,9 @@ func (q *quota) publish(f footprint, written int64) {
 	}
 	q.ledger.Store(ledger)
 	q.noContent.Store(f.usage() >= limits.Content)
-	q.full.Store(f.usage() >= limits.Chains || q.full.Load() && q.noContent.Load())
+	wasFull := q.wasFull.Swap(false) || q.full.Load()
+	staysFull := wasFull && q.noContent.Load()
+	q.full.Store(f.usage() >= limits.Chains || staysFull)
 	q.writeUntil.Store(written + max(f.budget(limits), int64(q.StepBytes())))
 }
 

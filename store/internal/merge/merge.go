@@ -78,8 +78,8 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// A copied span may have no ledger entries, because a copy omits those of the ads that a walk has yet to read. If the source has skipped
-	// or rejected ads, it may never have had that span. The span then stays unconfirmed, unless the scan finds one of its entries.
+	// A copied span may have no ledger entries, because a copy omits those of the ads that a walk has yet to read. A source that has
+	// skipped or rejected ads may never have had that span. The span then stays unconfirmed, unless the scan finds one of its entries.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {

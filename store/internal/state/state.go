@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rowcache"
@@ -34,7 +35,9 @@ type State struct {
 	Peers      *PeerTable
 	Records    *RecordCache
 	Rejections rejected.Tally
-	Frozen     atomic.Bool // the store is frozen, and the freeze is durable
+	// Skimmed tracks the advertisements that were read while the quota was too full to record them.
+	Skimmed *skimmed.Tracker
+	Frozen  atomic.Bool // the store is frozen, and the freeze is durable
 
 	lastViolation atomic.Pointer[storeapi.Violation]
 
@@ -102,6 +105,7 @@ const (
 // New returns the state for an engine that is not open yet.
 func New(e *engine.DB) *State {
 	s := &State{DB: e, KeySecret: rows.NewKeySecret(e.Config.Secret)}
+	s.Skimmed = skimmed.NewTracker(s.ChangeLog.Note)
 	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_store_frozen",
 		Help: "1 while the indexer is frozen and ingests no new content."}, func() float64 {
 		if s.Frozen.Load() {
