@@ -641,11 +641,10 @@ func TestCopyReplacesStatusOfSkippedAd(t *testing.T) {
 	}
 }
 
-// TestBackfillOfOtherBranchDoesNotClaimOldOne spreads a chain over two indexers: the first has its start, and the second its middle.
-// The first indexer goes down, and the publisher restarts its chain. A third indexer then backfills by copying the middle and fetching
-// the rest from the new chain. It must not report a range for the start of the old chain, or frontends would answer 404 for content
-// that only the first indexer has.
-func TestBackfillOfOtherBranchDoesNotClaimOldOne(t *testing.T) {
+// TestNewChainDoesNotClaimOldOne spreads a chain over two indexers: the first has its start, and the second its middle.
+// The first indexer goes down, and the publisher restarts its chain. A third indexer then has the whole new chain. It must not report a
+// range for the start of the old chain, or frontends would answer 404 for content that only the first indexer has.
+func TestNewChainDoesNotClaimOldOne(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 3), newAuthor(t)
 	ids := []peer.ID{a.info.ID}
@@ -663,8 +662,6 @@ func TestBackfillOfOtherBranchDoesNotClaimOldOne(t *testing.T) {
 	a.index(nodes[2])
 	nodes[2].eventually("the sync has ended", func() bool { return len(nodes[2].ix.ingester.Syncing()) == 0 })
 
-	out, err := nodes[2].roleClient().Backfill(t.Context(), ids)
-	wantAll(t, out, err)
 	nodes[2].whole(ids...)
 	for _, r := range nodes[2].roles().Publishers[0].Ranges {
 		if r.To == endOfStart.String() {

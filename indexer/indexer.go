@@ -266,6 +266,7 @@ func (ix *Indexer) open() error {
 	ix.restored = ix.openRestored()
 	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()
+	storeapi.Of(st).FindFork.Store(new(storeapi.ForkFinder(ix.copier.FindFork)))
 	ix.lag = ix.newLagWatch()
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()

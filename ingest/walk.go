@@ -133,8 +133,11 @@ func (w *walk) run(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return errors.Join(w.flush(ctx, false), err)
-		case !w.at.Next.Defined() || known:
+		case known:
 			return w.flush(ctx, true)
+		case !w.at.Next.Defined():
+			_, err := w.flushUnlessForked(ctx, true)
+			return err
 		case w.last || w.at.Next == s.w.limit.stop:
 			if err := s.i.cfg.Store.SetMark(s.publisher, store.AdRef{Ad: w.at.Next, Pos: w.at.Pos}); err != nil {
 				return err
@@ -145,7 +148,8 @@ func (w *walk) run(ctx context.Context) error {
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
 		case n >= minWalkAds && s.shouldYield():
-			return w.flush(ctx, false)
+			_, err := w.flushUnlessForked(ctx, false)
+			return err
 		}
 		if over := s.i.allowances.checkAds(s.publisher); over != nil {
 			return w.pause(ctx, over)
@@ -155,11 +159,14 @@ func (w *walk) run(ctx context.Context) error {
 			return w.flush(ctx, false)
 		}
 		if err != nil {
+			if ended, flushErr := w.flushUnlessForked(ctx, false); ended || flushErr != nil {
+				return flushErr
+			}
 			return w.handleLoadError(ctx, err)
 		}
 		w.pass(ad, block)
 		if w.at.Next.Defined() && (w.weight >= s.i.scanBatchAds() || time.Since(w.flushed) > scanDelay) {
-			if err := w.flush(ctx, false); err != nil {
+			if ended, err := w.flushUnlessForked(ctx, false); ended || err != nil {
 				return err
 			}
 		}

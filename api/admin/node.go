@@ -79,6 +79,8 @@ type NodeStatus struct {
 	Compares bool `json:",omitzero"`
 	// Fills is true if the indexer can store single ranges of a chain; see PublisherRole.Spans.
 	Fills bool `json:",omitzero"`
+	// FillsOffChain is true if such a range can be an off-chain part.
+	FillsOffChain bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is

@@ -64,6 +64,10 @@ type Layout struct {
 	// Order lists ads at which the indexer's ranges and spans start or end, oldest first, as far as their order is known. It is set if the
 	// indexer has content from before its last takeover.
 	Order []string `json:",omitempty"`
+	// Abandoned has the ranges and spans that the publisher has abandoned in a fork, by their names in OffChainParts. An owner continues
+	// after a fork with a rewind, which is a range from its last abandoned ad back to the fork point. A range that starts and ends at that
+	// abandoned ad precedes each rewind.
+	Abandoned map[string]Range `json:",omitempty"`
 	// Merged is true if the publisher is unavailable, and merges with the other members add nothing more. Coverage omits it.
 	Merged bool `json:",omitzero"`
 	// Unobtainable lists the newest ads of ranges that the indexer was asked to fill, but that no member has and the publisher has lost.

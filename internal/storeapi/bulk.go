@@ -177,6 +177,9 @@ type ChainPart struct {
 	Life uint64
 	// Divisible is true if the store knows the order of the part's advertisements; see Spans.Cut.
 	Divisible bool
+	// Branched is true if a fork has divided the store's ranges. SectionTo then copies each branch separately, so that the requesting store
+	// gets the same ranges.
+	Branched bool
 
 	// Has reports whether a record's multihashes belong to this part of the chain. The arguments are the positions of
 	// the first and the last advertisement that added those multihashes.

@@ -8,6 +8,7 @@
 package storeapi
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
@@ -30,6 +31,8 @@ type Handle struct {
 	Skimmed      *skimmed.Tracker
 	// LastViolation returns the latest violation since the store was opened, or nil.
 	LastViolation func() *Violation
+	// FindFork is set by an indexer, for its ingester. It is nil otherwise.
+	FindFork atomic.Pointer[ForkFinder]
 }
 
 // Violation describes a transaction that has broken an invariant of a publisher's ranges or progress, or would have.

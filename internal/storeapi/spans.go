@@ -45,6 +45,11 @@ type Spans interface {
 	Landmarks(publisher peer.ID) ([]cid.Cid, error)
 	// OrderOf compares an advertisement with the landmarks of another store.
 	OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (Order, error)
+	// FindForkPoint returns the first of the advertisements that is known to be an ancestor of another store's checkpoint, or the zero
+	// ReadPoint. It does not set ReadPoint.Height.
+	FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (ReadPoint, error)
+	// AddForkPoint records a result of FindForkPoint as done, so that the checkpoint can move to a branch that starts there.
+	AddForkPoint(publisher peer.ID, point ReadPoint) error
 	// Divide returns the sections into which some advertisements divide the ranges and spans that the store has ingested itself.
 	Divide(publisher peer.ID, at []cid.Cid) ([]Section, error)
 	// TransferOf returns the publisher's unfinished transfer.
@@ -91,6 +96,11 @@ type Spans interface {
 	Cut(publisher peer.ID, part ChainPart, limit uint64, pause func() error) (cid.Cid, error)
 }
 
+// ForkFinder gets the advertisements of a walk, newest first, before they are stored. If one of them is older than the checkpoint, the
+// chain has forked before the part that the store has read. It then passes the newest such advertisement to Spans.AddForkPoint, and returns
+// it. Otherwise it returns cid.Undef.
+type ForkFinder func(ctx context.Context, publisher peer.ID, ads []cid.Cid) cid.Cid
+
 // ReadPoint is an advertisement from which a new holder can follow a chain.
 type ReadPoint struct {
 	Ad     cid.Cid
@@ -109,6 +119,8 @@ type FillRequest struct {
 	Height uint64
 	// KeepsRoom is true if the copy must leave room for new advertisements.
 	KeepsRoom bool
+	// OffChain is true if the range is an off-chain part. Its content then counts as older than all other.
+	OffChain bool
 	// Order lets the store accept a range beyond its checkpoint that it has not read. It may be nil. If it is not, no walk of the chain
 	// may be running.
 	Order *Order

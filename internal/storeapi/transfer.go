@@ -19,6 +19,8 @@ type Transfer struct {
 	// Stops and KeepsRoom are the same as in FillRequest. They are zero unless Extent is OneRange.
 	Stops     []cid.Cid
 	KeepsRoom bool
+	// OffChain is true if the content is off-chain, so that only another store can supply it.
+	OffChain bool
 	// ByCopy is true if the content is copied from another store, and false if it is fetched from the publisher.
 	ByCopy bool
 }
@@ -31,6 +33,6 @@ const (
 	OneRange Extent = iota
 	// OlderAds reaches back to the start of the chain, and includes off-chain parts. The result extends the ranges of an owner.
 	OlderAds
-	// OffChainParts is what remains of OlderAds if the owner has the whole chain. Only another store can supply it.
+	// OffChainParts is what remains of OlderAds if the owner has the whole chain.
 	OffChainParts
 )

@@ -54,7 +54,6 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
-		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
 		hasContent bool
 		hidden     bool // some indexer hides the content
 		deleted    bool // the pool has deleted the content
@@ -84,13 +83,10 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			r.plain = r.plain || m.Facts.Plain
 			r.parts = append(r.parts, holdings.Part{
 				Ranges: role.Ranges, Spans: role.Spans, Borrowed: role.Borrowed, LacksContent: len(role.LeansOn) > 0,
-				Layout: role.Layout,
+				Layout: role.Layout, OffChain: holdings.OffChainNames(role.OffChain, role.OffChainParts),
 			})
 			r.deleted = r.deleted || role.Obstacles.Deleted
 			r.hidden = r.hidden || pool.HidesContent(role)
-			if role.OffChain {
-				r.offChain = append(r.offChain, role.OffChainParts)
-			}
 		}
 	}
 	wantedFor := wantedReplicas(members, replication, requests)
@@ -103,11 +99,13 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			counts[id] = s
 			continue
 		}
-		if r.hasContent && !r.plain {
-			s.stored = storedReplicas(r.parts, r.owners, wanted)
-		}
 		if !r.plain && !r.hidden {
-			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
+			for i := range r.parts {
+				s.stored = holdings.OffChainCopies(r.parts, i, s.stored)
+			}
+		}
+		if r.hasContent && !r.plain {
+			s.stored = min(s.stored, storedReplicas(r.parts, r.owners, wanted))
 		}
 		counts[id] = s
 	}
@@ -161,27 +159,6 @@ func storedReplicas(parts []holdings.Part, owners, desired int) int {
 		}
 	}
 	return holdings.Copies(parts, admin.Range{}, 0, desired)
-}
-
-// offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names
-// of each indexer's parts.
-func offChainReplicas(all [][]string, desired int) int {
-	fewest := desired
-	for _, names := range all {
-		if len(names) == 0 || slices.Contains(names, "") {
-			return 1 // no other indexer is known to have a part without a name
-		}
-		for _, name := range names {
-			replicas := 0
-			for _, other := range all {
-				if slices.Contains(other, name) {
-					replicas++
-				}
-			}
-			fewest = min(fewest, replicas)
-		}
-	}
-	return fewest
 }
 
 // underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.

@@ -94,7 +94,11 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
 	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
-	return t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
+	result := t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
+	if result.Enough() && t.awaitsOffChainFill(c) {
+		return holdings.Result{Cause: holdings.OffChain}
+	}
+	return result
 }
 
 // compareForDeletion determines whether the others have enough replicas of c's content, and would still have acrossZones of them after

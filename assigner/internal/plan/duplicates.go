@@ -63,7 +63,7 @@ func NewSurvey(v View) Survey {
 		withSurplus.dropUnneededRanges(p, surplus[p])
 		var ranges []measure.Part
 		for _, c := range t.placements[p] {
-			if c.OffChain || c.Role == admin.RoleOwner && c.Mark == "" {
+			if c.part().HasPartsWithoutRange() || c.Role == admin.RoleOwner && c.Mark == "" {
 				continue // its content has no range to compare
 			}
 			own := shareOf(c)
@@ -102,6 +102,9 @@ func (t *tally) dropUnneededRanges(p peer.ID, exempt []peer.ID) {
 		}
 		for _, ranges := range []*[]admin.Range{&cs[i].spans, &cs[i].Ranges} {
 			for n, r := range slices.Backward(*ranges) {
+				if cs[i].isFromFork(r) {
+					continue
+				}
 				before := *ranges
 				*ranges = slices.Concat(before[:n], before[n+1:])
 				if r.To == "" || !suffices() {
@@ -120,8 +123,8 @@ func shareOf(c placement) share {
 	for _, r := range slices.Concat(c.Ranges, c.spans) {
 		part := measure.Part{Publisher: c.Publisher, From: r.From, To: cmp.Or(r.To, c.Mark)}
 		switch last := len(s.needed) - 1; {
-		case part.From == part.To:
-		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r):
+		case part.From == part.To, c.part().IsRewind(r):
+		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r) && !c.OffChain:
 			s.needed[last].To = part.To // a context that spans both ranges would otherwise count twice
 		default:
 			s.needed = append(s.needed, part)

@@ -166,13 +166,18 @@ func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
 		}
 	}
 	target.promised += bytes
+	t.noteFilling(p, target)
+	return step
+}
+
+// noteFilling records that an indexer starts to fill a range of publisher p.
+func (t *tally) noteFilling(p peer.ID, target *entry) {
 	cs := t.placements[p]
 	if i := slices.IndexFunc(cs, func(c placement) bool { return c.on == target }); i >= 0 {
 		cs[i].Filling = true
 	} else {
 		t.placements[p] = append(cs, placement{on: target, Held: Held{Publisher: p, Role: admin.RoleHolder, Filling: true}})
 	}
-	return step
 }
 
 // mostRoomFirst orders the possible targets of a fill.

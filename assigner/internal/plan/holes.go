@@ -47,13 +47,13 @@ func partsOf(cs []placement, counted unit) []holdings.Part {
 
 // part returns the content of h in the form that package holdings needs to count replicas.
 func (h Held) part() holdings.Part {
-	return holdings.Part{
+	p := holdings.Part{
 		Ranges: h.Ranges, Spans: h.spans, Borrowed: h.borrowed, Layout: h.layout, Height: h.Height,
-		LacksContent: len(h.LeansOn) > 0, Forked: h.mayHaveForked(),
+		LacksContent: len(h.LeansOn) > 0, OffChain: holdings.OffChainNames(h.OffChain, h.OffChainParts),
 	}
+	p.Forked = p.MayCrossFork()
+	return p
 }
-
-func (h Held) mayHaveForked() bool { return h.OffChain || h.layout != nil && h.layout.Forked }
 
 // hints returns parts without content that show all that the placements suggest about the order of advertisements.
 func hints(cs []placement) (parts []holdings.Part) {

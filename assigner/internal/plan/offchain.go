@@ -1,18 +1,186 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file plans the replication of off-chain content: imports, and abandoned branches of a chain. The publisher does
-// not serve such content, so indexers can get it only from each other. It consists of parts, which are compared by name.
+// This file plans the replication of off-chain parts: abandoned branches of a chain, and imports. The publisher does not serve them, so
+// indexers can get them only from each other.
+//
+// Any indexer with room can fill such a part, like a hole of the chain. A part that is no range, such as an import, preferably moves with
+// a backfill of the whole chain, and so does any part in a pool with older members.
 
-// lacksOffChainReplicas reports whether an owner of publisher p has to copy off-chain content.
-func (t *tally) lacksOffChainReplicas(p peer.ID) bool { return t.offChainTarget(p) != nil }
+// SetFillsOffChain records whether an indexer can fill off-chain parts. It is a function and not a field, because Indexer is part of the
+// exported API.
+func SetFillsOffChain(ix *Indexer, fills bool) { ix.fillsOffChain = fills }
+
+// fillsOffChain reports whether all responding indexers can fill the off-chain parts of publisher p.
+func (t *tally) fillsOffChain(p peer.ID) bool {
+	isOlder := func(e *entry) bool { return e.Reachable && !e.Plain && !e.fillsOffChain }
+	return t.fillsRanges(p) && !slices.ContainsFunc(t.indexers, isOlder)
+}
+
+// lacksOffChainReplicas reports whether an indexer has to copy off-chain content of publisher p.
+func (t *tally) lacksOffChainReplicas(p peer.ID) bool {
+	return t.offChainTarget(p) != nil || t.findOffChainHole(p) != nil
+}
+
+// isFromFork reports whether one of h's ranges is abandoned or a rewind. The count of a chain's replicas ignores both.
+func (h Held) isFromFork(r admin.Range) bool {
+	part := h.part()
+	return part.IsAbandoned(r) || part.IsRewind(r)
+}
+
+// offChainParts returns a part for each placement. Those of lost and draining indexers only show the ranges of their off-chain parts.
+func offChainParts(cs []placement, counted unit) []holdings.Part {
+	parts := make([]holdings.Part, len(cs))
+	for i, c := range cs {
+		parts[i] = c.part()
+		parts[i].LacksContent = !c.countsAsReplica()
+		if last, ok := c.last(); ok && last.To == "" && c.Mark != "" && len(c.borrowed) == 0 && !c.OffChain {
+			parts[i].Spans = append(slices.Clip(c.spans), admin.Range{From: last.From, To: c.Mark}) // it may have yet to follow the fork
+		}
+		if counted == byZone {
+			parts[i].Zone = c.on.Zone
+		}
+	}
+	return parts
+}
+
+// offChainHole is an off-chain part that has too few replicas.
+type offChainHole struct {
+	holdings.OffChainHole
+	source  *placement
+	counted unit
+}
+
+// findOffChainHole returns an off-chain part of publisher p that needs a fill, or nil. It starts with the indexers that are leaving,
+// because their ranges are exactly what the pool lacks. Another replica may be divided differently.
+func (t *tally) findOffChainHole(p peer.ID) *offChainHole {
+	if h := t.findOffChainHoleOn(p, func(c placement) bool { return !c.countsAsReplica() }); h != nil {
+		return h
+	}
+	return t.findOffChainHoleOn(p, placement.countsAsReplica)
+}
+
+// awaitsOffChainFill reports whether an off-chain part of c has yet to get all of its replicas.
+func (t *tally) awaitsOffChainFill(c placement) bool {
+	return t.findOffChainHoleOn(c.Publisher, func(other placement) bool { return other.on == c.on }) != nil
+}
+
+// findOffChainHoleOn is like findOffChainHole for the parts of some placements.
+func (t *tally) findOffChainHoleOn(p peer.ID, selects func(placement) bool) *offChainHole {
+	cs := t.placements[p]
+	for i, c := range cs {
+		if !c.OffChain || !selects(c) || !t.fillsOffChain(p) {
+			continue
+		}
+		h := offChainHoleOf(cs, i, t.desiredOffChainReplicas(p), byIndexer)
+		if h == nil && t.usesZones(p) && !isHidden(cs) {
+			h = offChainHoleOf(cs, i, min(t.ownerDomains(p), t.desiredReplicas(p)), byZone)
+		}
+		if h != nil {
+			return h
+		}
+	}
+	return nil
+}
+
+// offChainHoleOf returns an off-chain part of cs[source] that has fewer than the wanted number of replicas and can be copied, or nil.
+func offChainHoleOf(cs []placement, source, wanted int, counted unit) *offChainHole {
+	parts := offChainParts(cs, counted)
+	responds := func(i int) bool { return cs[i].on.Reachable && !cs[i].on.Lost }
+	for _, name := range parts[source].OffChain {
+		h, isShort := holdings.FindOffChainHole(parts, source, name, wanted)
+		if isShort && cs[source].countsAsReplica() { // the indexers follow a fork one after another, which is no reason for a copy
+			isShort = holdings.SeemsToLackOffChain(parts, source, name, wanted)
+		}
+		hasSource := responds(source) || slices.ContainsFunc(h.Keepers, responds)
+		if isShort && hasSource && !offchain.IsUnserved(offchain.Parse(name)) {
+			h.Top = cmp.Or(h.Top, offchain.End(offchain.Parse(name)).String())
+			return &offChainHole{OffChainHole: h, source: &cs[source], counted: counted}
+		}
+	}
+	return nil
+}
+
+// fillOffChain appends a step that fills one off-chain part of s's publisher, unless another copy is running.
+func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
+	p, cs := s.publisher, t.placements[s.publisher]
+	if s.stale || s.stepped || t.v.Unread > 0 || isFilling(cs) {
+		return steps
+	}
+	h := t.findOffChainHole(p)
+	if h == nil {
+		return steps
+	}
+	target, zones := t.offChainFillTarget(h)
+	switch {
+	case target == nil && len(h.Keepers) < min(t.countStaying(), t.desiredReplicas(p)):
+		s.waiting = WaitsRoom
+		t.noteUnfilled(p, 1, zones)
+		return steps
+	case target == nil, target.refusesFill(p):
+		return steps
+	}
+	why := ReasonOffChain
+	if h.source.on.Draining {
+		why = ReasonLeft
+	}
+	request := &fill.Request{
+		Publisher: p, Top: h.Top, Stops: h.Stops[:min(len(h.Stops), fill.MaxStops)], KeepsRoom: t.mustKeepRoom(target, p), OffChain: true,
+	}
+	t.noteFilling(p, target)
+	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why, fill: request})
+}
+
+// countStaying returns the number of indexers that are neither lost nor draining.
+func (t *tally) countStaying() (n int) {
+	for _, e := range t.indexers {
+		if !e.Lost && !e.Draining {
+			n++
+		}
+	}
+	return n
+}
+
+// offChainFillTarget returns the indexer that should fill an off-chain part, or nil, and the domains that have the part. It prefers an
+// owner with ample room, because a merge requires that both owners have the same parts.
+func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []holdings.Domain) {
+	p := h.source.Publisher
+	var keepers []*entry
+	for _, i := range h.Keepers {
+		keepers = append(keepers, t.placements[p][i].on)
+		domains = append(domains, t.placements[p][i].on.domain)
+	}
+	sharesZone := func(e *entry) bool { return slices.Contains(domains, e.domain) }
+	needsOtherZone := h.counted == byZone || t.keepsZonesApart(p) && t.hasIndexerOutside(domains)
+	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
+		isApart := !slices.Contains(keepers, e) && !(needsOtherZone && sharesZone(e))
+		return !isApart || !t.canFill(e, p) || !t.hasRoomFor(e, p, h.Top)
+	})
+	if len(candidates) == 0 {
+		return nil, domains
+	}
+	bytes := t.holeBytes(p)
+	isRoomyOwner := func(e *entry) bool { return t.ownsNow(e, p) && e.isRoomyFor(bytes) }
+	return slices.MinFunc(candidates, func(a, b *entry) int {
+		return cmp.Or(
+			falseFirst(a.refusesFill(p), b.refusesFill(p)),
+			falseFirst(sharesZone(a), sharesZone(b)),
+			trueFirst(isRoomyOwner(a), isRoomyOwner(b)),
+			mostRoomFirst(a, b),
+		)
+	}), domains
+}
 
 // backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy
 // that content. Owners copy one at a time, so that each also passes on what the others have copied.
@@ -54,11 +222,10 @@ func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name 
 		if !source.OffChain || !source.on.Reachable || source.on.Lost {
 			continue
 		}
-		names := source.OffChainParts
-		if len(names) == 0 {
-			names = []string{""}
-		}
-		for _, name := range names {
+		for _, name := range source.part().OffChain {
+			if _, isRange := holdings.OffChainRange(offChainParts(cs, byIndexer), name); isRange && t.fillsOffChain(p) {
+				continue
+			}
 			for i, c := range cs {
 				better := target == nil || c.hasCompleteReplica() && !target.hasCompleteReplica()
 				if better && t.canCopyOffChain(c) && !c.hasOffChainPart(source, name) && needs(source, name, c) {
@@ -76,37 +243,35 @@ func (t *tally) canCopyOffChain(c placement) bool {
 		t.mayCopyAll(c)
 }
 
-// needsAnotherReplica reports whether too few indexers have the named off-chain part of source.
+// desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have.
 //
 // One replica is enough while an indexer hides the publisher's content. A copy would omit content that the policy blocks,
 // and would bring back the content of an inactive publisher that some indexers have already deleted.
+func (t *tally) desiredOffChainReplicas(p peer.ID) int {
+	if isHidden(t.placements[p]) {
+		return 1
+	}
+	return t.desiredReplicas(p)
+}
+
+// needsAnotherReplica reports whether too few indexers have the named off-chain part of source.
 func (t *tally) needsAnotherReplica(source placement, name string) bool {
-	replicas, desired := 0, t.desiredReplicas(source.Publisher)
-	if isHidden(t.placements[source.Publisher]) {
-		desired = 1
-	}
-	for _, c := range t.placements[source.Publisher] {
-		if c.countsAsReplica() && c.hasOffChainPart(source, name) {
-			replicas++
-		}
-	}
-	return replicas < desired
+	cs := t.placements[source.Publisher]
+	i := slices.IndexFunc(cs, func(c placement) bool { return c.on == source.on })
+	_, isShort := holdings.FindOffChainHole(offChainParts(cs, byIndexer), i, name, t.desiredOffChainReplicas(source.Publisher))
+	return isShort
 }
 
 // keepsOffChainReplicas reports whether each off-chain part of c has the desired replicas without c and the indexers that are gone.
 func (t *tally) keepsOffChainReplicas(c placement, gone map[peer.ID]bool) bool {
-	for _, name := range c.OffChainParts {
-		replicas := 0
-		for _, other := range t.placements[c.Publisher] {
-			if other.on != c.on && !gone[other.on.ID] && other.countsAsReplica() && other.hasOffChainPart(c, name) {
-				replicas++
-			}
-		}
-		if replicas < t.desiredReplicas(c.Publisher) {
-			return false
+	cs, desired := t.placements[c.Publisher], t.desiredReplicas(c.Publisher)
+	parts := offChainParts(cs, byIndexer)
+	for i, other := range cs {
+		if other.on == c.on || gone[other.on.ID] {
+			parts[i] = parts[i].OrderOnly()
 		}
 	}
-	return true
+	return holdings.OffChainCopies(append(parts, c.part().OrderOnly()), len(parts), desired) == desired
 }
 
 func isHidden(cs []placement) bool {

@@ -23,7 +23,7 @@
 //  1. Stop surplus owners (closeSurplus).
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
-//  4. Backfill incomplete replicas (backfill, backfillOffChain, backfillForMerge), and delete content that is not needed (release).
+//  4. Backfill incomplete replicas (backfill, fillOffChain, backfillForMerge), and delete content that is not needed (release).
 //  5. Move publishers to spread their replicas over the zones (spreadMoves), and to even out the load (balance).
 //
 // # Invariants
@@ -148,8 +148,9 @@ type Indexer struct {
 	full     bool         // it has frozen for lack of space; see SetFrozenBy
 
 	// See SetFills.
-	fills        bool
-	refusedFills []peer.ID
+	fills         bool
+	fillsOffChain bool
+	refusedFills  []peer.ID
 }
 
 // Held describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer stores.
@@ -371,6 +372,7 @@ func Decide(v View) Decision {
 	}
 	for i := range short {
 		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
+		fills = t.fillOffChain(&short[i], fills)
 		fills = t.backfillForMerge(&short[i], fills)
 		fills = t.fillUnreached(&short[i], fills)
 		spreading = t.spreadForDrain(&short[i], spreading)

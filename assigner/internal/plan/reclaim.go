@@ -75,7 +75,7 @@ func (t *tally) reclaimable() (publishers []peer.ID) {
 
 // oldRanges returns the spans, and the ranges from before the last takeover.
 func (c placement) oldRanges() []admin.Range {
-	return slices.Concat(c.Ranges[:lastRunStart(c.Ranges)], c.spans)
+	return slices.DeleteFunc(slices.Concat(c.Ranges[:lastRunStart(c.Ranges)], c.spans), c.isFromFork)
 }
 
 func oldPart(p peer.ID, r admin.Range) measure.Part {
@@ -216,7 +216,7 @@ func (c placement) remainingLayout(cs []placement, isChanged bool) *admin.Layout
 	if c.layout == nil {
 		return nil
 	}
-	remaining := &admin.Layout{Forked: c.layout.Forked}
+	remaining := &admin.Layout{Forked: c.layout.Forked, Abandoned: c.layout.Abandoned}
 	if len(c.oldRanges()) > 0 {
 		remaining.Order = slices.DeleteFunc(slices.Clone(c.layout.Order), func(ad string) bool { return !c.hasEnd(ad) })
 	}

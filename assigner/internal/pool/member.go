@@ -197,6 +197,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	if _, ok := n.indexer.(rangeFiller); ok && f.Node.Fills {
 		slices.Sort(refusedFills)
 		plan.SetFills(&ix, refusedFills)
+		plan.SetFillsOffChain(&ix, f.Node.FillsOffChain)
 	}
 	for publisher, u := range n.steps.underway {
 		if plan.Gives(u.Kind) && !n.shouldStopWaiting(u, now) && !f.owns(publisher) {

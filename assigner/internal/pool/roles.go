@@ -67,7 +67,7 @@ func normalize(roles []admin.PublisherRole) []*admin.PublisherRole {
 	all := make([]*admin.PublisherRole, len(roles))
 	for n, r := range roles {
 		l := r.Layout
-		if l != nil && max(len(r.Ranges), len(r.Spans), len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order)) > maxRanges {
+		if l != nil && max(len(r.Ranges), len(r.Spans), longestList(l)) > maxRanges {
 			r.Layout = &admin.Layout{Uncounted: l.Uncounted[:min(len(l.Uncounted), maxRanges)], Forked: l.Forked}
 		}
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
@@ -174,3 +174,7 @@ func (s *roleSet) Owned() int { return s.owned }
 
 // NeverFetched returns the number of roles with admin.PublisherRole.NeverFetched.
 func (s *roleSet) NeverFetched() int { return s.neverFetched }
+
+func longestList(l *admin.Layout) int {
+	return max(len(l.Runs), len(l.Uncounted), len(l.Heights), len(l.Order), len(l.Abandoned))
+}

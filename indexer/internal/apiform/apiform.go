@@ -60,6 +60,12 @@ func Layout(st store.RoleState) *admin.Layout {
 	for ad, height := range st.Layout.Heights {
 		layout.Heights[CID(ad)] = height
 	}
+	if len(st.Layout.Abandoned) > 0 {
+		layout.Abandoned = make(map[string]admin.Range, len(st.Layout.Abandoned))
+	}
+	for name, r := range st.Layout.Abandoned {
+		layout.Abandoned[name] = admin.Range{From: CID(r.From), To: CID(r.To)}
+	}
 	return layout
 }
 

@@ -98,6 +98,7 @@ type Copier struct {
 
 	unresponsive   sync.Map                // peer IDs of the members whose last query failed
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while transfers are pending
+	forkFailures   sync.Map                // by URL, when a member last failed to answer FindFork
 	unavailable    *changetrack.Subset     // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
 	unfilled       unfilledRanges

@@ -156,7 +156,7 @@ func parseFill(r fill.Request) (storeapi.FillRequest, error) {
 		ads = append(ads, ad)
 	}
 	last := len(ads) - 1
-	return storeapi.FillRequest{Top: ads[last], Stops: ads[:last], Height: r.Height, KeepsRoom: r.KeepsRoom}, nil
+	return storeapi.FillRequest{Top: ads[last], Stops: ads[:last], Height: r.Height, KeepsRoom: r.KeepsRoom, OffChain: r.OffChain}, nil
 }
 
 // errNotBehind rejects a request to skip ahead.

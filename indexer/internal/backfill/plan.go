@@ -149,8 +149,9 @@ func (c *Copier) situationOf(p copies.Part) situation {
 	request, _, _ := c.cfg.Store.Revisit(p.Publisher) // after an error, the action fails too
 	// A resync reports its own gap, and an operator decides whether to skip it.
 	isFetching := !request.Copied && !request.All
+	transfer, _ := c.bulk().TransferOf(p.Publisher)
 	return situation{
-		offChain:   p.OnlyLeft,
+		offChain:   transfer.OffChain,
 		oneRange:   p.OneRange,
 		fetchStuck: isFetching && c.walkGap(p.Publisher).Ad.Defined(),
 		walkBusy:   p.OneRange && request.Skipped,

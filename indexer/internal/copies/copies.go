@@ -69,6 +69,8 @@ type Part struct {
 	// with the Landmarks. Those must be defined, because an undefined CID in a list cannot be decoded.
 	WantsReadPoint bool
 	Landmarks      []cid.Cid
+	// Walked lists the ads of a walk, newest first, and asks for ReadPoint.Fork. Older releases ignore it.
+	Walked []cid.Cid
 
 	Offer *admin.Offer // how to resume the chain; set only if Top was undefined in the request
 	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
@@ -137,6 +139,8 @@ type ReadPoint struct {
 	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
 	storeapi.ReadPoint
 	Order storeapi.Order // of Part.Landmarks
+	// Fork is the first of Part.Walked that is older than Part.Since, if there is one.
+	Fork storeapi.ReadPoint
 }
 
 // frame is one message in the response stream.

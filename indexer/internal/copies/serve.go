@@ -1,7 +1,6 @@
 package copies
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/subtle"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
@@ -334,7 +334,8 @@ func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) 
 	bulk := storeapi.Of(h.Store).Bulk
 	if !p.OneRange && len(p.Stops) == 0 {
 		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
-		if ok || err != nil || p.OnlyLeft || p.Pos == 0 { // a target without Pos is an older release, or has no backfill yet
+		acceptsSections := !p.OnlyLeft && p.Pos != 0 // a target without Pos is an older release, or has no backfill yet
+		if ok && !part.Branched || err != nil || !acceptsSections {
 			return part, ok, err
 		}
 	}
@@ -355,15 +356,14 @@ func (h *Handler) addReadPoint(a *Answer, p Part) error {
 	if h.Silence != nil {
 		answer.Silent = h.Silence(p.Publisher)
 	}
-	if p.Top.Defined() {
+	if len(p.Walked) > 0 {
+		answer.Fork, err = bulk.FindForkPoint(p.Publisher, p.Since.Ad, p.Walked)
+	} else if p.Top.Defined() {
 		answer.Order, err = bulk.OrderOf(p.Publisher, p.Top, slices.Insert(p.Landmarks, 0, p.Since.Ad))
 	}
 	a.ReadPoints = append(a.ReadPoints, answer)
 	return err
 }
-
-// unservedPrefix starts the names that storeapi.Bulk.NameUnserved gives to off-chain parts.
-const unservedPrefix = "gone"
 
 // mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
 //
@@ -371,7 +371,7 @@ const unservedPrefix = "gone"
 // source has missed. If the publisher is dead, the target could not apply those removals again, and the source could no longer
 // merge them from the target. Other off-chain content cannot wait, because a merge requires that it has been copied.
 func mustCatchUpFirst(p Part) bool {
-	isOther := func(name [16]byte) bool { return !bytes.HasPrefix(name[:], []byte(unservedPrefix)) }
+	isOther := func(name [16]byte) bool { return !offchain.IsUnserved(name) }
 	return p.OnlyLeft && p.Behind && len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
 }
 

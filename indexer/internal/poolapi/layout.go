@@ -5,6 +5,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -12,7 +13,7 @@ import (
 // dividedLayout adds to a layout, which may be nil, the sections into which the ranges of other members divide this indexer's. They show
 // the order of the advertisements, without which the pool would copy content that has enough replicas.
 func (k *Keeper) dividedLayout(st store.RoleState, layout *admin.Layout) *admin.Layout {
-	if st.OffChain || layout != nil && layout.Forked {
+	if (holdings.Part{Ranges: apiform.Ranges(st.Ranges), Layout: layout, OffChain: st.OffChainParts}).MayCrossFork() {
 		return layout
 	}
 	sections, err := storeapi.Of(k.cfg.Store).Bulk.Divide(st.Publisher, k.cfg.PoolMap.View().Boundaries()[st.Publisher])

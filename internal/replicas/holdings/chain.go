@@ -38,6 +38,9 @@ type link struct {
 	part   int        // the index of the Part that stores it
 	keeper int        // links with the same keeper fail together; see Part.Zone
 	loans  []interval // the borrowed ranges of an open one
+	// isAbandoned is true for a range of an abandoned branch. It completes the paths through indexers that have yet to follow the fork,
+	// but its start is no top of a hole.
+	isAbandoned bool
 }
 
 // Chain is the graph of the ranges of one chain. It is not safe for concurrent use.
@@ -65,6 +68,7 @@ type visit struct {
 // NewChain returns the graph of some parts. It omits an open range unless its indexer has reached the given height.
 func NewChain(parts []Part, height uint64) *Chain {
 	c := newChain()
+	c.foldBranches(parts)
 	for i, p := range parts {
 		if !p.Forked {
 			c.addOrder(p)
@@ -108,34 +112,42 @@ func (c *Chain) addOrder(p Part) {
 	}
 	for _, ranges := range [][]admin.Range{p.Ranges, p.Spans, p.Borrowed, runs} {
 		for _, r := range ranges {
-			c.addPrecedence(r.From, r.To)
+			if !p.IsRewind(r) && !c.isFolded(r.To) {
+				c.addPrecedence(r.From, r.To)
+			}
 		}
 	}
 	order := OrderOf(p.Layout)
 	for i := 1; i < len(order); i++ {
-		c.addPrecedence(order[i-1], order[i])
+		if !c.isFolded(order[i]) {
+			c.addPrecedence(order[i-1], order[i])
+		}
 	}
 }
 
 func (c *Chain) addPrecedence(older, newer string) {
-	if older == "" || newer == "" || older == newer {
-		return
-	}
 	from, to := c.endAt(older), c.endAt(newer)
-	c.older[to] = append(c.older[to], from)
+	if from != genesis && to != genesis && from != to {
+		c.older[to] = append(c.older[to], from)
+	}
+}
+
+// keeperOf returns the value of link.keeper for parts[i].
+func keeperOf(parts []Part, i int) int {
+	if parts[i].Zone == "" {
+		return i
+	}
+	return slices.IndexFunc(parts, func(other Part) bool { return other.Zone == parts[i].Zone })
 }
 
 // addLinks adds the ranges of parts[i].
 func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
-	p, keeper := parts[i], i
-	if p.Zone != "" {
-		keeper = slices.IndexFunc(parts, func(other Part) bool { return other.Zone == p.Zone })
-	}
+	p, keeper := parts[i], keeperOf(parts, i)
 	for _, r := range p.all() {
 		if r.To == "" && !withOpen {
 			continue
 		}
-		l := link{interval: c.intervalOf(r), part: i, keeper: keeper}
+		l := link{interval: c.intervalOf(r), part: i, keeper: keeper, isAbandoned: p.IsAbandoned(r)}
 		if l.to == growingEnd {
 			for _, borrowed := range p.Borrowed {
 				l.loans = append(l.loans, c.intervalOf(borrowed))

@@ -43,6 +43,8 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	switch {
 	case !result.Enough() && c.hasAllPieces(wanted):
 		return Result{Replicas: wanted}
+	case result.Enough() && !c.hasUnnoticedBranches(wanted):
+		return Result{Cause: OtherBranch}
 	case result.Enough() && !c.hasRanges(c.needed.layout.Uncounted, wanted):
 		return Result{Cause: Unknown}
 	}
@@ -103,15 +105,7 @@ func (c *comparison) isUnmeasured() bool {
 }
 
 // hasOffChain reports whether lookups find all of needed's off-chain parts on the other indexers.
-func (c *comparison) hasOffChain() bool {
-	var names []string
-	for i := range c.others {
-		if r := &c.others[i]; r.unusable == None {
-			names = append(names, r.offChain...)
-		}
-	}
-	return OffChainCovered(c.needed.offChain, names)
-}
+func (c *comparison) hasOffChain() bool { return OffChainCopies(c.offChainParts(), 0, 1) > 0 }
 
 // objection returns why none of r's ranges count, or None.
 func (c *comparison) objection(r *extent) Cause {
@@ -147,8 +141,11 @@ func (c *comparison) countBodies(limit int) int {
 	if whole == limit || c.scope == AllContent || !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
 		return whole
 	}
-	for _, own := range c.ranges(&c.needed).all() {
-		limit = Copies(parts, own, 0, limit)
+	needed := c.needed.part()
+	for _, own := range needed.all() {
+		if !needed.IsAbandoned(own) && !needed.IsRewind(own) {
+			limit = Copies(parts, own, 0, limit)
+		}
 	}
 	return max(whole, limit)
 }
@@ -203,11 +200,9 @@ func (c *comparison) part(r *extent) Part {
 
 // ranges returns the ranges that r has reported. Only a deletion distrusts their order after a fork.
 func (c *comparison) ranges(r *extent) Part {
-	b := &r.body
-	return Part{
-		Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, Layout: &r.layout,
-		LacksContent: b.hasHoles, Forked: c.scope == AllContent && r.mayHaveForked(),
-	}
+	p := r.part()
+	p.Forked = c.scope == AllContent && p.MayCrossFork()
+	return p
 }
 
 // shortfall returns why r has not caught up with needed, or None.
@@ -254,7 +249,8 @@ func (c *comparison) hasSameCheckpoint(r *extent) bool {
 
 // hasLeftBranch reports whether r has passed needed's end, and has then followed a fork to a shorter branch.
 func (c *comparison) hasLeftBranch(r *extent) bool {
-	return r.answers.HasPassed(c.needed.end)
+	isFromEnd := func(rewind admin.Range) bool { return rewind.From == c.needed.end.Passed }
+	return r.answers.HasPassed(c.needed.end) || slices.ContainsFunc(r.part().rewinds(), isFromEnd)
 }
 
 // hasLastContent reports whether r has reached the newest content of a held replica, whose checkpoint can stay ahead of all owners.

@@ -30,8 +30,7 @@ type extent struct {
 	lists    lists
 	layout   admin.Layout // zero if the indexer has reported none
 
-	hasOffChain bool
-	filled      bool // see Replica.Filled
+	filled bool // see Replica.Filled
 
 	end     branch.End
 	answers branch.Known // what the indexer has said about the advertisements of others
@@ -96,13 +95,13 @@ type lists struct {
 
 func extentOf(r *Replica) extent {
 	e := extent{
-		state: r.state(), body: bodyOf(r), tail: tailOf(r), offChain: r.OffChainParts,
+		state: r.state(), body: bodyOf(r), tail: tailOf(r), offChain: OffChainNames(r.OffChain, r.OffChainParts),
 		lists: lists{
 			givenUp: r.GivenUp, retried: r.Retried, tail: r.ExtraAds,
 			examined: r.Compared, canExamine: r.Compares, matched: r.HasExtraAds,
 		},
 		end: r.End, answers: r.Known, foreign: r.Plain, current: r.Current, tolerance: r.Tolerance,
-		hasOffChain: r.OffChain || len(r.OffChainParts) > 0, filled: r.Filled,
+		filled: r.Filled,
 	}
 	if r.Layout != nil {
 		e.layout = *r.Layout
@@ -155,7 +154,13 @@ func tailOf(r *Replica) tail {
 func (e *extent) endHeight() uint64 { return max(e.body.height, e.tail.top) }
 
 // mayHaveForked reports whether the start of one of the replica's ranges may be on another branch than its end.
-func (e *extent) mayHaveForked() bool { return e.hasOffChain || e.layout.Forked }
+func (e *extent) mayHaveForked() bool { return e.part().MayCrossFork() }
+
+// part returns the content that the indexer has reported.
+func (e *extent) part() Part {
+	b := &e.body
+	return Part{Ranges: b.ranges, Spans: b.spans, Borrowed: b.borrowed, Layout: &e.layout, LacksContent: b.hasHoles, OffChain: e.offChain}
+}
 
 func (e *extent) hasCheckpoint() bool { return e.body.checkpoint != "" || e.endHeight() > 0 }
 

@@ -22,6 +22,8 @@ type Part struct {
 	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
 	LacksContent bool
+	// OffChain is the result of OffChainNames.
+	OffChain []string
 	// Forked is true if a range may start on one branch of the chain and end on another. The part then shows nothing about the order.
 	Forked bool
 	// Zone is set to count zones instead of indexers. Parts with the same Zone are at most one replica of any advertisement.
@@ -90,13 +92,4 @@ func (p Part) all() []admin.Range {
 		return p.Ranges
 	}
 	return slices.Concat(p.Ranges, p.Spans)
-}
-
-// OffChainCovered reports whether one indexer's off-chain content is also stored on other indexers. Off-chain content
-// is content that the publisher no longer serves. names identifies the first indexer's content (see
-// admin.PublisherRole.OffChainParts), and elsewhere identifies the content of the other indexers. The result is false
-// if any content has no name, because it cannot be compared.
-func OffChainCovered(names, elsewhere []string) bool {
-	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
-	return len(names) > 0 && !slices.ContainsFunc(names, missing)
 }

@@ -138,6 +138,9 @@ func (c *Chain) Cycle() (ad string, found bool) {
 func (c *Chain) surplus() []int {
 	surplus := make([]int, len(c.ads))
 	for _, l := range c.links {
+		if l.isAbandoned {
+			continue
+		}
 		surplus[l.from]++
 		surplus[l.to]--
 		for _, loan := range l.loans {
@@ -161,7 +164,9 @@ func (c *Chain) countKeepers(parts []int) int {
 // newestFirst returns the ends of links and loans, other than those of the chain. Each precedes the ends that are known to be older.
 func (c *Chain) newestFirst() (ends []end) {
 	for _, l := range c.links {
-		ends = append(ends, l.from, l.to)
+		if !l.isAbandoned {
+			ends = append(ends, l.from, l.to)
+		}
 		for _, loan := range l.loans {
 			ends = append(ends, loan.from, loan.to)
 		}

@@ -95,9 +95,14 @@ func (e *extent) pieces() []admin.Range {
 		if r.To == "" && len(e.body.borrowed) == 0 {
 			r.To = e.body.checkpoint
 		}
-		if r.To != "" && r.To != r.From && !slices.Contains(e.layout.Runs, r) {
+		if r.To != "" && !e.part().IsRewind(r) && !slices.Contains(e.layout.Runs, r) {
 			pieces = append(pieces, r)
 		}
 	}
 	return pieces
+}
+
+// piecesOnChain is like pieces, but omits the abandoned ranges.
+func (e *extent) piecesOnChain() []admin.Range {
+	return slices.DeleteFunc(e.pieces(), e.part().IsAbandoned)
 }

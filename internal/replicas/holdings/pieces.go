@@ -119,7 +119,7 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 	case c.scope == ConfirmedContent && n.state != held && c.countGrowing() < wanted:
 		return false
 	}
-	return c.hasRanges(slices.Concat(n.pieces(), n.body.borrowed), wanted)
+	return c.hasRanges(slices.Concat(n.piecesOnChain(), n.body.borrowed), wanted)
 }
 
 // isDivided reports whether some replica of the chain spans several indexers. Whole replicas are compared only by their tails, because a
@@ -174,7 +174,7 @@ func FindShortage(others []Replica, needed Replica, wanted int) (_ Shortage, fou
 	if s.order == nil {
 		return Shortage{}, false
 	}
-	for _, r := range c.needed.pieces() {
+	for _, r := range c.needed.piecesOnChain() {
 		keepers, isShort := s.findShortage(r, wanted, nil)
 		if !isShort {
 			continue

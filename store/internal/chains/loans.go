@@ -96,6 +96,15 @@ func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
 	}
 }
 
+// ClosedAt returns a copy of an owner's assignment whose last range ends at a checkpoint, and includes no borrowed content.
+func ClosedAt(a rows.Assignment, stop rows.Stand, epoch rows.Position) rows.Assignment {
+	a = Settled(a, stop.Pos, epoch)
+	if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(stop.Pos) }); i >= 0 {
+		return EndedBefore(a, a.Loans[i])
+	}
+	return a.Ended(stop)
+}
+
 // EndedBefore returns a copy of an owner's assignment whose open range ends where a loan starts.
 func EndedBefore(a rows.Assignment, l rows.Loan) rows.Assignment {
 	if l.First <= a.Tail {

@@ -65,29 +65,23 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if place.Height > 0 {
 		p.Progress.Height = place.Height
 	}
-	a := t.Publisher(pub).Assignment
-	beforeRanges := last <= a.Tail
-	afterRanges := a.Role == rows.RoleHolder && a.Stop.Pos <= pos && len(a.Above) == 0
-	if beforeRanges || afterRanges { // the store has no content of the old branch
-		p.Runs = p.Runs.Before(pos+1, last)
-	} else if !afterGap(to) {
-		name, after := rows.ChainID{}, to.Prev
-		if pos < a.Tail {
-			after = a.Run()[0].From
+	if !afterGap(to) {
+		f := fork{point: rows.AdRef{Ad: to.Prev, Pos: pos}, mark: from, last: last, next: to.Pos}
+		if p.Runs, err = leaveBranch(t, pub, f); err != nil {
+			return err
 		}
-		accepted := t.Takes(pub) || from.Pos <= t.StoppedAt(pub)
-		if last == from.Pos && accepted && !t.Requests(pub).BearsOnMark() { // the store has the whole branch
-			name = rows.ChainOf(pub, after, from.Ad)
-		}
-		p.Runs = p.Runs.Leave(pos, last, to.Pos, name)
 	}
 	p.Runs = p.Runs.With(from.Pos, rows.Run{Pos: to.Pos, Place: place})
 	return nil
 }
 
 // dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the
-// branch loses its name, because other stores with that name may not have the ad.
+// branch loses its name, because other stores with that name may not have the ad. An ad that a fill copies belongs to its span
+// instead.
 func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
+	if p := t.Publisher(pub); p.Assignment.Fill != nil && p.Requests.IsCopying() && pos <= p.Requests.Fill.Top.Pos {
+		return
+	}
 	if runs, named := t.Publisher(pub).Runs.Unnamed(pos); named {
 		t.ChangePublisher(pub).Runs = runs
 	}

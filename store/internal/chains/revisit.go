@@ -204,7 +204,7 @@ func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) err
 	progress := t.Progress(a.Publisher)
 	isNewest := lastRequested == progress.Mark.Ad && progress.Above+progress.Pending+progress.Scans == 0
 	if notApplied && !isNewest {
-		a.Ranges = slices.Clone(a.Run())
+		a.Ranges = slices.Clone(a.SinceAbandonedStart(t.Publisher(a.Publisher).Runs))
 		a.Ranges[0].From = cid.Undef
 		if known {
 			err = t.Delete(t.State.KeySecret.LedgerKey(lastRequested))

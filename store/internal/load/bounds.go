@@ -1,6 +1,8 @@
 package load
 
 import (
+	"slices"
+
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/chains"
@@ -19,57 +21,85 @@ import (
 // contentBounds selects generations by their positions.
 type contentBounds struct {
 	first, last rows.Position
-	epoch       rows.Position // all content at or below it is selected too, unless it is 0
-	rangeEnd    rows.Position // content that starts there is selected too, unless it is 0
+	epoch       rows.Position   // all content at or below it is selected too, unless it is 0
+	rangeEnds   []rows.Position // content that starts at one of them is selected too
+	omitted     []rows.Position // content that is only at one of them is never selected
 }
 
 // has implements ChainPart.Has.
 func (b contentBounds) has(oldest, newest uint64) bool {
 	from, to := rows.Position(oldest), rows.Position(newest)
-	return from <= b.last && to >= b.first || b.epoch != 0 && from <= b.epoch || b.rangeEnd != 0 && from == b.rangeEnd
+	if from == to && slices.Contains(b.omitted, from) {
+		return false
+	}
+	return from <= b.last && to >= b.first || b.epoch != 0 && from <= b.epoch || slices.Contains(b.rangeEnds, from)
 }
 
 // contentInRanges returns bounds that include the content of the ledger entries in the interval [first, last] of Assignment.Ranges.
-func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (contentBounds, error) {
+func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (b contentBounds, err error) {
 	known := t.Publisher(pub)
 	merged := known.Assignment.MergedUpTo(last)
-	b := contentBounds{first: first, last: max(last, merged), epoch: known.Progress.Epoch}
+	b = contentBounds{first: first, last: max(last, merged), epoch: known.Progress.Epoch}
 	if isInPlace(known) {
 		return b, nil
 	}
-	for _, r := range known.Assignment.Ranges {
-		if !r.To.Defined() {
-			continue
-		}
-		end, isKnown, err := chains.LedgerEntry(t, pub, r.To)
-		if err != nil {
-			return b, err
-		}
-		if isKnown && end.Pos >= last && (b.rangeEnd == 0 || end.Pos < b.rangeEnd) {
-			b.rangeEnd = end.Pos
-		}
+	if b.rangeEnds, err = possibleCopyEnds(t, pub, last); err != nil || known.Runs.At(last).Height > 0 {
+		return b, err
 	}
-	if known.Runs.At(last).Height > 0 {
-		return b, nil
-	}
-	b.last = rows.MaxPosition
-	if b.rangeEnd != 0 {
-		b.last = b.rangeEnd + 1 // the entries of a copy are one position below its content
-	}
-	for _, run := range known.Runs {
-		if run.Pos > last {
-			b.last = min(b.last, run.Pos)
-			break
-		}
+	b.last = known.Runs.NextOnChain(last)
+	if len(b.rangeEnds) > 0 {
+		b.last = min(b.last, slices.Max(b.rangeEnds)+1) // the entries of a copy are one position below its content
 	}
 	b.last = max(b.last, merged)
 	return b, nil
 }
 
+// possibleCopyEnds returns the positions at which a backfill may have loaded the content of the ad at pos. That is the next end of a range.
+// A fork may have divided that range since, so the ends of the abandoned ranges after it count too.
+func possibleCopyEnds(t *state.Tx, pub peer.ID, pos rows.Position) (ends []rows.Position, err error) {
+	a := t.Publisher(pub).Assignment
+	positions, next := make([]rows.Position, len(a.Ranges)), -1
+	for i, r := range a.Ranges {
+		if !r.To.Defined() || a.IsRewind(i) {
+			continue
+		}
+		end, isKnown, err := chains.LedgerEntry(t, pub, r.To)
+		if err != nil {
+			return nil, err
+		}
+		if isKnown {
+			positions[i] = end.Pos
+		}
+		if isKnown && end.Pos >= pos && (next < 0 || end.Pos < positions[next]) {
+			next = i
+		}
+	}
+	if next < 0 {
+		return nil, nil
+	}
+	abandoned, end := a.Abandoned(t.Publisher(pub).Runs), next+1
+	for end < len(a.Ranges) && abandoned[a.Ranges[end]] != (rows.ChainID{}) {
+		end++
+	}
+	return positions[next:end], nil
+}
+
+// abandonedSlots returns the positions at which the store has only copies of abandoned ranges.
+func abandonedSlots(known *state.Publisher) (positions []rows.Position) {
+	a := known.Assignment
+	abandoned := a.Abandoned(known.Runs)
+	for _, s := range a.Spans {
+		if _, isAbandoned := abandoned[s.Range]; isAbandoned && s.Copied && s.Last == s.Slot+1 {
+			positions = append(positions, s.Last)
+		}
+	}
+	return positions
+}
+
 // ContentEnd returns the highest position at which the store can have content of the ad at pos, or of an older one.
 func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, error) {
 	b, err := contentInRanges(t, pub, 0, pos)
-	end := max(b.last, b.rangeEnd)
+	end := slices.Max(append(b.rangeEnds, b.last))
 	for _, span := range t.Publisher(pub).Assignment.Spans {
 		if span.Copied && span.Has(pos) {
 			end = max(end, span.Last)
@@ -79,7 +109,9 @@ func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, err
 }
 
 // isInPlace reports whether only resets and the recorded merges have separated content from its ledger entries.
-func isInPlace(p *state.Publisher) bool { return p.Assignment.InPlace && p.Runs.LeftTo() == 0 }
+func isInPlace(p *state.Publisher) bool {
+	return p.Assignment.InPlace && !p.Assignment.HasPartsWithoutRange(p.Runs)
+}
 
 // mayShareInRanges reports whether the ledger entries at a position of Assignment.Ranges can come from a copy or a merge.
 func mayShareInRanges(p *state.Publisher, pos rows.Position) bool {

@@ -118,6 +118,10 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 			return err
 		}
 	}
+	if a := t.Publisher(pub).Assignment; a.Fill.IsOffChain(top.Ad) || p.Left > 0 {
+		known := t.ChangePublisher(pub)
+		known.Runs = known.Runs.WithLeft([]rows.ChainID{a.NameOf(span.Range)})
+	}
 	if err := borrowIfUnread(t, pub, span); err != nil {
 		return err
 	}
@@ -282,7 +286,7 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			skippedAhead := fill != nil && w.Verdict == rows.Pending && w.Pos <= t.Progress(e.Publisher).Mark.Pos
 			lackedContent = lackedContent || skippedAhead
 			switch {
-			case known && lackedContent && by == e.Publisher:
+			case known && lackedContent && by == e.Publisher && !fill.IsOffChain(top.Ad):
 				pos = w.Pos
 			case known:
 				continue

@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -40,13 +41,12 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 	if err != nil || !keeps || len(a.Ranges) == 0 && !left {
 		return p, false, err
 	}
-	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: life}
 	if left {
-		p.Has = func(first, last uint64) bool { return known.Runs.LeftAmong(rows.Position(first), rows.Position(last)) }
-		p.HasAd = func(uint64) bool { return false }
-		p.LeftNames = namesOf[[16]byte](known.Runs.LeftNames())
+		p = allOffChainParts(known.Runs)
+		p.Life = life
 		return p, p.Left > 0, nil
 	}
+	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: life, Branched: isBranched(known)}
 	entry, inLedger, err := chains.LedgerEntry(t, pub, top)
 	if err != nil {
 		return p, false, err
@@ -64,8 +64,8 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 	}
 	p.Has = content.has
 	p.LeftNames = namesOf[[16]byte](known.Runs.Before(last+1, t.Progress(pub).Mark.Pos).LeftNames())
-	if slices.ContainsFunc(p.LeftNames, isUnserved) {
-		p.LeftNames = slices.DeleteFunc(p.LeftNames, isUnserved)
+	if slices.ContainsFunc(p.LeftNames, offchain.IsUnserved) {
+		p.LeftNames = slices.DeleteFunc(p.LeftNames, offchain.IsUnserved)
 		if len(p.LeftNames) == 0 {
 			p.Left = 0
 		}
@@ -92,6 +92,25 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		p.Has = content.has
 	}
 	return p, err == nil, err
+}
+
+// allOffChainParts returns a part that selects all off-chain content.
+func allOffChainParts(runs rows.Runs) storeapi.ChainPart {
+	return storeapi.ChainPart{
+		Left: uint64(runs.LeftTo()), LeftNames: namesOf[[16]byte](runs.LeftNames()),
+		Has:   func(first, last uint64) bool { return runs.LeftAmong(rows.Position(first), rows.Position(last)) },
+		HasAd: func(uint64) bool { return false },
+	}
+}
+
+// maxSeparateBranches limits the forks at which a backfill is interrupted, because each section costs a scan and some positions.
+const maxSeparateBranches = 8
+
+// isBranched returns the value of ChainPart.Branched.
+func isBranched(known *state.Publisher) bool {
+	a := known.Assignment
+	hasForked := a.Rewinds() > 0 || len(a.Abandoned(known.Runs)) > 0
+	return hasForked && a.Rewinds() <= maxSeparateBranches && !a.HasPartsWithoutRange(known.Runs)
 }
 
 // rangesIncluding returns the index of the last of the adjoining ranges that include the ad at pos, or -1.

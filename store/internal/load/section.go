@@ -6,6 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -26,6 +27,8 @@ type section struct {
 	inRanges bool
 	// unplaced is true if the positions of the section's ads are unknown. First and Last are then only bounds.
 	unplaced bool
+	// abandoned is true if the section is an off-chain part.
+	abandoned bool
 }
 
 // SectionTo implements storeapi.Bulk.
@@ -47,10 +50,12 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 			if !found && run.Last > t.Progress(publisher).Epoch {
 				s, found = section{Span: run}, true
 			}
-			if !found {
-				return nil
+			if found {
+				p, err = s.selection(t, publisher, top, stops)
+			} else {
+				p, found = namedPart(t.Publisher(publisher), top)
 			}
-			if p, err = s.selection(t, publisher, top, stops); err != nil {
+			if err != nil || !found {
 				return err
 			}
 			if t.State.KeySecret.SameAd(p.From, top) {
@@ -62,6 +67,17 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 		})
 	})
 	return p, ok && err == nil, err
+}
+
+// namedPart returns the off-chain part that a result of offchain.End names. Such parts cannot be told apart, so it selects all.
+func namedPart(known *state.Publisher, top cid.Cid) (_ storeapi.ChainPart, found bool) {
+	name, isPart := offchain.NameOf(top)
+	if !isPart || name == (rows.ChainID{}) || offchain.IsUnserved(name) || !slices.Contains(known.Runs.LeftNames(), name) {
+		return storeapi.ChainPart{}, false
+	}
+	p := allOffChainParts(known.Runs)
+	p.LeftNames = [][16]byte{name}
+	return p, true
 }
 
 // runTo returns the run of applied ads beyond the checkpoint that ends at top, or the zero Span.
@@ -89,36 +105,47 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 	if err != nil {
 		return section{}, false, err
 	}
-	for _, s := range a.Spans {
-		if t.State.KeySecret.SameAd(s.To, ad) || known && s.Includes(entry) {
-			return section{Span: s}, true, nil
-		}
+	abandoned := a.Abandoned(t.Publisher(pub).Runs)
+	// The two parts of a divided copy have the same positions, so a span that ends at the ad takes precedence.
+	i := slices.IndexFunc(a.Spans, func(s rows.Span) bool { return t.State.KeySecret.SameAd(s.To, ad) })
+	if i < 0 && known {
+		i = slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Includes(entry) })
 	}
-	// An empty range can have been extended over another, so one that ends at the ad takes precedence.
+	if i >= 0 {
+		_, isAbandoned := abandoned[a.Spans[i].Range]
+		return section{Span: a.Spans[i], abandoned: isAbandoned}, true, nil
+	}
+	// An empty range can have been extended over another, so the same holds for ranges.
 	var including section
-	for end := len(a.Ranges); end > 0; {
-		run := rows.Assignment{Ranges: a.Ranges[:end]}.Run()
-		s, err := sectionOfRanges(t, a, run)
+	for first, last := range a.Stretches(abandoned) {
+		s, err := sectionOfRanges(t, a, a.Ranges[first:last+1], a.Preceding(first))
 		if err != nil {
 			return section{}, false, err
 		}
-		if slices.ContainsFunc(run, func(r rows.Range) bool { return r.To.Defined() && t.State.KeySecret.SameAd(r.To, ad) }) {
+		_, s.abandoned = abandoned[s.Range]
+		if slices.ContainsFunc(a.Ranges[first:last+1], func(r rows.Range) bool { return t.State.KeySecret.SameAd(r.To, ad) }) {
 			return s, true, nil
 		}
-		if !found && known && !s.unplaced && s.Has(entry.Pos) {
+		if !found && known && !s.unplaced && s.Has(entry.Pos) && !isSkippedOffChain(t.Publisher(pub), entry) {
 			including, found = s, true
 		}
-		end -= len(run)
 	}
 	return including, found, nil
 }
 
-// sectionOfRanges returns the section that consists of some adjoining ranges.
-func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range) (s section, err error) {
+// isSkippedOffChain reports whether the store has skipped an ad that has since left the chain. An unfreeze does not fetch such an ad,
+// although its position is then within a range.
+func isSkippedOffChain(known *state.Publisher, entry rows.Ledger) bool {
+	isProcessed := entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded || entry.Verdict == rows.Rejected
+	return !isProcessed && known.Runs.HasLeft(entry.Pos, known.Progress.Mark.Pos)
+}
+
+// sectionOfRanges returns the section that consists of some adjoining ranges. Its positions follow that of the ad preceding.
+func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range, preceding cid.Cid) (s section, err error) {
 	s.inRanges = true
 	s.From, s.To = run[0].From, run[len(run)-1].To
-	if s.From.Defined() {
-		before, err := positionOf(t, a, s.From)
+	if preceding.Defined() {
+		before, err := positionOf(t, a, preceding)
 		if err != nil {
 			return s, err
 		}
@@ -176,6 +203,7 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		if content, err = contentInRanges(t, pub, first, last); err != nil {
 			return p, err
 		}
+		content.omitted = abandonedSlots(known)
 	}
 	p.Has = content.has
 	p.HasAd = func(at uint64) bool {
@@ -185,7 +213,10 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		}
 		return s.Has(pos) && (first <= pos && pos <= last || pos == s.Slot)
 	}
-	p.Divisible = placed && !s.Copied && known.Runs.LeftTo() == 0
+	p.Divisible = placed && !s.Copied && !known.Assignment.HasPartsWithoutRange(known.Runs)
+	if s.abandoned {
+		p.Left, p.LeftNames = uint64(last), [][16]byte{known.Assignment.NameOf(rows.Range{From: p.From, To: top})}
+	}
 	return p, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -18,8 +19,6 @@ import (
 
 // An advertisement that one store has applied and another cannot fetch is off-chain content, like an import. It gets a name, and
 // the pool then counts, copies and protects it like any other off-chain part.
-
-func isUnserved(name [16]byte) bool { return rows.ChainID(name).IsUnserved() }
 
 // LedgerKey implements storeapi.Bulk.
 func (c Store) LedgerKey(ad cid.Cid) []byte { return c.s.KeySecret.LedgerKey(ad)[1:] }
@@ -57,7 +56,7 @@ func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err 
 func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	sum := sha256.Sum256(bytes.Join(slices.SortedFunc(slices.Values(keys), bytes.Compare), nil))
 	var name rows.ChainID
-	copy(name[:], append([]byte(rows.UnservedPrefix), sum[:]...))
+	copy(name[:], append([]byte(offchain.UnservedPrefix), sum[:]...))
 	named := true
 	err := c.s.AdministerPeer("name the unserved content of", publisher, func(t *state.Tx) error {
 		before := t.Publisher(publisher).Runs

@@ -252,15 +252,6 @@ func lendable(a rows.Assignment) []rows.Range {
 	return ranges[:min(len(ranges), storeapi.MaxBorrowed)]
 }
 
-// closedAt returns a copy of an owner's assignment whose last range ends at a checkpoint, and includes no borrowed content.
-func closedAt(a rows.Assignment, stop rows.Stand, epoch rows.Position) rows.Assignment {
-	a = chains.Settled(a, stop.Pos, epoch)
-	if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(stop.Pos) }); i >= 0 {
-		return chains.EndedBefore(a, a.Loans[i])
-	}
-	return a.Ended(stop)
-}
-
 // borrow returns the loans of a publisher that the store takes over at a position. They consist of the offered ranges, and of the earlier
 // loans whose ads the store has already skipped.
 func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Position) ([]rows.Loan, error) {

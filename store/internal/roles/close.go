@@ -84,7 +84,7 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 			return a, err
 		}
 	}
-	a = closedAt(a, a.Stop, t.Progress(pub).Epoch)
+	a = chains.ClosedAt(a, a.Stop, t.Progress(pub).Epoch)
 	if err := t.Assign(a); err != nil {
 		return a, err
 	}

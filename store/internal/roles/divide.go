@@ -40,16 +40,20 @@ func (c Fills) Divide(publisher peer.ID, at []cid.Cid) (sections []storeapi.Sect
 // placedRanges returns those of Assignment.Ranges whose ads are known to be at their own positions.
 func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) {
 	a := p.Assignment
-	if !a.InPlace || p.Runs.LeftTo() > 0 {
+	if !a.InPlace || a.HasPartsWithoutRange(p.Runs) {
 		return nil, nil
 	}
-	for _, r := range a.Ranges {
-		before, startErr := c.positionOr(a.Publisher, r.From, p.Progress.Epoch)
+	for i, r := range a.Ranges {
+		if a.IsRewind(i) {
+			continue
+		}
+		preceding := a.Preceding(i)
+		before, startErr := c.positionOr(a.Publisher, preceding, p.Progress.Epoch)
 		last, endErr := c.positionOr(a.Publisher, r.To, c.endOfOpenRange(p)+1) // an open range can be divided at its newest ad
 		if err := errors.Join(startErr, endErr); err != nil {
 			return nil, err
 		}
-		if before > 0 || !r.From.Defined() {
+		if before > 0 || !preceding.Defined() {
 			placed = append(placed, rows.Span{Range: r, First: before + 1, Last: last})
 		}
 	}
@@ -102,7 +106,7 @@ func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Po
 func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	a := t.Publisher(pub).Assignment
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
-	if err != nil || !known || !hasRole(a) || t.Publisher(pub).Runs.LeftTo() > 0 {
+	if err != nil || !known || !hasRole(a) || a.HasPartsWithoutRange(t.Publisher(pub).Runs) {
 		return false, err
 	}
 	if !isInChainOrder(a, chains.AdState{Pos: entry.Pos, Verdict: entry.Verdict}) {
@@ -110,17 +114,18 @@ func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	}
 	for i, s := range a.Spans {
 		if s.First <= entry.Pos && entry.Pos < s.Last {
-			older, newer := s, s
-			older.To, older.Last, newer.From, newer.First = ad, entry.Pos, ad, entry.Pos+1
+			older, newer := s.Split(rows.AdRef{Ad: ad, Pos: entry.Pos})
 			a.Spans = slices.Concat(a.Spans[:i], []rows.Span{older, newer}, a.Spans[i+1:])
 			return true, t.Assign(a)
 		}
 	}
+	abandoned := a.Abandoned(t.Publisher(pub).Runs)
 	for i, r := range a.Ranges {
-		if !r.To.Defined() || !a.InPlace {
+		_, isAbandoned := abandoned[r] // its parts would have no names
+		if !r.To.Defined() || !a.InPlace || isAbandoned || a.IsRewind(i) {
 			continue
 		}
-		before, placed, err := positionBefore(t, pub, r)
+		before, placed, err := positionBefore(t, pub, rows.Range{From: a.Preceding(i)})
 		end, hasEnd, endErr := chains.LedgerEntry(t, pub, r.To)
 		if err := errors.Join(err, endErr); err != nil {
 			return false, err

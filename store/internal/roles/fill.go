@@ -76,6 +76,10 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 		}
 	}
 	return On(c.s).extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		if request.OffChain {
+			request.Stops = rows.OffChainStops(request.Top, request.Stops)
+			return requestFill(t, publisher, request)
+		}
 		// The assigner cannot see that one of the store's ranges includes the requested one, unless both have the same end.
 		if split, err := splitAt(t, publisher, request.Top); split || err != nil {
 			return err
@@ -108,6 +112,10 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	isBelowMark := progress.Height >= request.Height || request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
 	var slot rows.Position
 	switch {
+	case request.OffChain && !progress.Mark.Ad.Defined():
+		return storeapi.ErrUnplaced
+	case request.OffChain:
+		top.Pos = slot + 1
 	case known:
 	case isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
 		slot = t.Publisher(pub).FreeSlot()
@@ -151,10 +159,11 @@ func (c Fills) TransferOf(publisher peer.ID) (_ storeapi.Transfer, ok bool) {
 	switch {
 	case a.Fill != nil:
 		transfer.Extent, transfer.Stops, transfer.KeepsRoom = storeapi.OneRange, a.Fill.Stops, a.Fill.KeepsRoom
+		transfer.OffChain = a.Fill.IsOffChain(transfer.Top)
 	case a.Role != rows.RoleOwner:
 		return storeapi.Transfer{}, false
 	case a.Whole():
-		transfer.Extent = storeapi.OffChainParts
+		transfer.Extent, transfer.OffChain = storeapi.OffChainParts, true
 	default:
 		transfer.Extent = storeapi.OlderAds
 	}

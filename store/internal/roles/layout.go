@@ -1,6 +1,8 @@
 package roles
 
 import (
+	"cmp"
+	"encoding/hex"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -21,6 +23,19 @@ type Layout struct {
 	Heights   map[cid.Cid]uint64
 	Forked    bool
 	Order     []cid.Cid
+	Abandoned map[string]rows.Range
+}
+
+// addAbandoned sets Layout.Abandoned.
+func (st *RoleState) addAbandoned(abandoned map[rows.Range]rows.ChainID) {
+	if len(abandoned) == 0 {
+		return
+	}
+	st.Layout = cmp.Or(st.Layout, new(Layout))
+	st.Layout.Abandoned = make(map[string]rows.Range, len(abandoned))
+	for r, name := range abandoned {
+		st.Layout.Abandoned[hex.EncodeToString(name[:])] = r
+	}
 }
 
 // chainRows holds a publisher's rows, as they are in the snapshot r.
@@ -48,7 +63,7 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	}
 	l := &Layout{Uncounted: uncounted, Heights: c.heights(known.Runs, max(stand.Pos, passed.Pos)), Forked: forked}
 	if a.Role == rows.RoleOwner {
-		for _, r := range closedAt(a, stand, c.progress.Epoch).Ranges {
+		for _, r := range chains.ClosedAt(a, stand, c.progress.Epoch).Ranges {
 			if !slices.Contains(a.Ranges, r) {
 				l.Runs = append(l.Runs, r)
 			}

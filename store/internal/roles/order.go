@@ -22,7 +22,7 @@ import (
 func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, error) {
 	a := c.assignment
 	isOlder := func(span rows.Span) bool { return span.Last <= a.Tail }
-	if len(a.Run()) == len(a.Ranges) && !slices.ContainsFunc(a.Spans, isOlder) || known.Runs.LeftTo() > 0 {
+	if len(a.Run()) == len(a.Ranges) && !slices.ContainsFunc(a.Spans, isOlder) || known.Runs.LeftTo() > 0 || a.Rewinds() > 0 {
 		return nil, nil
 	}
 	ranges := slices.Clone(a.Ranges)

@@ -64,6 +64,9 @@ func withoutRange(p *state.Publisher, r rows.Range) (_ rows.Assignment, ok bool)
 	if !hasRole(before) || len(before.Loans) > 0 || !p.Requests.IsEmpty() {
 		return after, false
 	}
+	if _, isAbandoned := before.Abandoned(p.Runs)[r]; isAbandoned || before.IsRewind(slices.Index(before.Ranges, r)) {
+		return after, false
+	}
 	if i := indexOfSpan(before, r); i >= 0 {
 		after.Spans = slices.Delete(slices.Clone(before.Spans), i, i+1)
 		return after, isOld(p, before.Spans[i]) && hasSameSlots(before, after, p.Progress.Epoch)

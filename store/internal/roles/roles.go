@@ -252,7 +252,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,
 		LastError: known.Info.LastError}
 	st.Behind = st.Pos < w.Mark.Pos
-	st.addSpans(a)
+	abandoned := a.Abandoned(known.Runs)
+	st.addSpans(a, abandoned)
 	if s.Frozen.Load() && a.Role == rows.RoleOwner {
 		if at := known.Info.Frozen; at.Pos < st.Pos {
 			st.Passed, st.Stand = st.Stand, at
@@ -299,6 +300,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if st.Layout, err = chain.layout(known, st.Stand, st.Passed); err != nil {
 		return RoleState{}, err
 	}
+	st.addAbandoned(abandoned)
 	order, err := chain.order(s, known)
 	if len(order) > 1 {
 		st.Layout = cmp.Or(st.Layout, new(Layout))
@@ -309,9 +311,10 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 
 // addSpans sets the fields Spans, Filled and Borrowed. It omits the loans that the store has not reached, because it has skipped none
 // of their ads.
-func (st *RoleState) addSpans(a rows.Assignment) {
-	st.Filled = a.HasFilledSpans()
+func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.ChainID) {
 	for _, s := range a.Spans {
+		_, isAbandoned := abandoned[s.Range]
+		st.Filled = st.Filled || s.Filled && !isAbandoned
 		st.Spans = append(st.Spans, s.Range)
 	}
 	for _, l := range a.Loans {

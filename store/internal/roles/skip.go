@@ -88,7 +88,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 	if known && pos <= stand.Pos {
 		return engine.ErrStop
 	}
-	a = closedAt(a, stand, t.Progress(pub).Epoch)
+	a = chains.ClosedAt(a, stand, t.Progress(pub).Epoch)
 	if w := t.Requests(pub); known && w.Skipped != nil && w.Follow == nil && !isEmpty {
 		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
 		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}

@@ -83,7 +83,7 @@ func takeOver(t *state.Tx, o Takeover) error {
 	}
 	// Unassign leaves the publisher's last range without an end. In that case, end the range at the publisher's current
 	// progress.
-	a = closedAt(a, t.Stand(pub), t.Progress(pub).Epoch)
+	a = chains.ClosedAt(a, t.Stand(pub), t.Progress(pub).Epoch)
 	a.InPlace = a.InPlace || isNew(t, pub)
 	at, err := continueAt(t, o)
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"slices"
+
+	"github.com/signpost-index/signpost/internal/content/offchain"
 )
 
 // This file records in Runs which content the publisher no longer serves, and under which names.
@@ -15,12 +17,9 @@ import (
 // stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
 var abandonedBranch = ChainID{1}
 
-// UnservedPrefix starts the names of parts that another store could not fetch. Their positions are not recorded, so a copy of only
-// a section of the chain may not include them, and must not pass their names on.
-const UnservedPrefix = "gone"
-
-// IsUnserved reports whether a name starts with UnservedPrefix.
-func (c ChainID) IsUnserved() bool { return string(c[:len(UnservedPrefix)]) == UnservedPrefix }
+// IsUnserved reports whether a name is that of ads which another store could not fetch. Their positions are not recorded, so a copy of
+// only a section of the chain may not include them, and must not pass their name on.
+func (c ChainID) IsUnserved() bool { return offchain.IsUnserved(c) }
 
 func (r Run) isName() bool {
 	return r.Height == 0 && r.Chain != ChainID{} && r.Chain != abandonedBranch
@@ -115,11 +114,30 @@ func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Run
 	if forkPos >= lastPos {
 		return kept
 	}
-	left := append(kept.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
-	// The branch's name is stored in a separate Run. That Run needs an unused position between the end of the branch
-	// and the next ad.
 	enclosed := rs[len(kept):].LeftNames()
-	branchName = joinNames(append(enclosed, branchName))
+	return kept.withBranch(forkPos, lastPos, nextPos, joinNames(append(enclosed, branchName)), enclosed)
+}
+
+// LeaveRanges is like Leave for a branch whose content consists of the ranges with the given names. It reports false if there is no room
+// for them.
+func (rs Runs) LeaveRanges(forkPos, lastPos, nextPos Position, names []ChainID) (_ Runs, fits bool) {
+	kept := rs.Before(forkPos+1, lastPos)
+	keptNames := kept.LeftNames()
+	enclosed := slices.DeleteFunc(rs.LeftNames(), func(name ChainID) bool { return slices.Contains(keptNames, name) })
+	names = slices.Concat(names, enclosed)
+	switch {
+	case len(names) == 0:
+		return kept, true
+	case forkPos >= lastPos, len(names) > maxBranchNames, lastPos+2*Position(len(names)) >= nextPos:
+		return rs, false
+	}
+	return kept.withBranch(forkPos, lastPos, nextPos, names[0], names[1:]), true
+}
+
+// withBranch appends an abandoned branch with the positions in (forkPos, lastPos]. Each name needs a Run with an unused position below
+// nextPos, and is omitted if there is none.
+func (rs Runs) withBranch(forkPos, lastPos, nextPos Position, branchName ChainID, enclosed []ChainID) Runs {
+	left := append(rs.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
 	if branchName != (ChainID{}) && lastPos+1 < nextPos {
 		left = append(left, Run{Pos: lastPos + 1, lastPos: lastPos + 1, Place: Place{Chain: branchName}})
 	}

@@ -83,6 +83,29 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.makeRoom(1), r)
 }
 
+// WithPlace returns rs with the place of one ad, which must be older than all others that have one. It replaces an earlier place at that
+// position. The place may be unknown.
+func (rs Runs) WithPlace(pos Position, place Place) Runs {
+	rs = slices.DeleteFunc(slices.Clone(rs), func(r Run) bool { return r.Pos == pos && r.lastPos == pos && r.Height > 0 })
+	n, _ := slices.BinarySearchFunc(rs, pos+1, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
+	isTaken := n > 0 && (rs[n-1].lastPos == 0 || rs[n-1].lastPos >= pos)
+	isPlausible := 0 < place.Height && place.Height <= uint64(MaxPosition)/2
+	if isTaken || !isPlausible || n == len(rs) || len(rs) >= maxRuns {
+		return rs
+	}
+	return slices.Insert(rs, n, Run{Pos: pos, lastPos: pos, Place: place})
+}
+
+// NextOnChain returns the first position above pos at which a Run of the current branch starts, or MaxPosition.
+func (rs Runs) NextOnChain(pos Position) Position {
+	for _, r := range rs {
+		if r.Pos > pos && !rs.isAbandoned(r) && !r.isName() {
+			return r.Pos
+		}
+	}
+	return MaxPosition
+}
+
 // makeRoom returns rs with enough elements removed that n more fit within maxRuns. It removes the oldest first, but
 // keeps those that describe abandoned branches if it can.
 func (rs Runs) makeRoom(n int) Runs {

@@ -30,6 +30,16 @@ func (s Span) Has(pos Position) bool {
 // ads that a store skips just below its new checkpoint.
 func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
 
+// Split returns the two parts into which one of its ads divides the span. The parts of a copy have the same content and positions.
+func (s Span) Split(at AdRef) (older, newer Span) {
+	older, newer = s, s
+	older.To, newer.From = at.Ad, at.Ad
+	if !s.Copied {
+		older.Last, newer.First = at.Pos, min(at.Pos+1, s.Last)
+	}
+	return older, newer
+}
+
 // Loan is a range beyond the checkpoint whose content the store leaves to a previous owner. The store still reads those ads, and
 // applies their removals and updates. Once the checkpoint has passed a loan, it is a gap between two of Assignment.Ranges.
 type Loan struct {

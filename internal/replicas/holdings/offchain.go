@@ -1,0 +1,286 @@
+package holdings
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// This file counts the replicas of off-chain parts. After a fork, the advertisements of a chain form a tree, and the abandoned branch
+// consists of closed ranges (admin.Layout.Abandoned). The two branches are counted separately:
+//
+//	genesis ──A──► F ──A──► M1 ──C──► L          The abandoned ranges are counted like any others.
+//	               F ──────C──────► growing      For the current branch, M1 and L are only other names of F.
+//
+// A part without a range, such as an import, is only on the indexers that report its name.
+
+// OffChainNames returns the names of an indexer's off-chain parts from its report. A part without a name is "".
+func OffChainNames(hasOffChain bool, names []string) []string {
+	if hasOffChain && len(names) == 0 {
+		return []string{""}
+	}
+	return names
+}
+
+// OffChainCovered reports whether all of an indexer's off-chain parts are among those that others have named. It is false for a part
+// without a name, and it does not recognize a branch that the others have divided differently.
+func OffChainCovered(names, elsewhere []string) bool {
+	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
+	return len(names) > 0 && !slices.ContainsFunc(names, missing)
+}
+
+func (p Part) abandoned() map[string]admin.Range {
+	if p.Layout == nil {
+		return nil
+	}
+	return p.Layout.Abandoned
+}
+
+// IsAbandoned reports whether one of the part's ranges is on an abandoned branch.
+func (p Part) IsAbandoned(r admin.Range) bool {
+	for _, abandoned := range p.abandoned() {
+		if abandoned == r {
+			return true
+		}
+	}
+	return false
+}
+
+// IsRewind reports whether one of the part's ranges only leads back to a fork point, and has no advertisements.
+func (p Part) IsRewind(r admin.Range) bool {
+	return r.To != "" && r.From == r.To || slices.Contains(p.rewinds(), r)
+}
+
+func (p Part) rewinds() (rewinds []admin.Range) {
+	for i := 1; i < len(p.Ranges); i++ {
+		marker, r := p.Ranges[i-1], p.Ranges[i]
+		if marker.From == marker.To && marker.To == r.From && r.To != "" {
+			rewinds = append(rewinds, r)
+		}
+	}
+	return rewinds
+}
+
+// HasPartsWithoutRange reports whether some off-chain content is known only by a name.
+func (p Part) HasPartsWithoutRange() bool {
+	return slices.ContainsFunc(p.OffChain, func(name string) bool { return p.abandoned()[name].To == "" })
+}
+
+// MayCrossFork reports whether one of the ranges may start on one branch and end on another, without a rewind that shows it.
+func (p Part) MayCrossFork() bool {
+	return p.HasPartsWithoutRange() || p.Layout != nil && p.Layout.Forked && len(p.rewinds()) == 0
+}
+
+// forkPoints returns, for each end that is known to be abandoned, the oldest known advertisement from which its branch continues.
+func forkPoints(parts []Part) map[string]string {
+	parents := make(map[string]string)
+	for _, p := range parts {
+		for _, r := range p.abandoned() {
+			if known, ok := parents[r.To]; !ok || r.From < known { // the result must not depend on the order
+				parents[r.To] = r.From
+			}
+		}
+	}
+	for _, p := range parts {
+		for _, r := range p.rewinds() {
+			parents[r.From] = r.To
+		}
+	}
+	points := make(map[string]string)
+	for ad, root := range parents {
+		for range parents { // a publisher that returns to an old branch can cause a cycle
+			if parent, ok := parents[root]; ok {
+				root = parent
+			}
+		}
+		if _, isCycle := parents[root]; !isCycle && ad != "" {
+			points[ad] = root
+		}
+	}
+	return points
+}
+
+// foldBranches makes each abandoned end another name of its fork point.
+func (c *Chain) foldBranches(parts []Part) {
+	points := forkPoints(parts)
+	for _, ad := range slices.Sorted(maps.Keys(points)) {
+		c.ends[ad] = c.endAt(points[ad])
+	}
+}
+
+// hasUnnoticedBranches reports whether the others have the wanted number of replicas of each branch that needed does not know to be
+// abandoned. That lasts for as long as it is down, or too full to follow the chain.
+func (c *comparison) hasUnnoticedBranches(wanted int) bool {
+	showsFork := func(e extent) bool { return len(e.layout.Abandoned) > 0 || e.layout.Forked }
+	if !slices.ContainsFunc(c.others, showsFork) && !slices.ContainsFunc(c.leaving, showsFork) {
+		return true
+	}
+	parts := c.offChainParts()
+	points := forkPoints(parts)
+	for _, r := range c.needed.piecesOnChain() {
+		point, isAbandoned := points[r.To]
+		if !isAbandoned {
+			continue
+		}
+		chain, _ := newAbandonedChain(parts)
+		at := position{after: []end{chain.endAt(r.From), chain.endAt(point)}, upTo: []end{chain.endAt(r.To)}}
+		chain.index()
+		if chain.replicasAt(at, wanted) < wanted {
+			return false
+		}
+	}
+	return true
+}
+
+// offChainParts returns a part for needed, followed by those of the others. Only the usable ones among the latter have content.
+func (c *comparison) offChainParts() []Part {
+	parts := []Part{c.needed.part().OrderOnly()}
+	for _, r := range c.leaving {
+		parts = append(parts, r.part().OrderOnly())
+	}
+	for _, r := range c.others {
+		p := r.part()
+		p.LacksContent = r.unusable != None
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+// isFolded reports whether an advertisement is known to be abandoned. A range that ends there need not start before the fork point.
+func (c *Chain) isFolded(ad string) bool {
+	e, known := c.ends[ad]
+	return known && c.ads[e] != ad
+}
+
+// OffChainRange returns the range that one of the parts reports for a name.
+func OffChainRange(parts []Part, name string) (_ admin.Range, found bool) {
+	for _, p := range parts {
+		if r := p.abandoned()[name]; r.To != "" {
+			return r, true
+		}
+	}
+	return admin.Range{}, false
+}
+
+// OffChainHole is an off-chain part, or the older section of one, that has too few replicas.
+type OffChainHole struct {
+	// The hole extends from Top back to the nearest of the Stops. Top is empty if the part has no range.
+	Top   string
+	Stops []string
+	// Keepers are the indexes of the parts that may have it.
+	Keepers []int
+}
+
+// OffChainCopies returns the number of replicas of the least replicated off-chain part of parts[source], up to the limit.
+func OffChainCopies(parts []Part, source, limit int) int {
+	for _, name := range parts[source].OffChain {
+		for limit > 0 {
+			if _, isShort := FindOffChainHole(parts, source, name, limit); !isShort {
+				break
+			}
+			limit--
+		}
+	}
+	return limit
+}
+
+// FindOffChainHole reports whether a named off-chain part of parts[source] may have fewer than the wanted number of replicas.
+func FindOffChainHole(parts []Part, source int, name string, wanted int) (h OffChainHole, isShort bool) {
+	return findOffChainHole(parts, nil, source, name, wanted)
+}
+
+// SeemsToLackOffChain is like FindOffChainHole, but also trusts the order of the ranges on indexers that show no sign of a fork. Those have
+// normally yet to read the new branch, so a false result is no proof.
+func SeemsToLackOffChain(parts []Part, source int, name string, wanted int) bool {
+	showsFork := func(p Part) bool { return len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
+	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), showsFork), source, name, wanted)
+	return isShort
+}
+
+// findOffChainHole implements FindOffChainHole with the order that the hints show in addition.
+func findOffChainHole(parts, hints []Part, source int, name string, wanted int) (h OffChainHole, isShort bool) {
+	r, hasRange := OffChainRange(parts, name)
+	if !hasRange {
+		r = admin.Range{To: "the end of part " + name}
+	}
+	c, abandoned := newAbandonedChain(parts)
+	for _, p := range hints {
+		c.addOrder(p)
+	}
+	needed := c.intervalOf(r)
+	for i, p := range parts {
+		if !p.LacksContent && (i == source || name != "" && slices.Contains(p.OffChain, name)) {
+			c.links = append(c.links, link{interval: needed, part: i, keeper: keeperOf(parts, i)})
+		}
+	}
+	c.index()
+	keepers, isShort := c.findShortage(position{after: []end{needed.from}, upTo: []end{needed.to}}, wanted)
+	if !isShort {
+		return h, false
+	}
+	for i, p := range parts {
+		if !p.LacksContent && slices.Contains(keepers, keeperOf(parts, i)) {
+			h.Keepers = append(h.Keepers, i)
+		}
+	}
+	if hasRange {
+		h.Top, h.Stops = c.narrowHole(needed, keepers, abandoned)
+	}
+	return h, true
+}
+
+// newAbandonedChain returns a graph with the closed ranges of the parts. It uses only the order within abandoned branches, because a range
+// that starts on such a branch and ends on another would otherwise seem to include it. The caller must call index.
+func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
+	c, abandoned = newChain(), make(map[end]bool)
+	for i, p := range parts {
+		for _, name := range slices.Sorted(maps.Keys(p.abandoned())) {
+			r := p.abandoned()[name]
+			c.addPrecedence(r.From, r.To)
+			abandoned[c.endAt(r.To)] = true
+		}
+		for _, r := range p.all() {
+			if !p.LacksContent && r.To != "" && !p.IsRewind(r) {
+				c.links = append(c.links, link{interval: c.intervalOf(r), part: i, keeper: keeperOf(parts, i)})
+			}
+		}
+	}
+	for _, p := range parts {
+		if len(p.abandoned()) == 0 {
+			continue
+		}
+		for _, section := range p.Layout.Runs {
+			if abandoned[c.ends[section.To]] {
+				c.addPrecedence(section.From, section.To)
+			}
+		}
+	}
+	return c, abandoned
+}
+
+// narrowHole returns the section of an abandoned range that only the keepers may have. An earlier copy can have stored its newer ads.
+func (c *Chain) narrowHole(r interval, keepers []int, abandoned map[end]bool) (top string, stops []string) {
+	others := slices.DeleteFunc(slices.Clone(c.links), func(l link) bool { return slices.Contains(keepers, l.keeper) })
+	// A fork point must not become the top, because the copy would then store the current branch again.
+	isForkPoint := func(e end) bool {
+		return e == genesis || slices.ContainsFunc(c.links, func(l link) bool { return l.to == e && !abandoned[e] })
+	}
+	newest := r.to
+	for range others {
+		i := slices.IndexFunc(others, func(l link) bool { return l.to == newest && !isForkPoint(l.from) })
+		if i < 0 || c.olderThan(r.from)[others[i].from] {
+			break
+		}
+		newest = others[i].from
+	}
+	if r.from != genesis {
+		stops = append(stops, c.ads[r.from])
+	}
+	for _, l := range others {
+		if abandoned[l.to] && l.to != newest && !slices.Contains(stops, c.ads[l.to]) {
+			stops = append(stops, c.ads[l.to])
+		}
+	}
+	return c.ads[newest], stops
+}

@@ -1,0 +1,56 @@
+package holdings
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// forkedParts parses one part from each section between commas. A range with the prefix "x" is abandoned.
+func forkedParts(text string) (parts []Part) {
+	for section := range strings.SplitSeq(text, ",") {
+		p := Part{Layout: &admin.Layout{Abandoned: make(map[string]admin.Range)}}
+		for word := range strings.FieldsSeq(section) {
+			r := spans(strings.TrimPrefix(word, "x"))[0]
+			p.Ranges = append(p.Ranges, r)
+			if strings.HasPrefix(word, "x") {
+				p.OffChain, p.Layout.Abandoned[word] = append(p.OffChain, word), r
+			}
+		}
+		parts = append(parts, p)
+	}
+	return parts
+}
+
+func TestBranchesAreCountedSeparately(t *testing.T) {
+	for _, c := range []struct {
+		name, parts      string
+		chain, abandoned int
+	}{
+		{"whole replicas", "-F xF-L L-L L-F F-, -F xF-L L-L L-F F-", 2, 2},
+		{"one has missed the branch", "-F xF-L L-L L-F F-, -", 2, 1},
+		{"divided differently", "-F xF-1, x1-L L-L L-F F-, -F xF-2, x2-L L-L L-F F-", 2, 2},
+		{"holders have yet to follow", "x1-L L-L L-F F-, -1, x2-L L-L L-F F-, -2", 2, 2},
+		{"holders of spans have yet to follow", "x1-2 x3-L L-L L-F F-, -1 2-3, -F xF-L L-L L-F F-", 2, 1},
+		{"owner has continued from the branch", "-F xF-L, L-, -", 2, 1},
+		{"a holder is lost", "-F xF-1, x1-L L-L L-F F-, x2-L L-L L-F F-", 1, 1},
+	} {
+		parts, abandoned := forkedParts(c.parts), 2
+		for i := range parts {
+			abandoned = OffChainCopies(parts, i, abandoned)
+		}
+		if chain := Copies(parts, admin.Range{}, 0, 2); chain != c.chain || abandoned != c.abandoned {
+			t.Errorf("%s: got %d replicas of the chain and %d of the branch, want %d and %d",
+				c.name, chain, abandoned, c.chain, c.abandoned)
+		}
+	}
+}
+
+func TestOffChainHoleOmitsWhatHasBeenCopied(t *testing.T) {
+	h, isShort := FindOffChainHole(forkedParts("-F xF-L L-L L-F F-, -, x1-L"), 0, "xF-L", 2)
+	if !isShort || h.Top != "1" || !slices.Equal(h.Stops, []string{"F", "L"}) || !slices.Equal(h.Keepers, []int{0}) {
+		t.Errorf("got %+v, %t, want the range from F to 1, which only the first part has", h, isShort)
+	}
+}

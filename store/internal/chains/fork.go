@@ -1,0 +1,216 @@
+package chains
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// This file records which content a store has of a branch that the publisher has abandoned. It becomes closed ranges; see rows/fork.go.
+// If ranges cannot describe that content, as during a backlog, it becomes one off-chain part without a range.
+
+// fork describes a move of the checkpoint to a new branch.
+type fork struct {
+	point rows.AdRef    // the last ad that both branches have; zero if the publisher has started a new chain
+	mark  rows.AdRef    // the checkpoint on the old branch
+	last  rows.Position // an upper bound of the old branch's positions
+	next  rows.Position // of the first ad of the new branch
+}
+
+// leaveBranch updates a publisher's ranges, and returns its Runs without the heights of the old branch.
+func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
+	p := t.Publisher(pub)
+	if isDescribedByRanges(t, pub, f) {
+		d := divider{t: t, fork: f, Assignment: p.Assignment, earlier: p.Assignment.Abandoned(p.Runs)}
+		if err := d.divide(); err != nil {
+			return nil, err
+		}
+		if runs, fits := p.Runs.LeaveRanges(f.point.Pos, f.mark.Pos, f.next, d.names); fits {
+			return runs, t.Assign(d.Assignment)
+		}
+	}
+	runs := leaveAsOnePart(t, pub, f)
+	if a := p.Assignment; len(a.Loans) > 0 {
+		a.Loans = loansAfterFork(a.Loans, f, f.mark.Pos)
+		return runs, t.Assign(a)
+	}
+	return runs, nil
+}
+
+// isDescribedByRanges reports whether the store's ranges and spans include all content that it has, or may still get, of the old branch.
+func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
+	p := t.Publisher(pub)
+	a := p.Assignment
+	isBackfilling := p.Requests.Fill != nil && a.Fill == nil
+	switch {
+	case a.Role != rows.RoleOwner && a.Role != rows.RoleHolder:
+		return false
+	case !f.mark.Ad.Defined(), storeapi.IsPlaceholder(f.mark.Ad):
+		return false
+	case isBackfilling, !a.HasRoomForFork(), a.HasPartsWithoutRange(p.Runs):
+		return false
+	case t.Takes(pub):
+		return f.last == f.mark.Pos && p.Requests.Skipped == nil
+	}
+	return len(a.Above) == 0 || a.Claimed || p.Progress.Multihashes == 0
+}
+
+// leaveAsOnePart returns a publisher's Runs with the old branch as one off-chain part. The part has a name only if the store has all of it.
+func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
+	p := t.Publisher(pub)
+	a := p.Assignment
+	beforeRanges := f.last <= a.Tail
+	afterRanges := a.Role == rows.RoleHolder && a.Stop.Pos <= f.point.Pos && len(a.Above) == 0
+	if beforeRanges || afterRanges { // the store has no content of the old branch
+		return p.Runs.Before(f.point.Pos+1, f.last)
+	}
+	name, after := rows.ChainID{}, f.point.Ad
+	if f.point.Pos < a.Tail {
+		after = a.Run()[0].From
+	}
+	accepted := t.Takes(pub) || f.mark.Pos <= t.StoppedAt(pub)
+	if f.last == f.mark.Pos && accepted && !p.Requests.BearsOnMark() {
+		name = rows.ChainOf(pub, after, f.mark.Ad)
+	}
+	return p.Runs.Leave(f.point.Pos, f.last, f.next, name)
+}
+
+// loansAfterFork returns the loans without those of the old branch that start after the given position. The checkpoint jumps over those,
+// and settling them would add the unapplied ads before them to a range.
+func loansAfterFork(loans []rows.Loan, f fork, after rows.Position) []rows.Loan {
+	return slices.DeleteFunc(slices.Clone(loans), func(l rows.Loan) bool { return l.First > after && l.Last < f.next })
+}
+
+// divider divides an assignment at a fork point.
+type divider struct {
+	t *state.Tx
+	fork
+	rows.Assignment
+	earlier map[rows.Range]rows.ChainID // the ranges that earlier forks have abandoned
+	names   []rows.ChainID              // of the ranges that this fork abandons
+}
+
+func (d *divider) divide() error {
+	if d.Role == rows.RoleOwner {
+		d.closeOpenRange()
+	}
+	d.Loans = loansAfterFork(d.Loans, d.fork, d.point.Pos)
+	if err := errors.Join(d.divideRanges(), d.divideSpans()); err != nil {
+		return err
+	}
+	if d.t.Takes(d.Publisher) { // a frozen owner will hand over from where it has stopped
+		d.Assignment = d.Rewound(d.point.Ad)
+	}
+	return nil
+}
+
+// closeOpenRange ends an owner's open range at its newest content of the old branch, and starts another one there.
+func (d *divider) closeOpenRange() {
+	tip := rows.Stand{Ad: d.mark.Ad, Pos: d.mark.Pos}
+	if !d.t.Takes(d.Publisher) {
+		tip = d.t.Publisher(d.Publisher).Info.Frozen
+	}
+	if tip.Pos <= d.point.Pos {
+		return
+	}
+	a := ClosedAt(d.Assignment, tip, d.t.Progress(d.Publisher).Epoch)
+	a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), func(l rows.Loan) bool { return l.Has(tip.Pos) })
+	d.Assignment = a.WithRange(rows.Range{From: tip.Ad}, tip.Pos)
+}
+
+func (d *divider) divideRanges() error {
+	var divided []rows.Range
+	for i, r := range d.Ranges {
+		if _, isAbandoned := d.earlier[r]; isAbandoned || !r.To.Defined() || d.IsRewind(i) {
+			divided = append(divided, r)
+			continue
+		}
+		end, err := d.positionOf(r.To)
+		if err != nil {
+			return err
+		}
+		if end < d.point.Pos || d.isPoint(r.To) { // the ads of a copy share one position
+			divided = append(divided, r)
+			continue
+		}
+		includesPoint, err := d.startsBeforePoint(d.Preceding(i))
+		if err != nil {
+			return err
+		}
+		if includesPoint {
+			divided = append(divided, rows.Range{From: r.From, To: d.point.Ad})
+			r.From = d.point.Ad
+		}
+		divided = append(divided, r)
+		d.names = append(d.names, d.NameOf(r))
+	}
+	d.Ranges = divided
+	return nil
+}
+
+// startsBeforePoint reports whether a range whose positions follow those of an ad is known to start before the fork point.
+func (d *divider) startsBeforePoint(preceding cid.Cid) (bool, error) {
+	if !preceding.Defined() {
+		return d.point.Ad.Defined(), nil
+	}
+	pos, err := d.positionOf(preceding)
+	return pos != 0 && pos < d.point.Pos, err
+}
+
+func (d *divider) divideSpans() error {
+	point, _, err := LedgerEntry(d.t, d.Publisher, d.point.Ad)
+	if err != nil {
+		return err
+	}
+	var divided []rows.Span
+	for _, s := range d.Spans {
+		_, isAbandoned := d.earlier[s.Range]
+		isOnNewBranch := s.Last >= d.next
+		includesPoint := d.point.Ad.Defined() && s.Includes(point) && point.Verdict != rows.MarkedDone && !d.isPoint(s.From)
+		switch {
+		case isAbandoned, isOnNewBranch, d.isPoint(s.To):
+		case includesPoint:
+			var older rows.Span
+			older, s = s.Split(d.point)
+			divided = append(divided, older)
+			s = d.abandon(s)
+		case d.followsPoint(s):
+			s = d.abandon(s)
+		}
+		divided = append(divided, s)
+	}
+	d.Spans = divided
+	return nil
+}
+
+// followsPoint reports whether a span is known to be newer than the fork point. The position of a slot does not show that.
+func (d *divider) followsPoint(s rows.Span) bool {
+	hasPosition := rows.IsAboveSlots(s.Last, d.t.Progress(d.Publisher).Epoch)
+	return !d.point.Ad.Defined() || d.isPoint(s.From) || hasPosition && s.Last > d.point.Pos
+}
+
+// abandon names a span. It also marks it as filled, so that no owner borrows it, and no range absorbs it.
+func (d *divider) abandon(s rows.Span) rows.Span {
+	d.names = append(d.names, d.NameOf(s.Range))
+	s.Filled = true
+	return s
+}
+
+func (d *divider) isPoint(ad cid.Cid) bool {
+	return d.point.Ad.Defined() && d.t.State.KeySecret.SameAd(ad, d.point.Ad)
+}
+
+// positionOf returns the position of an ad, or 0 if it is unknown.
+func (d *divider) positionOf(ad cid.Cid) (rows.Position, error) {
+	entry, known, err := LedgerEntry(d.t, d.Publisher, ad)
+	if !known {
+		return 0, err
+	}
+	return entry.Pos, err
+}

@@ -1,0 +1,76 @@
+package roles
+
+import (
+	"slices"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// A store that has taken a publisher over does not know the older ads. If the chain forks at one of those, a walk of the new branch would
+// continue to the first ad, and the pool would store the whole chain again. Another store therefore tells it where the walk can stop.
+
+// FindForkPoint implements storeapi.Spans.
+func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint, err error) {
+	if err := c.s.Enter(); err != nil {
+		return point, err
+	}
+	defer c.s.Exit()
+	err = c.s.Read(func(t *state.Tx) (err error) {
+		point, err = findForkPoint(t, publisher, checkpoint, ads[:min(len(ads), rows.MaxStops)])
+		return err
+	})
+	return point, engine.Named("find a fork in the chain of", publisher, err)
+}
+
+func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) (storeapi.ReadPoint, error) {
+	p := t.Publisher(pub)
+	newer, known, err := chains.LedgerEntry(t, pub, checkpoint)
+	if err != nil || !known || !rows.IsAboveSlots(newer.Pos, p.Progress.Epoch) {
+		return storeapi.ReadPoint{}, err
+	}
+	abandoned := p.Assignment.Abandoned(p.Runs)
+	for _, ad := range ads {
+		entry, known, err := chains.LedgerEntry(t, pub, ad)
+		if err != nil {
+			return storeapi.ReadPoint{}, err
+		}
+		if !known || entry.Pos >= newer.Pos || entry.Pos > p.Progress.Mark.Pos {
+			continue
+		}
+		place := p.Runs.At(entry.Pos)
+		if place.Height > 0 || isCopiedFromChain(p, entry.Pos, abandoned) {
+			return storeapi.ReadPoint{Ad: ad, Chain: place.Chain, ChainHeight: place.Height}, nil
+		}
+	}
+	return storeapi.ReadPoint{}, nil
+}
+
+// isCopiedFromChain reports whether the ad at pos is older than all ads that the store has read, and is not known to be abandoned.
+func isCopiedFromChain(p *state.Publisher, pos rows.Position, abandoned map[rows.Range]rows.ChainID) bool {
+	isAbandoned := func(s rows.Span) bool { return s.Has(pos) && abandoned[s.Range] != rows.ChainID{} }
+	return pos < p.Progress.Epoch+resetStride && !slices.ContainsFunc(p.Assignment.Spans, isAbandoned)
+}
+
+// AddForkPoint implements storeapi.Spans.
+func (c Fills) AddForkPoint(publisher peer.ID, point storeapi.ReadPoint) error {
+	return c.s.Change("record a fork in the chain of", publisher, func(t *state.Tx) error {
+		ref := rows.AdRef{Ad: point.Ad, Pos: rows.ForkPointPosition(t.Progress(publisher).Epoch)}
+		if err := rows.CheckRef(ref); err != nil {
+			return err
+		}
+		prior, known, err := chains.LedgerEntry(t, publisher, ref.Ad)
+		if err != nil || known || t.Progress(publisher).Mark.Pos <= ref.Pos {
+			return err
+		}
+		p := t.ChangePublisher(publisher)
+		p.Runs = p.Runs.WithPlace(ref.Pos, rows.Place{Chain: point.Chain, Height: point.ChainHeight})
+		return chains.SetLedger(t, publisher, ref, rows.MarkedDone, "", prior)
+	})
+}

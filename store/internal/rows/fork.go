@@ -1,0 +1,152 @@
+package rows
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/content/offchain"
+)
+
+// When a chain forks, a store divides its ranges and spans at the fork point F. What follows F is an abandoned range, which can be copied
+// and divided like any other. An owner whose checkpoint was L then continues with an open range from F:
+//
+//	before   M ───────────────────► L ► growing
+//	after    M ──────► F ─────────► L              abandoned
+//	                   F ◄───────── L              rewind
+//	                   F ─────────────► growing
+//
+// The rewind is a range from L back to F, which has no ads. With it, the ranges still adjoin in the order of their positions, and show that
+// F precedes L even if the store has taken the publisher over after F. A range from L to L marks the range after it as a rewind.
+// If the publisher has started a new chain, the open range follows that marker directly.
+//
+// A range is abandoned if Runs has its name; see Assignment.NameOf. Older releases therefore see an ordinary off-chain part.
+
+// rangesPerFork is the number of ranges that a fork can add to an assignment.
+const rangesPerFork = 4
+
+// NameOf returns the name that a range has as an off-chain part.
+func (a Assignment) NameOf(r Range) ChainID {
+	if name, ok := offchain.NameOf(r.To); ok {
+		return name
+	}
+	return ChainOf(a.Publisher, r.From, r.To)
+}
+
+// Abandoned returns the ranges and spans that are off-chain parts, with their names.
+func (a Assignment) Abandoned(runs Runs) map[Range]ChainID {
+	names := runs.LeftNames()
+	if len(names) == 0 {
+		return nil
+	}
+	ranges := slices.Clone(a.Ranges)
+	for _, s := range a.Spans {
+		ranges = append(ranges, s.Range)
+	}
+	abandoned := make(map[Range]ChainID)
+	for _, r := range ranges {
+		if name := a.NameOf(r); r.To.Defined() && slices.Contains(names, name) {
+			abandoned[r] = name
+		}
+	}
+	return abandoned
+}
+
+// HasPartsWithoutRange reports whether some off-chain content is known only by a name, as an import is. Any range may include that content.
+func (a Assignment) HasPartsWithoutRange(runs Runs) bool {
+	hasRange := make(map[ChainID]bool)
+	for _, name := range a.Abandoned(runs) {
+		hasRange[name] = true
+	}
+	return slices.ContainsFunc(runs.LeftNames(), func(name ChainID) bool { return !hasRange[name] })
+}
+
+// HasRoomForFork reports whether a fork can add its ranges without combining older ones.
+func (a Assignment) HasRoomForFork() bool { return len(a.Ranges)+rangesPerFork <= maxRanges }
+
+// Rewound returns a copy of an owner's assignment whose open range starts at a fork point. That range must not have any ads yet.
+func (a Assignment) Rewound(forkPoint cid.Cid) Assignment {
+	older := slices.Clip(a.Ranges[:len(a.Ranges)-1])
+	tip := a.Ranges[len(older)].From
+	switch {
+	case tip == forkPoint:
+	case !forkPoint.Defined(): // the publisher has started a new chain
+		a.Ranges, a.Tail = append(older, Range{From: tip, To: tip}, Range{}), 0
+	default:
+		a.Ranges = append(older, Range{From: tip, To: tip}, Range{From: tip, To: forkPoint}, Range{From: forkPoint})
+	}
+	return a
+}
+
+// IsRewind reports whether the range with index i is a rewind, or the marker before one. Any index is valid.
+func (a Assignment) IsRewind(i int) bool {
+	return a.isMarker(i) || a.isMarker(i-1) && i < len(a.Ranges) && a.Ranges[i-1].adjoins(a.Ranges[i])
+}
+
+func (a Assignment) isMarker(i int) bool {
+	return 0 <= i && i < len(a.Ranges) && a.Ranges[i].To.Defined() && a.Ranges[i].From == a.Ranges[i].To
+}
+
+// Rewinds returns the number of forks that the ranges have followed.
+func (a Assignment) Rewinds() (n int) {
+	for i := range a.Ranges {
+		if a.isMarker(i) {
+			n++
+		}
+	}
+	return n
+}
+
+// Stretches returns the indexes of the first and the last range of each sequence of adjoining ranges on one branch, the newest first. An
+// abandoned range is a sequence of its own, and a rewind belongs to none.
+func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
+	isOnChain := func(i int) bool {
+		_, isAbandoned := abandoned[a.Ranges[i]]
+		return !isAbandoned && !a.IsRewind(i)
+	}
+	return func(yield func(first, last int) bool) {
+		for last := len(a.Ranges) - 1; last >= 0; last-- {
+			first := last
+			for first > 0 && isOnChain(first) && isOnChain(first-1) && a.Ranges[first-1].adjoins(a.Ranges[first]) {
+				first--
+			}
+			if !a.IsRewind(last) && !yield(first, last) {
+				return
+			}
+			last = first
+		}
+	}
+}
+
+// SinceAbandonedStart returns Run without the abandoned ranges at its start, and without the marker of the rewind that follows them.
+// The last range must be open.
+func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
+	abandoned, first := a.Abandoned(runs), len(a.Ranges)-len(a.Run())
+	for a.isMarker(first) || abandoned[a.Ranges[first]] != (ChainID{}) {
+		first++
+	}
+	return a.Ranges[first:]
+}
+
+// Preceding returns the ad whose position precedes those of the range with index i. That is Range.From, unless the range starts a branch.
+func (a Assignment) Preceding(i int) cid.Cid {
+	r := a.Ranges[i]
+	startsNewChain := a.isMarker(i-1) && !r.From.Defined()
+	followsRewind := a.isMarker(i-2) && a.IsRewind(i-1) && a.Ranges[i-1].adjoins(r)
+	if startsNewChain || followsRewind {
+		return a.Ranges[i-1].From
+	}
+	return r.From
+}
+
+// ForkPointPosition returns the position of a fork point that is older than all ads that the store has read.
+func ForkPointPosition(epoch Position) Position { return epoch + firstSlot + 2 }
+
+// OffChainStops returns the value of Fill.Stops for an off-chain part. The format has no flag for that, so the top is the first stop.
+func OffChainStops(top cid.Cid, stops []cid.Cid) []cid.Cid {
+	return append([]cid.Cid{top}, stops[:min(len(stops), MaxStops-1)]...)
+}
+
+// IsOffChain reports whether the fill that ends at top is that of an off-chain part. f may be nil.
+func (f *Fill) IsOffChain(top cid.Cid) bool { return f != nil && len(f.Stops) > 0 && f.Stops[0] == top }
