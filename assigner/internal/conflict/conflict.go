@@ -172,7 +172,8 @@ func (r replica) checkDiscard(replicas []replica) error {
 		sound := !m.Missing && !m.Facts.Plain && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0
 		if other != r && sound && !other.isDraining() && (other.Mark != "" || other.Above > 0) {
 			parts = append(parts, holdings.Part{
-				Ranges: other.Ranges, Spans: other.Spans, Borrowed: other.Borrowed, LacksContent: len(other.LeansOn) > 0, Layout: other.Layout,
+				Ranges: other.Ranges, Spans: other.Spans, Borrowed: other.Borrowed, LacksContent: len(other.LeansOn) > 0,
+				Layout: other.Layout,
 			})
 			offChain = append(offChain, other.OffChainParts...)
 		}

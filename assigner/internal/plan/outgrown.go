@@ -118,8 +118,8 @@ func (t *tally) chooseApart(p peer.ID, previous *entry) *entry {
 	return t.among(elsewhere, p, previous)
 }
 
-// matchSourceApart is like matchSource. It prefers a source whose successor is in the same zone, and uses a taken zone only if the publisher
-// would otherwise have no owner.
+// matchSourceApart is like matchSource. It prefers a source whose successor is in the same zone, and uses a taken zone only if the
+// publisher would otherwise have no owner.
 func (t *tally) matchSourceApart(s *shortage, sources []placement) (best int, successor *entry) {
 	for n, source := range sources {
 		if n >= s.missing+t.v.Unread && source.Role != admin.RoleOwner {

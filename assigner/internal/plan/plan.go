@@ -146,6 +146,7 @@ type Indexer struct {
 
 	branches branch.Known // see SetBranches
 	full     bool         // it has frozen for lack of space; see SetFrozenBy
+	used     int64        // see SetUsed
 
 	// See SetFills.
 	fills         bool
@@ -300,9 +301,9 @@ type Step struct {
 //  2. A missing owner is created by a handoff if there is a source, and otherwise by an assignment. A source is an
 //     indexer that has to give the publisher up: it is frozen or draining, a Close step has stopped it, or the
 //     publisher is pinned elsewhere. An indexer is no longer a source once another indexer has taken over from it, so a
-//     completed handoff is never repeated or reversed; replaceOutdatedSources has the only exception. If the source is unreachable, the plan waits until it returns or
-//     is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the
-//     new owner could not fetch the older ads after a handoff.
+//     completed handoff is never reversed, and is repeated only by replaceOutdatedSources. If the source is unreachable,
+//     the plan waits until it returns or is lost. If the source is draining and the new owner has no roles API, the plan
+//     uses an assignment, because the new owner could not fetch the older ads after a handoff.
 //  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, has none of
 //     the ads that it would ingest, no older content in its zone, lowest load index (including what this plan gives it; see
 //     loadIndex), fewest publishers, lowest ID.
