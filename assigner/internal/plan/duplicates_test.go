@@ -139,3 +139,16 @@ func TestReplacedOwnerWithATailIsClosed(t *testing.T) {
 		}
 	}
 }
+
+// A quota counts the reserve for compactions, so a copy needs more of the target's room than its size on disk.
+func TestRelocationNeedsRoomForTheReserve(t *testing.T) {
+	r := Relocation{Indexer: "A", Publishers: []peer.ID{"p"}, Needed: 9, Duplicates: 1}
+	source, target := filler("A", 0, "..x"), filler("E", 1000, "x..")
+	source.Stored = 700
+	for used, want := range map[int64]bool{700: true, 1400: false} {
+		SetUsed(&source, used)
+		if got := r.Fits(View{Indexers: []Indexer{source, target}, Replication: 1}); got != want {
+			t.Errorf("with %d bytes of the quota in use: got fits %t, want %t", used, got, want)
+		}
+	}
+}

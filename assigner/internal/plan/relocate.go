@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -138,14 +139,21 @@ func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
 	return from != nil && to != nil && r.bytesAt(from) <= to.spareRoom()
 }
 
+// SetUsed records how much of the space that Indexer.Room refers to is in use. Unlike Indexer.Stored, that includes the reserve that a
+// quota keeps for compactions. It is a function and not a field, because Indexer is part of the exported API.
+func SetUsed(ix *Indexer, bytes int64) { ix.used = bytes }
+
+// usedSpace returns a size that is comparable with Room.
+func (ix *Indexer) usedSpace() int64 { return cmp.Or(ix.used, ix.Stored) }
+
 // bytesAt estimates the size of the content that is copied from the relocation's indexer.
 func (r Relocation) bytesAt(source *entry) float64 {
-	return float64(source.Stored) * float64(r.Needed) / float64(max(r.entries, r.Needed+r.Duplicates))
+	return float64(source.usedSpace()) * float64(r.Needed) / float64(max(r.entries, r.Needed+r.Duplicates))
 }
 
 // spareRoom returns the bytes that a relocation may use. It is 0 if the room is unknown.
 func (e *entry) spareRoom() float64 {
-	return float64(max(e.Room-(e.Room+e.Stored)/keptRoomDivisor, 0))
+	return float64(max(e.Room-(e.Room+e.usedSpace())/keptRoomDivisor, 0))
 }
 
 // mayRelocate reports whether publisher p needs no repair, and the counts of all its indexers are available and comparable.

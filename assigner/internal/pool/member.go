@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -177,6 +178,9 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Lag:       f.Node.PendingAds,
 		Damaged:   f.Node.Damaged || f.Node.LostShare > 0,
 		Compares:  f.Node.Compares,
+	}
+	if volume, ok := fullness.Tightest(f.Node); ok {
+		plan.SetUsed(&ix, volume.IndexBytes)
 	}
 	if f.Resting(now, grace) {
 		ix.Frozen, ix.Reachable, ix.Resting = false, false, true
