@@ -143,7 +143,7 @@ func wantedReplicas(members []pool.Seen, replication int, requests intents.Reque
 // replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
 func storedReplicas(parts []holdings.Part, owners, desired int) int {
 	if owners >= desired {
-		return holdings.Copies(parts, admin.Range{}, 0, desired)
+		return holdings.ObtainableCopies(parts, desired)
 	}
 	continued := make(map[string]int)
 	for _, p := range parts {
@@ -158,7 +158,7 @@ func storedReplicas(parts []holdings.Part, owners, desired int) int {
 			parts[i].Ranges[last].To = ""
 		}
 	}
-	return holdings.Copies(parts, admin.Range{}, 0, desired)
+	return holdings.ObtainableCopies(parts, desired)
 }
 
 // underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.

@@ -21,7 +21,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.countsAsReplica() }) {
 		return false
 	}
-	return holdings.Copies(partsOf(cs, byIndexer), admin.Range{}, 0, desired) < desired
+	return holdings.ObtainableCopies(partsOf(cs, byIndexer), desired) < desired
 }
 
 // hasCompleteReplica reports whether this indexer alone stores the complete chain.

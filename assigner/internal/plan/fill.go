@@ -248,12 +248,12 @@ func (c placement) bytes() int64 {
 	return int64(float64(c.on.Stored) * float64(c.multihashes) / float64(max(c.on.multihashes, 1)))
 }
 
-// mayCopyAll reports whether an owner has the room to backfill the whole chain, which merges and off-chain parts require.
+// mayCopyAll reports whether an owner can backfill the whole chain, which merges and off-chain parts require.
 func (t *tally) mayCopyAll(owner placement) bool {
 	if !t.fillsRanges(owner.Publisher) {
 		return true
 	}
-	if owner.unfilledBytes > 0 {
+	if owner.unfilledBytes > 0 || len(holdings.UnobtainableOf(owner.layout)) > 0 {
 		return false
 	}
 	var stored int64

@@ -55,7 +55,7 @@ func (t *tally) lacksZones(p peer.ID) bool {
 	if !t.fillsRanges(p) || isFilling(cs) {
 		return false
 	}
-	return holdings.Copies(partsOf(cs, byZone), admin.Range{}, 0, wanted) < wanted && !t.lacksReplicas(p, wanted)
+	return holdings.ObtainableCopies(partsOf(cs, byZone), wanted) < wanted && !t.lacksReplicas(p, wanted)
 }
 
 // hasSeveralDomains reports whether the indexers that are not lost are in more than one domain.

@@ -26,7 +26,8 @@ type unreached struct {
 
 // findUnreached returns such a range of publisher p, or nil.
 func (t *tally) findUnreached(p peer.ID) *unreached {
-	if !t.hasStuckOwners(p) {
+	isStuck, isBroken := t.hasStuckOwners(p), t.hasUnobtainableRange(p)
+	if !isStuck && !isBroken {
 		return nil
 	}
 	// A replica that stays determines the zone of the next one. A partial copy can be compared only once the rest has been copied.
@@ -34,7 +35,8 @@ func (t *tally) findUnreached(p peer.ID) *unreached {
 		return cmp.Or(falseFirst(a.filled, b.filled), falseFirst(a.on.Draining, b.on.Draining))
 	})
 	for i, c := range cs {
-		if c.on.Lost || c.layout == nil {
+		mayBeUnreached := isStuck || c.on.Draining
+		if c.on.Lost || c.layout == nil || !mayBeUnreached {
 			continue
 		}
 		if shortage, found := t.shortageOn(c); found {
@@ -46,14 +48,30 @@ func (t *tally) findUnreached(p peer.ID) *unreached {
 
 // hasStuckOwners reports whether publisher p has spans, and neither ingest, merges nor other steps will change its replicas.
 func (t *tally) hasStuckOwners(p peer.ID) bool {
-	cs := t.placements[p]
-	if !hasSpans(cs) || !t.fillsRanges(p) || t.v.Unread > 0 || isFilling(cs) || isHidden(cs) || !slices.ContainsFunc(cs, t.owns) {
-		return false
-	}
-	return !slices.ContainsFunc(cs, func(c placement) bool {
+	mayProgress := func(c placement) bool {
 		isStuck := c.layout != nil && c.layout.Merged && c.layout.Complete
-		return !c.on.Lost && (c.reported == nil || !c.on.Reachable || c.on.Damaged || t.owns(c) && !isStuck)
-	})
+		return !c.on.Lost && t.owns(c) && !isStuck
+	}
+	cs := t.placements[p]
+	return hasSpans(cs) && t.isQuiet(p) && !slices.ContainsFunc(cs, mayProgress)
+}
+
+// hasUnobtainableRange reports whether publisher p has an unobtainable range, and no step will change its replicas. No hole then shows
+// that the older ranges of a draining indexer need other replicas, because they seem to be a part of that range.
+func (t *tally) hasUnobtainableRange(p peer.ID) bool {
+	reportsOne := func(c placement) bool { return c.countsAsReplica() && len(holdings.UnobtainableOf(c.layout)) > 0 }
+	return slices.ContainsFunc(t.placements[p], reportsOne) && t.isQuiet(p)
+}
+
+// isQuiet reports whether a range of publisher p may be filled, no fill is running, and all reports are current.
+func (t *tally) isQuiet(p peer.ID) bool {
+	isUnknown := func(c placement) bool {
+		isCurrent := c.reported != nil && c.on.Reachable && !c.on.Damaged
+		return !c.on.Lost && !isCurrent
+	}
+	cs := t.placements[p]
+	mayFill := t.fillsRanges(p) && !isHidden(cs) && slices.ContainsFunc(cs, t.owns)
+	return mayFill && t.v.Unread == 0 && !isFilling(cs) && !slices.ContainsFunc(cs, isUnknown)
 }
 
 // shortageOn returns a part of c's content that too few other indexers have.

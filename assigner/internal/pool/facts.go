@@ -104,7 +104,8 @@ func (f *Facts) Same(g *Facts) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
 				slices.Equal(a.OffChainParts, b.OffChainParts) && slices.Equal(a.Spans, b.Spans) && slices.Equal(a.Borrowed, b.Borrowed) &&
-				a.UnfilledTo == b.UnfilledTo && slices.Equal(holdings.OrderOf(a.Layout), holdings.OrderOf(b.Layout))
+				a.UnfilledTo == b.UnfilledTo && slices.Equal(holdings.OrderOf(a.Layout), holdings.OrderOf(b.Layout)) &&
+				slices.Equal(holdings.UnobtainableOf(a.Layout), holdings.UnobtainableOf(b.Layout))
 		})
 }
 

@@ -51,6 +51,8 @@ type Chain struct {
 	starting [][]*link // by end
 	older    [][]end   // by end, some of the ends that precede it
 
+	unobtainable []string // see unobtainable.go
+
 	// These fields are the state of findPath.
 	search int
 	visits []visit // by end
@@ -69,6 +71,7 @@ type visit struct {
 func NewChain(parts []Part, height uint64) *Chain {
 	c := newChain()
 	c.foldBranches(parts)
+	c.unobtainable = unobtainableTops(parts)
 	for i, p := range parts {
 		if !p.Forked {
 			c.addOrder(p)

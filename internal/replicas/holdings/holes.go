@@ -31,13 +31,14 @@ const (
 )
 
 // Holes returns the tops of the ranges with fewer than the wanted number of replicas, the newest first. A hole in one place can make
-// others seem possible, so it returns only those that have the best evidence. Filling all of them may reveal further ones.
+// others seem possible, so it returns only those that have the best evidence. Filling all of them may reveal further ones. It omits
+// the holes that are unobtainable.
 func (c *Chain) Holes(wanted int) []Hole {
 	var holes []Hole
 	least, surplus := unproven, c.surplus()
 	for _, top := range c.newestFirst() {
 		h, isShort := c.holeAt(top, wanted)
-		if !isShort {
+		if !isShort || c.isUnobtainable(top) {
 			continue
 		}
 		d := unproven

@@ -111,8 +111,9 @@ func (c *comparison) hasRanges(ranges []admin.Range, wanted int) bool {
 // hasAllPieces reports whether needed has listed all of its content, and the others have it the wanted number of times.
 func (c *comparison) hasAllPieces(wanted int) bool {
 	n := &c.needed
+	awaitsOnlyRemovals := c.scope == AllContent && slices.ContainsFunc(c.others, c.hasMergedAtHandoff)
 	switch {
-	case !n.layout.Complete || !c.isDivided():
+	case !n.layout.Complete, !c.isDivided() && !awaitsOnlyRemovals:
 		return false
 	case c.scope == AllContent && c.countInformedChains(wanted) < wanted:
 		return false
@@ -151,10 +152,22 @@ func (c *comparison) countInformedChains(limit int) int {
 	for i := range c.others {
 		r := &c.others[i]
 		hasReadAsMuch := r.read() >= c.needed.processed() && c.isOnSameBranch(r)
-		isInformed := hasReadAsMuch || isUnreachable && r.layout.Merged
+		hasMergedAll := isUnreachable && r.layout.Merged
+		isInformed := hasReadAsMuch || hasMergedAll || c.hasMergedAtHandoff(*r)
 		parts[i].Empty = !isInformed || r.foreign
 	}
-	return Copies(parts, admin.Range{}, 0, limit)
+	return ObtainableCopies(parts, limit)
+}
+
+// hasMergedAtHandoff reports whether needed has the whole chain up to its handoff, and r is stuck at that advertisement after merging all
+// that it can. That merge has applied the removals that needed has read since; see package store/internal/merge.
+func (c *comparison) hasMergedAtHandoff(r extent) bool {
+	ranges := c.needed.body.ranges
+	if c.needed.state != held || len(ranges) == 0 || !r.layout.Merged {
+		return false
+	}
+	whole := admin.Range{To: ranges[len(ranges)-1].To}
+	return r.body.checkpoint == whole.To && Copies([]Part{{Ranges: ranges}}, whole, 0, 1) > 0
 }
 
 // Shortage is a part of an indexer's content that has too few other replicas.

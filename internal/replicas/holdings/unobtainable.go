@@ -1,0 +1,54 @@
+package holdings
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// A range that no member has, and of which the publisher has lost an advertisement, can never get a replica. It is a gap like any other
+// in a broken chain, so repairs, drains and health do not wait for it. It is never evidence that an indexer has some content.
+
+// UnobtainableOf returns the field Unobtainable of a layout, which may be nil.
+func UnobtainableOf(l *admin.Layout) []string {
+	if l == nil {
+		return nil
+	}
+	return l.Unobtainable
+}
+
+// ObtainableCopies is like Copies for the whole chain, but ignores the holes that the parts report as unobtainable.
+func ObtainableCopies(parts []Part, limit int) int {
+	n := Copies(parts, admin.Range{}, 0, limit)
+	if n == limit || len(unobtainableTops(parts)) == 0 {
+		return n
+	}
+	c := NewChain(parts, 0)
+	growing := make(map[int]bool) // the keepers of the newest advertisements, which no hole includes
+	for _, l := range c.links {
+		if l.to == growingEnd {
+			growing[l.keeper] = true
+		}
+	}
+	for n < min(limit, len(growing)) && len(c.Holes(n+1)) == 0 {
+		n++
+	}
+	return n
+}
+
+// unobtainableTops returns the tops of the ranges that the parts with content report as unobtainable.
+func unobtainableTops(parts []Part) (tops []string) {
+	for _, p := range parts {
+		if !p.LacksContent {
+			tops = append(tops, UnobtainableOf(p.Layout)...)
+		}
+	}
+	return tops
+}
+
+// isUnobtainable reports whether the hole with the given top cannot be filled. A report is outdated if an indexer with such a range has
+// returned since.
+func (c *Chain) isUnobtainable(top end) bool {
+	endsThere := func(l link) bool { return l.to == top }
+	return slices.Contains(c.unobtainable, c.ads[top]) && !slices.ContainsFunc(c.links, endsThere)
+}

@@ -1,0 +1,34 @@
+package holdings
+
+import (
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+func TestUnobtainableRangeExcusesOnlyItsOwnHole(t *testing.T) {
+	owner := Part{Ranges: []admin.Range{{From: "5"}}}
+	reporter := Part{Ranges: owner.Ranges, Layout: &admin.Layout{Unobtainable: []string{"5"}}}
+	older := Part{Ranges: []admin.Range{{To: "2"}}}
+	returned := Part{Ranges: []admin.Range{{To: "5"}}}
+	for _, test := range []struct {
+		name  string
+		parts []Part
+		want  int
+	}{
+		{"no report", []Part{owner, owner}, 0},
+		{"one report suffices", []Part{owner, reporter}, 2},
+		{"one owner", []Part{reporter}, 1},
+		{"the reporter is leaving", []Part{owner, reporter.OrderOnly()}, 0},
+		{"an older range has one replica", []Part{owner, reporter, older}, 1},
+		{"an older range has two replicas", []Part{owner, reporter, older, older}, 2},
+		{"an indexer with the range has returned", []Part{owner, reporter, returned}, 1},
+	} {
+		if got := ObtainableCopies(test.parts, 2); got != test.want {
+			t.Errorf("%s: got %d replicas, want %d", test.name, got, test.want)
+		}
+	}
+	if got := Copies([]Part{owner, reporter}, admin.Range{}, 0, 2); got != 0 {
+		t.Errorf("got %d replicas of the whole chain, want 0", got)
+	}
+}
