@@ -15,8 +15,8 @@ import (
 //	previous owner   ✓ ✓ · · · ✓ ✓ ✓ ✓           a range and a span
 //	next owner           ✓ ✓ ✓ b b b b ✓ ✓ ✓     b: read, but its content is borrowed
 //
-// A loan names its ends by their CIDs. The store learns their positions when it reads the ads. It skips only ads that it has reached
-// from the end of a loan by following the chain, so it may store borrowed content, but never omits any other.
+// A loan names its ends by their CIDs, and the store learns their positions as it reads the chain backward from the newer end. It skips
+// only the ads that it has reached in that way. It may therefore store a borrowed ad needlessly, but never skips one outside the loan.
 
 // PlaceLoans extends the publisher's loans over ads that the store has just read. The ads are ordered newest first.
 func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
@@ -37,7 +37,8 @@ func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return t.Assign(a)
 }
 
-// ExtendLoan returns the loan with the ad included, if that is the next one on the way from its end to its start.
+// ExtendLoan adds an ad to the part of a loan that the store has read, if the ad is the loan's newest or directly precedes that part.
+// Otherwise it returns the loan unchanged.
 func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 	switch {
 	case afterGap(ad):
@@ -52,7 +53,7 @@ func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 // SettleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
 // into gaps between the ranges, and drops the spans that the open range now includes.
 //
-// It waits for the end of a backfill, which extends the newest adjoining ranges and would therefore claim a new gap too.
+// It does nothing during a backfill. The end of a backfill extends the newest adjoining ranges backward, and would claim a new gap too.
 func SettleLoans(t *state.Tx, pub peer.ID) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
@@ -68,8 +69,9 @@ func SettleLoans(t *state.Tx, pub peer.ID) error {
 	return t.Assign(settled)
 }
 
-// Settled returns a copy of an owner's assignment without the loans and spans that its content up to a position has passed. It keeps
-// the spans of earlier epochs, because their positions do not show where they are in the chain.
+// Settled returns a copy of an owner's assignment as it is once the progress has reached a position. Each loan up to there becomes a gap
+// between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because their positions do not show
+// where they are in the chain.
 func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
 	if !a.Open() {
 		return a

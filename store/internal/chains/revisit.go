@@ -191,9 +191,8 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 // completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that
 // the backfill requested.
 //
-// If that ad was not applied, it may be on a branch that the publisher has abandoned. completeBackfill then removes the
-// ad from the assignment and the ledger. If the ad stayed, other components would wrongly assume that this store has
-// the previous owner's content.
+// If the walk has not applied that ad, the publisher may have abandoned its branch. completeBackfill then removes the ad from the ranges
+// and the ledger. The pool would otherwise assume that this store has the previous owner's content of that branch.
 func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, lastRequested)
 	if err != nil {
@@ -282,9 +281,9 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 	})
 }
 
-// EndRevisitBelow is called when another store has supplied all removals and updates up to the given ad, and also all content if
-// withContent is true. It drops that part of the reprocessing request and of its queue, and restarts the rest. Newer ads stay queued,
-// because those removals cannot concern them.
+// EndRevisitBelow cancels the reprocessing of the ads up to the given one, after another store has supplied their removals and updates.
+// withContent is true if it has also supplied their content. Newer ads stay queued, because older removals cannot affect them, and the
+// walk restarts.
 func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
 	w := t.Requests(pub)
 	if w.IsEmpty() || onlyLostAdsRemain(t.Publisher(pub)) {
@@ -326,8 +325,8 @@ func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	return t.SetRequests(pub, w)
 }
 
-// skipQueuedAgain records queued ads as skipped, if they are at or below a position and the store still needs their content. A queued
-// ad is pending in the ledger. If it left the queue in that state, no later walk would select it.
+// skipQueuedAgain records the queued ads up to a position as skipped, if the store still needs their content. Call it before removing them
+// from the queue. Their outcome would otherwise stay Pending, and a later walk selects only skipped ads.
 func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {
 	contentEnd := min(t.Stand(pub).Pos, t.StoppedAt(pub))
 	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, contentEnd, clampLimit(math.MaxInt32, t.Progress(pub).Again))

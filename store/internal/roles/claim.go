@@ -114,8 +114,8 @@ func updateWithSnapshot(s *state.State, changeFn func(*state.Tx) error) (before 
 	return before, err
 }
 
-// claimSpans records the runs of all owned publishers as spans. The store must be frozen, and before must be a snapshot from the
-// transaction of the freeze, because the marks then advance over the skipped ads.
+// claimSpans records the runs of all owned publishers as spans. The store must be frozen. before must be a snapshot from the moment of the
+// freeze, because the marks later advance over the skipped ads, and delete the rows that show the runs.
 func claimSpans(s *state.State, before engine.Reader) error {
 	var owned []peer.ID
 	s.View(func(v state.View) {
@@ -128,12 +128,13 @@ func claimSpans(s *state.State, before engine.Reader) error {
 	return claim(s, before, owned)
 }
 
-// claimLate is like claimSpans for the given publishers of a store that has frozen without recording their spans, because of a crash or
-// under an older release. It finds only the runs that the marks have not passed since.
+// claimLate records the spans that a freeze has failed to record, because of a crash or under an older release. It cannot find the runs
+// that the mark has passed since the freeze.
 func claimLate(s *state.State, publishers []peer.ID) error {
 	unclaimed := slices.DeleteFunc(slices.Clone(publishers), func(pub peer.ID) bool {
 		p := s.Known(pub)
-		return !hasTail(p) || len(p.Assignment.Spans) > 0 || p.Assignment.Claimed || !s.Frozen.Load()
+		isRecorded := len(p.Assignment.Spans) > 0 || p.Assignment.Claimed
+		return isRecorded || !hasTail(p) || !s.Frozen.Load()
 	})
 	snapshot := s.Rows.NewSnapshot()
 	defer snapshot.Close() // it fails only if it is closed twice
@@ -148,12 +149,13 @@ func hasTail(p *state.Publisher) bool {
 // maxTailAtHandoff limits the tail that is scanned while the assigner waits for a handoff.
 const maxTailAtHandoff = 1 << 16
 
-// claimsAtHandoff reports whether an owner that is not frozen records its spans when it hands a publisher off. Its successor normally
-// fetches or merges the tail, but cannot merge it from a store that has only some ranges of the chain.
+// claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. The successor
+// normally fetches or merges that tail. Spans are needed if this store has only part of the chain, because a merge from it is impossible.
 func claimsAtHandoff(p *state.Publisher) bool {
 	a := p.Assignment
 	isDivided := len(a.Loans)+len(a.Spans) > 0 || !a.Whole() && p.Info.LastError != ""
-	return isDivided && p.Progress.Multihashes > 0 && 0 < p.Progress.Above && p.Progress.Above <= maxTailAtHandoff
+	hasShortTail := 0 < p.Progress.Above && p.Progress.Above <= maxTailAtHandoff
+	return isDivided && hasShortTail && p.Progress.Multihashes > 0
 }
 
 func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
@@ -193,9 +195,9 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 
 // largestRuns returns the maxClaimed largest of the runs that EachRun finds. complete is false if they omit some content.
 //
-// A walk applies removals before the content around them, so each is a run of its own in a backlog. As spans, they would cut the next
-// owner's content into as many ranges, and a repair would copy those one by one. The result therefore omits them, except for the newest
-// run, at which the next owner may be stuck if the publisher fails.
+// It omits the runs that have only removals. A walk applies removals first, so in a backlog each one is a run of its own. As spans, they
+// would cut the next owner's content into many ranges, which a repair would copy one by one. The newest run is always kept, because the
+// next owner may be stuck there if the publisher fails.
 func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, complete bool, err error) {
 	complete = true
 	err = EachRun(s, r, pub, upTo, func(run Run) error {
@@ -216,8 +218,8 @@ func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Positio
 	return runs, complete, err
 }
 
-// withRuns returns the assignment of an owner with the runs beyond its checkpoint as spans. They replace the spans of an earlier freeze
-// that they include.
+// withRuns returns an owner's assignment with a span for each run beyond its checkpoint. It drops the spans of an earlier freeze that lie
+// within a run.
 func withRuns(p *state.Publisher, runs []Run, stand rows.Stand) rows.Assignment {
 	a := p.Assignment
 	for _, run := range runs {
@@ -280,7 +282,7 @@ func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Positi
 	return loans, nil
 }
 
-// positionBefore returns the position of the ad that precedes a range. ok is false if the store has not got that far.
+// positionBefore returns the position of the ad that precedes a range. ok is false if no walk has reached that ad.
 func positionBefore(t *state.Tx, pub peer.ID, r rows.Range) (pos rows.Position, ok bool, err error) {
 	if !r.From.Defined() {
 		return t.Progress(pub).Epoch, true, nil

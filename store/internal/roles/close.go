@@ -116,8 +116,7 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove looks for ads that may be applied although they are newer than the publisher's reported progress. It returns
-// the value of Assignment.Above: one such ad and the newest, or nil if there is none.
+// doneAbove returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied, it assumes so.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Publisher(pub).OnlySkipped && t.Requests(pub).Skipped != nil {
 		return nil, nil

@@ -138,8 +138,8 @@ func (c chainRows) nextMissing(after rows.Position) (rows.Position, error) {
 	return next, err
 }
 
-// heights returns the value of Layout.Heights. It has the ads whose positions the assignment records, up to the newest position
-// in the report. That can be below the mark, and other members take each of these ads for an ancestor of the one at that position.
+// heights returns the value of Layout.Heights: the heights of the handoff point and of the ends of the spans. It omits the ads above
+// newest, which is the newest position in the report. Other members assume that each listed ad is an ancestor of the ad at that position.
 func (c chainRows) heights(places rows.Runs, newest rows.Position) map[cid.Cid]uint64 {
 	heights := make(map[cid.Cid]uint64)
 	heightAt := func(pos rows.Position) uint64 {

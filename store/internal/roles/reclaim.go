@@ -84,13 +84,13 @@ func indexOfSpan(a rows.Assignment, r rows.Range) int {
 	return slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Range == r })
 }
 
-// isOld reports whether a span belongs to no tail, which a successor could borrow.
+// isOld reports whether a span is below the store's progress, so that no successor can be about to borrow it.
 func isOld(p *state.Publisher, s rows.Span) bool {
 	return s.Last <= p.Assignment.Tail || s.Filled && s.Last <= p.Progress.Mark.Pos
 }
 
-// hasSameSlots reports whether two assignments show the same use of slots. The ledger keeps its entries in the slot of a dropped span, so
-// no other span may get that slot.
+// hasSameSlots reports whether dropping a span leaves the allocation of slots unchanged. The ledger keeps the span's entries, so the next
+// fill must not get its slot again.
 func hasSameSlots(a, b rows.Assignment, epoch rows.Position) bool {
 	return a.LowestSlot(epoch) == b.LowestSlot(epoch) && a.HasSpanInSlot(epoch) == b.HasSpanInSlot(epoch)
 }

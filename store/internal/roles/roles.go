@@ -139,19 +139,19 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AlsoHeight is the height at which a former owner's content beyond its ranges ends; see Also. It is 0 if there is no such
-	// content, if Stand has not reached its end, or if the height is unknown.
+	// AlsoHeight is the height of the newest ad that a former owner has beyond its ranges; see Also. It is 0 if there is no such ad, if
+	// Stand has not reached it, or if its height is unknown.
 	AlsoHeight uint64
-	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Uncounted returns true, the
-	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty and AlsoHeight is 0.
+	// AppliedAbove is the number of applied advertisements that are newer than Stand. It is only an upper bound if Uncounted returns true,
+	// and for a former owner. A former owner sets it only if Also is not empty and AlsoHeight is 0.
 	AppliedAbove uint64
-	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished, or the oldest pending
+	// BeyondGap is the newest applied advertisement after Stand. It is set only while a chain walk is unfinished, or the oldest pending
 	// advertisement has failed.
 	BeyondGap cid.Cid
-	// AboveHeight is the height of the newest of those advertisements that precede all unfinished walks, or 0 if it is unknown.
+	// AboveHeight is the height of the newest applied advertisement between Stand and the first unread one, or 0 if it is unknown.
 	AboveHeight uint64
-	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
-	// compared only while the publisher is unreachable.
+	// Unordered is true if the store has skipped some ads beyond Stand, and so applies the chain in another order than other replicas.
+	// AppliedAbove excludes those ads, and can be compared with their counts only while the publisher is unreachable.
 	Unordered bool
 	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
 	Ahead uint64
@@ -270,15 +270,17 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			return RoleState{}, err
 		}
 	}
-	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 && st.AlsoHeight == 0 {
+	ingests := a.Role == rows.RoleOwner && !s.Frozen.Load()
+	hasUnmeasuredTail := len(a.Above) > 0 && st.AlsoHeight == 0
+	if ingests || hasUnmeasuredTail {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
-	if request.Skipped != nil && a.Role == rows.RoleOwner && !s.Frozen.Load() {
+	if ingests && request.Skipped != nil {
 		if err := st.subtractSkipped(s, r, w, request); err != nil {
 			return RoleState{}, err
 		}
 	}
-	if a.Role == rows.RoleOwner && !s.Frozen.Load() && request.Skipped == nil && !st.Behind {
+	if ingests && request.Skipped == nil && !st.Behind {
 		if st.AboveHeight, err = chains.NewestDoneHeight(r, a.Publisher, w, maxCountedAds); err != nil {
 			return RoleState{}, err
 		}
@@ -309,8 +311,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	return st, err
 }
 
-// addSpans sets the fields Spans, Filled and Borrowed. It omits the loans that the store has not reached, because it has skipped none
-// of their ads.
+// addSpans sets the fields Spans, Filled and Borrowed. It omits each loan that no walk has reached, because the store's counts include
+// none of its ads.
 func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.ChainID) {
 	for _, s := range a.Spans {
 		_, isAbandoned := abandoned[s.Range]
@@ -324,8 +326,8 @@ func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.C
 	}
 }
 
-// newestBeyondGap returns the value of st.BeyondGap. The tail of a stuck chain needs it even if its heights are known, because it lasts
-// long enough to fork.
+// newestBeyondGap returns the value of st.BeyondGap. A stuck tail needs it even if its heights are known, because the publisher may fork
+// within it, and equal heights then no longer mean equal ads.
 func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Progress) (cid.Cid, error) {
 	if st.AppliedAbove == 0 || w.Scans == 0 && st.AboveHeight == 0 {
 		return cid.Undef, nil
@@ -349,7 +351,8 @@ func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.S
 	}
 	by, err := s.Peers.Name(r, newest.Publisher)
 	p := s.Known(a.Publisher)
-	if err != nil || by != a.Publisher || newest.Pos <= p.Progress.Epoch || newest.Pos > stand.Pos {
+	isPassed := p.Progress.Epoch < newest.Pos && newest.Pos <= stand.Pos
+	if err != nil || by != a.Publisher || !isPassed {
 		return 0, err
 	}
 	if p.Runs.At(stand.Pos).Height != stand.Height {

@@ -64,10 +64,11 @@ func checkMaySkip(p *state.Publisher) error {
 	return nil
 }
 
-// checkpointPosition returns the position of the ad to which an owner skips, or 0 if the owner can start again with new positions.
+// checkpointPosition returns the position of the ad to which an owner skips. It returns 0 if the owner does not know the ad, and may start
+// a new epoch instead.
 //
-// It cannot if it has content beyond its checkpoint. It would read those ads again, and the removals among them would then take
-// precedence over all of that content, even over what is newer.
+// An owner with content beyond its checkpoint must keep its positions. In a new epoch, it would read those ads again, and each removal
+// among them would also delete the content that is newer.
 func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
 	if err != nil || known {
@@ -89,7 +90,9 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		return engine.ErrStop
 	}
 	a = chains.ClosedAt(a, stand, t.Progress(pub).Epoch)
-	if w := t.Requests(pub); known && w.Skipped != nil && w.Follow == nil && !isEmpty {
+	w := t.Requests(pub)
+	lacksOnlyContent := w.Skipped != nil && w.Follow == nil
+	if known && lacksOnlyContent && !isEmpty {
 		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
 		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}
 		if err := chains.AbandonSkipped(t, pub, at); err != nil {
@@ -100,7 +103,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos, t.Progress(pub).Epoch))
 		}
 	} else if !known || w.Skipped != nil {
-		// This is a handoff from the store to itself. Without content, it has missed no removal that concerns it.
+		// Skip ahead as if the store took the publisher over from itself. A store without content needs no removals, so it starts afresh.
 		if isEmpty {
 			if err := resetProgress(t, pub); err != nil {
 				return err

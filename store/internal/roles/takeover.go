@@ -126,7 +126,8 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if known && !precedesUnreadAds(t, pub, entry.Pos) {
 			return continueAtKnown(t, o, at, entry.Pos)
 		}
-		if known || t.Publisher(pub).Assignment.HasFilledSpans() && t.Progress(pub).Height > at.Height {
+		hasFilledBeyond := t.Publisher(pub).Assignment.HasFilledSpans() && t.Progress(pub).Height > at.Height
+		if known || hasFilledBeyond {
 			until = at.Ad // the content already reflects the removals up to there
 		}
 		if w := t.Requests(pub); w.Follow != nil {
@@ -157,8 +158,9 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	return at, chains.AddRequests(t, pub, rows.RequestFollow(rows.AdRef{Ad: at.Ad, Pos: at.Pos}, rows.AdRef{Ad: until}))
 }
 
-// precedesUnreadAds reports whether the store knows the ad at pos only because it has filled a range that is older than the point from
-// which it follows the chain. No walk would read the ads in between, so the store must start over to get their content.
+// precedesUnreadAds reports whether unread ads may lie between pos and the point from which the store follows the chain. That is the case
+// if the store knows the ad at pos only from an older, filled range. No walk would read the ads in between, so a takeover at pos needs a
+// new epoch.
 func precedesUnreadAds(t *state.Tx, pub peer.ID, pos rows.Position) bool {
 	epoch := t.Progress(pub).Epoch
 	return pos < epoch+resetStride && t.Publisher(pub).Assignment.HasSpanInSlot(epoch)

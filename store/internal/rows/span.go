@@ -15,9 +15,9 @@ type Span struct {
 	Range
 	// First and Last are the lowest and the highest position of the span's content.
 	First, Last Position
-	// Filled is true if the store has filled the span. Copied is true if it has done so by a copy, whose content is all at Last.
+	// Filled is true if the span is the result of a fill. Copied is true if that fill was a copy, which stores all content at Last.
 	Filled, Copied bool
-	// Slot is the position of the ledger entries of the copied ads that the store had not read, or 0; see Assignment.FreeSlot.
+	// Slot is the position of the ledger entries of those copied ads that the store had not read. It is 0 if there are none; see slot.go.
 	Slot Position
 }
 
@@ -26,8 +26,8 @@ func (s Span) Has(pos Position) bool {
 	return s.First <= pos && pos <= s.Last || s.Slot != 0 && pos == s.Slot
 }
 
-// Includes reports whether the span includes the ad of a ledger entry. The position alone does not show that, because a merge records the
-// ads that a store skips just below its new checkpoint.
+// Includes reports whether the span includes the ad of a ledger entry. It excludes skipped ads, because a merge can record those at the
+// positions of a span to which they do not belong.
 func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
 
 // Split returns the two parts into which one of its ads divides the span. The parts of a copy have the same content and positions.
@@ -53,8 +53,8 @@ type Loan struct {
 // Has reports whether the ad at pos is known to belong to the loan.
 func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
 
-// Merge records that a merge has loaded the content of the ads in the interval (After, Last] at a higher position than theirs, which is
-// at most Last.
+// Merge records that a merge has displaced content. The content of an ad in the interval (After, Last] may be stored at any position from
+// the ad's own up to Last.
 type Merge struct{ After, Last Position }
 
 // maxMerges is the maximum length of Assignment.Merges.
