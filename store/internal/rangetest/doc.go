@@ -14,6 +14,13 @@
 //   - A reprocessing walk records no superseded ads. A range that ends at one gets a slot, below the older removals that the walk has
 //     applied. They can then keep out newer content of the same context.
 //
+// About one sequence in a thousand still violates the first property:
+//
+//   - Seed 2338: an abandoned branch that is read last has lower positions than its ancestors, so a copy up to it omits them.
+//   - Seed 2369: a backfill by copy puts its ledger entries at one position. A span at that position then offers all of those ads.
+//   - Seed 2611: a request for removals never reaches its lower bound if that is abandoned. Older removals then delete newer content
+//     from the ranges of an earlier epoch.
+//
 // A failure prints its seed and its steps. The flags -first and -sequences select the seeds:
 //
 //	go test ./store/internal/rangetest -first 1 -sequences 10000
