@@ -114,10 +114,8 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	switch {
 	case request.OffChain && !progress.Mark.Ad.Defined():
 		return storeapi.ErrUnplaced
-	case request.OffChain:
-		top.Pos = slot + 1
-	case known:
-	case isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
+	case known && !request.OffChain:
+	case request.OffChain, isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
 		slot = t.Publisher(pub).FreeSlot()
 		if slot == 0 {
 			return storeapi.ErrNoSlot
