@@ -60,13 +60,12 @@ type Part struct {
 	Opened    time.Time   // when the target got its role
 	OnlyLeft  bool        // copy only content that the publisher no longer serves
 	Failing   []cid.Cid   // ads that the target had failed to fetch when its snapshot was taken
-	// OneRange is true if the target wants no older content than the part, which starts after the nearest of the Stops. KeepsRoom is the
-	// same as in storeapi.FillRequest.
+	// OneRange is true for a transfer of storeapi.OneRange. Stops and KeepsRoom are then those of the transfer.
 	OneRange  bool
 	Stops     []cid.Cid
 	KeepsRoom bool
-	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content. If Top is defined, the entry compares it with Since and
-	// with the Landmarks. Those must be defined, because an undefined CID in a list cannot be decoded.
+	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content. If Top is defined, the entry also says which of Since and
+	// the Landmarks are older or newer than Top. All Landmarks must be defined, because gob cannot decode an undefined CID in a list.
 	WantsReadPoint bool
 	Landmarks      []cid.Cid
 	// Walked lists the ads of a walk, newest first, and asks for ReadPoint.Fork. Older releases ignore it.
@@ -128,7 +127,7 @@ type Answer struct {
 	// TooLarge has the estimated bytes of the available parts that exceed Request.Room.
 	TooLarge   map[peer.ID]int64
 	ReadPoints []ReadPoint
-	// Checkpoints has the offers of the requested publishers that the source owns, if other members have the content at its checkpoint.
+	// Checkpoints has the offers of publishers that the source owns, but for which it has no content that ends at its checkpoint.
 	Checkpoints []Part
 }
 

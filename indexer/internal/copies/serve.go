@@ -10,17 +10,13 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
@@ -232,175 +228,6 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 		}
 	}
 	return err
-}
-
-// isDamaged reports whether the store may have lost content. It then offers no content, because the target could not tell which.
-func (h *Handler) isDamaged() bool {
-	return h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete()
-}
-
-// isRestoring reports whether a resync has yet to restore content of a publisher that an operator has deleted. The store then offers none
-// of that publisher, because the target would claim the ranges without that content, and would never fetch it.
-func (h *Handler) isRestoring(publisher peer.ID) (bool, error) {
-	request, _, err := h.Store.Revisit(publisher)
-	if err != nil || !request.All || request.Lost {
-		return false, err
-	}
-	byPublisher, err := h.Store.ProvidersByPublisher()
-	if err != nil {
-		return false, err
-	}
-	for _, provider := range slices.Concat(byPublisher[publisher], []peer.ID{publisher}) {
-		if deleted, err := storeapi.Of(h.Store).Inventory.WasDeleted(publisher, provider); deleted || err != nil {
-			return deleted, err
-		}
-	}
-	return false, nil
-}
-
-// availableParts returns an Answer that lists which of the requested content the store contains. It calls keepAlive before each part.
-func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answer, err error) {
-	counts, err := h.Store.Counts()
-	if err != nil || h.isDamaged() {
-		return a, err
-	}
-	a.Postings = counts.Postings
-	a.Bytes = h.storeBytes()
-	offers := sync.OnceValue(h.Offers)
-	for _, p := range wanted {
-		if err := keepAlive(); err != nil {
-			return a, err
-		}
-		if p.WantsReadPoint {
-			if err := h.addReadPoint(&a, p); err != nil {
-				return a, err
-			}
-			continue
-		}
-		restoring, err := h.isRestoring(p.Publisher)
-		if err != nil {
-			return a, err
-		}
-		if restoring {
-			continue
-		}
-		noteEmpty := func() {
-			if p.CurrentFor > 0 {
-				a.Empty = append(a.Empty, Part{Publisher: p.Publisher, Top: p.Top, CurrentFor: p.CurrentFor})
-			}
-		}
-		if !p.Top.Defined() {
-			if h.CurrentFor != nil {
-				p.CurrentFor = h.CurrentFor(p)
-			}
-			if p.Offer = offers()(p.Publisher); p.Offer == nil {
-				noteEmpty()
-				continue
-			}
-			p.Top, _ = cid.Decode(p.Offer.Mark)
-		}
-		if err := storeapi.Of(h.Store).Bulk.NameOffChain(p.Publisher); err != nil {
-			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
-		}
-		ok := false
-		if p.ChainPart, ok, err = h.selectPart(p); err != nil {
-			return a, err
-		}
-		if ok && mustCatchUpFirst(p) {
-			if ok, err = h.hasAllRemovalsUpTo(p.Publisher, p.Since.Ad); err != nil {
-				return a, err
-			}
-			p.Behind = !ok
-		}
-		if !ok {
-			if own, _ := h.Store.Assignment(p.Publisher); p.Offer != nil && own.Role == store.RoleOwner {
-				a.Checkpoints = append(a.Checkpoints, Part{Publisher: p.Publisher, Offer: p.Offer})
-			}
-			noteEmpty()
-			continue
-		}
-		role, _, err := h.Store.RoleState(p.Publisher)
-		if err != nil {
-			return a, err
-		}
-		p.Multihashes, p.Read = role.Multihashes, role.Height+max(role.AppliedAbove, role.Ahead)
-		a.Parts = append(a.Parts, p)
-	}
-	return a, nil
-}
-
-// selectPart returns the content that the store has of a requested part.
-func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) {
-	bulk := storeapi.Of(h.Store).Bulk
-	if !p.OneRange && len(p.Stops) == 0 {
-		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
-		acceptsSections := !p.OnlyLeft && p.Pos != 0 // a target without Pos is an older release, or has no backfill yet
-		if ok && !part.Branched || err != nil || !acceptsSections {
-			return part, ok, err
-		}
-	}
-	return bulk.SectionTo(p.Publisher, p.Top, p.Since.Ad, p.Stops)
-}
-
-// addReadPoint adds the newest advertisement that this indexer has read to the answer, if it keeps the publisher.
-func (h *Handler) addReadPoint(a *Answer, p Part) error {
-	if _, keeps := h.Store.Assignment(p.Publisher); !keeps {
-		return nil
-	}
-	bulk := storeapi.Of(h.Store).Bulk
-	point, ok, err := bulk.ReadPoint(p.Publisher)
-	if !ok {
-		return err
-	}
-	answer := ReadPoint{Publisher: p.Publisher, Addrs: h.Store.PublisherAddrs(p.Publisher), ReadPoint: point}
-	if h.Silence != nil {
-		answer.Silent = h.Silence(p.Publisher)
-	}
-	if len(p.Walked) > 0 {
-		answer.Fork, err = bulk.FindForkPoint(p.Publisher, p.Since.Ad, p.Walked)
-	} else if p.Top.Defined() {
-		answer.Order, err = bulk.OrderOf(p.Publisher, p.Top, slices.Insert(p.Landmarks, 0, p.Since.Ad))
-	}
-	a.ReadPoints = append(a.ReadPoints, answer)
-	return err
-}
-
-// mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
-//
-// A copy of advertisements that the target could not fetch includes all records of the publisher, even those whose removal the
-// source has missed. If the publisher is dead, the target could not apply those removals again, and the source could no longer
-// merge them from the target. Other off-chain content cannot wait, because a merge requires that it has been copied.
-func mustCatchUpFirst(p Part) bool {
-	isOther := func(name [16]byte) bool { return !offchain.IsUnserved(name) }
-	return p.OnlyLeft && p.Behind && len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
-}
-
-// maxUnfetched limits the pending advertisements that hasAllRemovalsUpTo examines.
-const maxUnfetched = 1024
-
-// hasAllRemovalsUpTo reports whether the source has missed no removal up to the given advertisement, although its checkpoint is lower.
-// That is the case if the checkpoint is stuck only at entries that it cannot fetch. Such a source may never reach the target's checkpoint.
-func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error) {
-	state, known, err := h.Store.AdState(ad)
-	if err != nil || !known || state.Publisher != publisher {
-		return false, err
-	}
-	role, _, err := h.Store.RoleState(publisher)
-	if err != nil || role.Walks > 0 {
-		return false, err
-	}
-	request, _, err := h.Store.Revisit(publisher)
-	if err != nil || request.Follow {
-		return false, err
-	}
-	pending, err := h.Store.Backlog(publisher, 0, maxUnfetched)
-	if err != nil || len(pending) == maxUnfetched {
-		return false, err
-	}
-	mayBeRemoval := func(p store.PendingAd) bool {
-		return p.Pos <= state.Pos && !rejected.ConcernsEntries(p.Trouble.Reason)
-	}
-	return !slices.ContainsFunc(pending, mayBeRemoval), nil
 }
 
 // sendRecords sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass,
