@@ -18,7 +18,8 @@ import (
 //   - One of p's replicas is on an indexer that does not report what it stores, because it has no roles API.
 func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	cs := t.placements[p]
-	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.countsAsReplica() }) {
+	isUnreported := func(c placement) bool { return c.on.Plain && c.countsAsReplica() }
+	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, isUnreported) {
 		return false
 	}
 	return holdings.ObtainableCopies(partsOf(cs, byIndexer), desired) < desired
@@ -37,6 +38,9 @@ func (t *tally) isOnDrainingIndexer(p peer.ID) bool {
 func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
+
+// mayStartCopy reports whether no copy of a publisher's content is running, and no indexer hides any of it.
+func mayStartCopy(cs []placement) bool { return !isFilling(cs) && !isHidden(cs) }
 
 // backfill appends the Backfill steps that restore missing replicas. In a pool with older members, owners that are missing the start of
 // the chain get all of it, until the planned backfills will produce enough replicas.
@@ -101,7 +105,7 @@ func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 func (t *tally) mergeSource(p peer.ID) *placement {
 	cs := t.placements[p]
 	i := slices.IndexFunc(cs, func(c placement) bool { return c.stranded && t.owns(c) })
-	if i < 0 || isFilling(cs) || isHidden(cs) || t.lacksReplicas(p, 1) {
+	if i < 0 || !mayStartCopy(cs) || t.lacksReplicas(p, 1) {
 		return nil
 	}
 	applied := cs[i].Height
@@ -110,7 +114,9 @@ func (t *tally) mergeSource(p peer.ID) *placement {
 	}
 	for n, c := range cs {
 		isAhead := n != i && c.Height+c.Above > applied
-		if isAhead && t.owns(c) && c.on.Reachable && !c.on.refused[p] && len(c.Ranges) > 0 && !c.hasCompleteReplica() && t.mayCopyAll(c) {
+		lacksOlderAds := len(c.Ranges) > 0 && !c.hasCompleteReplica()
+		canBackfill := t.owns(c) && c.acceptsSteps() && t.mayCopyAll(c)
+		if isAhead && lacksOlderAds && canBackfill {
 			return &cs[n]
 		}
 	}
@@ -141,12 +147,22 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 		switch {
 		case result.Enough(), empty && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
-		case s.owned < s.desired || t.beginningLost(p) || result.Cause == holdings.OffChain && !isFilling(t.placements[p]),
-			result.Cause == holdings.Damaged, s.waiting == WaitsRoom:
+		case t.isDrainStuck(s, result.Cause):
 			stuck[c.on.ID]++
 		}
 	}
 	return steps
+}
+
+// isDrainStuck reports whether no step or running copy will let a draining indexer release s's publisher. cause is why it cannot do so now.
+func (t *tally) isDrainStuck(s *shortage, cause holdings.Cause) bool {
+	switch {
+	case s.owned < s.desired, s.waiting == WaitsRoom, t.beginningLost(s.publisher):
+		return true
+	case cause == holdings.OffChain:
+		return !isFilling(t.placements[s.publisher])
+	}
+	return cause == holdings.Damaged
 }
 
 // beginningLost reports whether the start of publisher p's chain is out of reach for all of p's indexers, ignoring lost
@@ -193,5 +209,6 @@ func (h *Held) isEmpty(noRolesAPI bool) bool {
 	if noRolesAPI {
 		return !h.Unsure
 	}
-	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose && len(h.spans) == 0
+	hasCheckpoint := h.Mark != "" || max(h.Height, h.Top) > 0
+	return !hasCheckpoint && !h.Loose && len(h.spans) == 0
 }

@@ -192,7 +192,10 @@ func mostRoomFirst(a, b *entry) int {
 
 // canFill reports whether an indexer's state allows it to store another range of publisher p.
 func (t *tally) canFill(e *entry, p peer.ID) bool {
-	return e.fills && e.Reachable && !e.Frozen && !e.Lost && !e.Draining && (!e.NoNew || t.ownsNow(e, p)) && t.allowed(e, p)
+	if !e.fills || !e.Reachable || !e.isActive() {
+		return false
+	}
+	return t.allowed(e, p) && (!e.NoNew || t.ownsNow(e, p))
 }
 
 // canFillNow is like canFill, but is false for a while after the indexer has rejected a step for publisher p.
@@ -271,14 +274,18 @@ func (t *tally) mayCopyAll(owner placement) bool {
 func (t *tally) strandedOwner(p peer.ID) *placement {
 	cs := t.placements[p]
 	for i, c := range cs {
-		if !c.stranded || !t.owns(c) || !c.on.Reachable || slices.Contains(c.on.refusedFills, p) || !t.fillsRanges(p) {
+		if !c.stranded || !t.owns(c) {
+			continue
+		}
+		if !c.on.Reachable || slices.Contains(c.on.refusedFills, p) || !t.fillsRanges(p) {
 			continue
 		}
 		isAhead := func(other placement) bool {
-			hasOtherMark := other.Mark != "" && other.Mark != c.Mark
-			return other.Role == admin.RoleOwner && other.on.Reachable && hasOtherMark && other.Height > c.Height
+			hasHigherMark := other.Mark != "" && other.Mark != c.Mark && other.Height > c.Height
+			return other.Role == admin.RoleOwner && other.on.Reachable && hasHigherMark
 		}
-		if slices.ContainsFunc(cs, isAhead) && !isFilling(cs) && !isHidden(cs) && (c.multihashes == 0 || t.mergeSource(p) == nil) {
+		prefersMerge := c.multihashes > 0 && t.mergeSource(p) != nil
+		if slices.ContainsFunc(cs, isAhead) && mayStartCopy(cs) && !prefersMerge {
 			return &cs[i]
 		}
 	}
@@ -292,5 +299,6 @@ func hasSpans(cs []placement) bool {
 
 // canLend reports whether a former owner has content beyond its checkpoint that its successor can borrow.
 func (h Held) canLend() bool {
-	return h.Role == admin.RoleHolder && len(h.spans) > 0 && (!h.filled || h.Continued != "")
+	mayHaveOwned := !h.filled || h.Continued != ""
+	return h.Role == admin.RoleHolder && len(h.spans) > 0 && mayHaveOwned
 }

@@ -63,7 +63,8 @@ func (t *tally) reclaimable() (publishers []peer.ID) {
 			old += len(c.oldRanges())
 			borrows = borrows || len(c.borrowed) > 0
 		}
-		if old < minOldRanges || borrows || t.v.Unread > 0 || t.busy[p] {
+		mayChange := borrows || t.v.Unread > 0 || t.busy[p]
+		if old < minOldRanges || mayChange {
 			continue
 		}
 		if !isFilling(cs) && t.mayRelocate(p) {

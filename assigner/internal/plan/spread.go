@@ -90,8 +90,10 @@ func (t *tally) spreadForDrain(s *shortage, steps []Step) []Step {
 // maySpread reports whether publisher p may get a step that spreads it. All of its indexers must have the roles API, because it is
 // otherwise unknown what they store.
 func (t *tally) maySpread(p peer.ID) bool {
-	return t.usesZones(p) && t.v.Unread == 0 && !t.busy[p] && !t.denied[p] && !t.isStale(p) &&
-		!slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
+	if !t.usesZones(p) || t.isExempt(p) || t.isStale(p) {
+		return false
+	}
+	return t.v.Unread == 0 && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
 }
 
 // backfillAcrossZones returns a Backfill step if too much of publisher p's content depends on one domain.
@@ -138,9 +140,13 @@ func (t *tally) spreadingTarget(p peer.ID) *placement {
 // ranges. Those may belong to another replica, which could no longer use them once the backfill has merged them.
 func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target *placement) {
 	for i, c := range t.placements[p] {
-		available := t.owns(c) && c.on.Reachable && !c.on.refused[p]
+		available := t.owns(c) && c.acceptsSteps() && len(c.Ranges) > 0
 		better := target == nil || len(c.Ranges) < len(target.Ranges)
-		if available && better && len(c.Ranges) > 0 && (!c.hasCompleteReplica() || len(c.borrowed) > 0) && wanted(c) {
+		if !available || !better {
+			continue
+		}
+		isIncomplete := !c.hasCompleteReplica() || len(c.borrowed) > 0
+		if isIncomplete && wanted(c) {
 			target = &t.placements[p][i]
 		}
 	}

@@ -98,7 +98,8 @@ func (t *tally) shortageOn(c placement) (_ holdings.Shortage, found bool) {
 // fillUnreached appends a step that copies an unreached range of s's publisher, unless owners are missing or its replicas have holes.
 func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	p := s.publisher
-	if s.stale || s.stepped || s.owned < s.desired || t.lacksReplicas(p, s.desired) {
+	hasItsOwners := !s.stepped && s.owned >= s.desired
+	if s.stale || !hasItsOwners || t.lacksReplicas(p, s.desired) {
 		return steps
 	}
 	u := t.findUnreached(p)
@@ -121,7 +122,8 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 		taken = nil
 	}
 	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
-		return !t.canFill(e, p) || !t.hasRoomFor(e, p, u.Top) || slices.Contains(keepers, e) || slices.Contains(taken, e.domain)
+		addsReplica := !slices.Contains(keepers, e) && !slices.Contains(taken, e.domain)
+		return !addsReplica || !t.canFill(e, p) || !t.hasRoomFor(e, p, u.Top)
 	})
 	hasRoom := len(candidates) > 0
 	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })

@@ -53,11 +53,13 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 
 // isEmptyHolder reports whether r only follows its chain, and has no content.
 func (r *Replica) isEmptyHolder() bool {
-	if r.Role != admin.RoleHolder || r.Plain || r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0 {
+	listsContent := r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0
+	if r.Role != admin.RoleHolder || r.Plain || listsContent {
 		return false
 	}
 	// Top is no sign of content, because it also covers the removals that the holder had applied beyond its checkpoint.
-	return r.Above == 0 && r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
+	hasEmptyLayout := r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
+	return r.Above == 0 && hasEmptyLayout
 }
 
 // compareProgress compares the bodies and the tails.
@@ -101,7 +103,8 @@ func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) 
 // isUnmeasured reports whether needed has frozen during ingest, and its report does not say where its content ends.
 func (c *comparison) isUnmeasured() bool {
 	n := &c.needed
-	return c.scope == ReportedContent && n.state == frozen && (n.tail.truncated || len(n.tail.missing) > 0)
+	hasBacklog := n.tail.truncated || len(n.tail.missing) > 0
+	return c.scope == ReportedContent && n.state == frozen && hasBacklog
 }
 
 // hasOffChain reports whether lookups find all of needed's off-chain parts on the other indexers.
@@ -138,7 +141,9 @@ func (c *comparison) countBodies(limit int) int {
 	}
 	parts := c.parts()
 	whole := Copies(parts, admin.Range{}, 0, limit)
-	if whole == limit || c.scope == AllContent || !c.endsWithRanges() || c.needed.tail.applied > 0 && c.involvesSpans() {
+	hasDividedTail := c.needed.tail.applied > 0 && c.involvesSpans()
+	needsWholeChain := c.scope == AllContent || !c.endsWithRanges() || hasDividedTail
+	if whole == limit || needsWholeChain {
 		return whole
 	}
 	needed := c.needed.part()
@@ -174,14 +179,16 @@ func (c *comparison) parts() []Part {
 // show that it has needed's tail only if its replica is complete.
 func (c *comparison) involvesSpans() bool {
 	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
-		return len(r.body.borrowed) > 0 || r.state == growing && len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
+		hasTakenOver := len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
+		return len(r.body.borrowed) > 0 || r.state == growing && hasTakenOver
 	})
 }
 
 // hasNoBody reports whether lookups can find only needed's tail.
 func (c *comparison) hasNoBody() bool {
 	n := &c.needed
-	return c.scope != AllContent && !n.hasCheckpoint() && (n.state != held || n.tail.applied > 0)
+	mayHaveTail := n.state != held || n.tail.applied > 0
+	return c.scope != AllContent && !n.hasCheckpoint() && mayHaveTail
 }
 
 // endsWithRanges reports whether needed has no content between its ranges and its end. Lookups then need no other part of the chain.
@@ -222,11 +229,12 @@ func (c *comparison) shortfall(r *extent) Cause {
 
 // reachesEnd reports whether r's body is at least as long as needed's.
 func (c *comparison) reachesEnd(r *extent) bool {
+	hasOnlySpans := len(c.needed.body.ranges) == 0 && len(c.needed.body.spans) > 0
 	switch {
 	case c.hasNoBody() || c.hasMatchedLists(r):
 		return true
-	case c.needed.state == held && len(c.needed.body.ranges) == 0 && len(c.needed.body.spans) > 0 && c.hasAsMany(r):
-		return true // its checkpoint only says how much it has read, and may be beyond a gap at which r is stuck
+	case c.needed.state == held && hasOnlySpans && c.hasAsMany(r):
+		return true // needed's checkpoint does not mark its content, and may be beyond a gap at which r is stuck
 	case r.body.empty:
 		return false
 	}
@@ -244,7 +252,8 @@ func (c *comparison) height(r *extent) uint64 {
 // hasSameCheckpoint reports whether r's checkpoint is where needed has stopped. An estimate or a fork can make their heights differ.
 func (c *comparison) hasSameCheckpoint(r *extent) bool {
 	n, at := &c.needed, r.body.checkpoint
-	return at != "" && (at == n.body.skippedTo || at == n.body.checkpoint && !n.tail.overtaken)
+	isAtEnd := at == n.body.checkpoint && !n.tail.overtaken
+	return at != "" && (at == n.body.skippedTo || isAtEnd)
 }
 
 // hasLeftBranch reports whether r has passed needed's end, and has then followed a fork to a shorter branch.
@@ -262,8 +271,10 @@ func (c *comparison) hasLastContent(r *extent) bool {
 // isOnSameBranch reports whether r has the advertisement at which needed ends. Only then are their heights comparable.
 func (c *comparison) isOnSameBranch(r *extent) bool {
 	n := &c.needed
-	level := r.state == growing && n.state == growing && r.body.height > 0 && r.body.height == n.body.height
-	if level && r.answers == nil && r.tolerance == 0 && c.scope == ConfirmedContent {
+	bothGrow := r.state == growing && n.state == growing
+	isLevel := bothGrow && r.body.height > 0 && r.body.height == n.body.height
+	isStrictLookup := c.scope == ConfirmedContent && r.tolerance == 0
+	if isLevel && isStrictLookup && r.answers == nil {
 		return r.body.checkpoint == n.body.checkpoint // nobody has asked r, but a branch has only one advertisement at each height
 	}
 	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
