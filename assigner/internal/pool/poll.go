@@ -128,7 +128,7 @@ func (p *Poller) Poll(ctx context.Context, n *Member) time.Duration {
 	if err == nil {
 		p.readShared(ctx, n, ix, old, f, mapped)
 	}
-	if err == nil && !f.Plain && f.Node.Replicas > 1 {
+	if err == nil && !f.Plain {
 		p.executor.announceReleases(ctx, ix, f.ID)
 	}
 	if err == nil {
