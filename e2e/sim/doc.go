@@ -49,7 +49,7 @@
 // numbers, so it may take several runs to reproduce a failure.
 //
 // Each command that changes state needs a step in the life histories, and each timer of an hour or more needs one in some history, unless
-// a written reason exempts it (coverage_test.go). Life histories have no forks without the flag -forks.
+// a written reason exempts it (coverage_test.go).
 //
 // # Scripts
 //

@@ -21,7 +21,6 @@ var (
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
-	withForks     = flag.Bool("forks", false, "let the publishers of life histories fork their chains")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a history, which is then minimized")
 	scriptFiles   = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")

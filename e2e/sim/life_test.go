@@ -44,10 +44,8 @@ var chainEvents = []event{
 	{2, "wait 1m; lose-{ad,entries} P {1,5,15}"},
 	{2, "stream P {5s,20s}"},
 	{1, "move P"},
+	{8, "fork P {1,2,4}"},
 }
-
-// forkEvent is one of the chainEvents if the flag -forks is set.
-var forkEvent = event{8, "fork P {1,2,4}"}
 
 // incidents are the faults and commands of a life history. They happen one at a time.
 var incidents = []event{
@@ -282,6 +280,9 @@ func (g *lifeGenerator) growUp() {
 		c.isDead = true
 	}
 	g.append("grow; heal; grow")
+	if g.IntN(3) == 0 { // a machine has about 20 advertisements, so the deeper forks often reach below a handoff
+		g.append("fork P {2,8,20}; grow clean")
+	}
 }
 
 func (g *lifeGenerator) publish(c *lifeChain, contexts int) {
@@ -290,11 +291,7 @@ func (g *lifeGenerator) publish(c *lifeChain, contexts int) {
 }
 
 func (g *lifeGenerator) addChainEvent(c *lifeChain) {
-	events := chainEvents
-	if *withForks {
-		events = append(slices.Clip(events), forkEvent)
-	}
-	g.appendFor(c, g.pickEvent(events))
+	g.appendFor(c, g.pickEvent(chainEvents))
 }
 
 // depart makes at least one publisher die, and all but one in every third history. It returns the dead ones.
