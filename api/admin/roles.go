@@ -296,8 +296,8 @@ type RoleKeeper interface {
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	//
-	// With other members, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
-	// only sets that field, so that a call within the next 15 seconds waits for less.
+	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
+	// only sets that field. A call within the next 15 seconds then waits for the rest of that time, in any pool.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.
 	Coverage(ctx context.Context) (Coverage, error)

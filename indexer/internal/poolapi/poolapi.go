@@ -174,7 +174,8 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	switch {
 	case len(publishers) == 0:
 		k.notice.give()
-	case k.cfg.PoolMap.Replicas() > 1, len(k.cfg.PoolMap.MemberURLs()) > 0:
+	case k.cfg.PoolMap.Replicas() > 1, k.notice.isAnnounced():
+		// In an unreplicated pool, older assigners announce nothing, and would time out during the wait.
 		err = k.releaseWithNotice(ctx, publishers, release)
 	default:
 		err = release()
