@@ -28,7 +28,8 @@ func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error
 		case !keeps, now.Life != p.source.Life, mayMissRemovals:
 			m.abandon(p, errSourceChanged)
 		case now.Mark != p.source.Mark:
-			p.tail = nil // the source may have forgotten removals in the tail before it exported them
+			// The source forgets a removal when its mark passes it. The mark has moved, so the export may lack removals of the tail.
+			p.tail = nil
 		}
 	}
 	if err := m.prune(ctx); err != nil {
@@ -67,8 +68,8 @@ func (m *merge) commit(p *plan) error {
 	return m.endSkipped(p)
 }
 
-// catchUp moves the mark to the checkpoint. It records the rejections in the same transaction, because the store would otherwise
-// claim their content after a crash.
+// catchUp moves the target's mark to the source's checkpoint. It records the rejected ads that the mark passes in the same
+// transaction. After a crash, the target would otherwise claim to have the content of those ads.
 func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	publisher, to := p.source.Publisher, p.checkpoint
 	if p.loadsBody() {
@@ -101,7 +102,8 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	if to.pos == t.Progress(publisher).Mark.Pos {
 		return nil
 	}
-	if p.source.Follows { // see mayInherit
+	// The source has yet to apply some removals, so the target inherits the request for them; see mayInherit.
+	if p.source.Follows {
 		mark := t.Progress(publisher).Mark
 		request := rows.RequestFollow(rows.AdRef{Ad: to.Ad, Pos: to.pos}, rows.AdRef{Ad: mark.Ad, Pos: mark.Pos})
 		if err := chains.AddRequests(t, publisher, request); err != nil {
@@ -142,7 +144,7 @@ func (m *merge) recordPassed(p *plan) error {
 	if m.active[p.source.Publisher] == nil {
 		return nil
 	}
-	// The mark may be advancing in the background, which must not interrupt this.
+	// These transactions do not use m.update, which would abandon the plan if the mark advanced in the background.
 	for batch := range slices.Chunk(p.passed, batchSize) {
 		err := m.s.Change("merge the ledger of", p.source.Publisher, func(t *state.Tx) (err error) {
 			if t.Progress(p.source.Publisher).Epoch != p.before.Progress.Epoch || m.s.Incarnation != p.incarnation {
@@ -171,7 +173,8 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 	case s.pos <= p.floor && needsNoEntry:
 		return nil
 	case p.finishes(s):
-	case isReloaded: // only its position changes
+	case isReloaded:
+		// The ad keeps the source's outcome. Its entry is rewritten only to give it a new position.
 	case s.own != 0 && s.own != rows.Pending:
 		return nil
 	case p.expected.Takes:
@@ -199,7 +202,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	if err != nil || known && by != publisher {
 		return err
 	}
-	// The pool confirms an ad once this time is old enough for frontends to know of it, so the source's time would be too early.
+	// The entry gets the current time, not the source's. The pool confirms an ad once its entry is old enough for frontends to know
+	// that this store has the ad, so an earlier time would confirm it too soon.
 	entry := rows.Ledger{Publisher: number, Pos: s.pos, Verdict: verdict, Time: time.Now()}
 	if verdict == rows.Verdict(s.Verdict) {
 		entry.Reason = rows.CutReason(s.Reason)
@@ -210,8 +214,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	return chains.PutLedger(t, ledgerKey(s.ChainAd), publisher, entry, prior)
 }
 
-// walkTail adds the unknown ads of the tail as pending, newest first. Each transaction ends with a gap at the next ad, as that of a walk
-// does, so that a real walk can continue if the merge is interrupted.
+// walkTail queues the ads of the tail that the target has not read as pending, newest first. Like a walk of the chain, each
+// transaction records a gap at the next older ad, so that a real walk can resume there if the merge is interrupted.
 func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	publisher := p.source.Publisher
 	var unknown []step // newest first
@@ -250,7 +254,8 @@ func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	return nil
 }
 
-// addLoans records the new loans. It must precede finishTail, or the store would claim their content after a crash.
+// addLoans records the new loans. It must precede finishTail, which records the borrowed ads as done. After a crash in between, the
+// target would otherwise claim to have the content of those ads.
 func (m *merge) addLoans(p *plan) error {
 	if len(p.loans) == 0 || len(p.tail) == 0 {
 		return nil
@@ -262,7 +267,8 @@ func (m *merge) addLoans(p *plan) error {
 	})
 }
 
-// finishTail records the outcomes of the tail. It starts with the newest ad, so that the mark moves only at the end.
+// finishTail records the outcomes of the tail. It starts with the newest ad, so that the mark cannot advance before the last
+// transaction.
 func (m *merge) finishTail(p *plan) error {
 	publisher := p.source.Publisher
 	finished := slices.DeleteFunc(slices.Clone(p.tail), func(s step) bool { return !p.finishes(s) })

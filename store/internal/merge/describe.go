@@ -175,11 +175,13 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
 	stand, floorAd := c.standOf(p), target.Stand
-	if !target.Takes { // it needs only the removals and updates
+	// A target that accepts no content needs only removals and updates. Both stores have applied those up to their marks.
+	if !target.Takes {
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
 	}
-	// A catch-up to the target's own checkpoint still brings removals: those that the target has requested, and those among the ads that a
-	// holder has read since its handoff. Only a holder of the whole chain can show which content was removed.
+	// Even if both stores have content up to the same ad, a catch-up can bring removals: those that the target has requested, and
+	// those that the source has read since it handed the publisher off. The latter requires that the source has the whole chain,
+	// because only then does a missing record show that it was removed.
 	hasLaterRemovals := p.Assignment.Role == rows.RoleHolder && p.Assignment.Whole() && mark.Pos > stand.Pos
 	hasNews := stand.Ad != floorAd || target.Follows || hasLaterRemovals
 	if !stand.Ad.Defined() || !hasNews {
@@ -234,8 +236,8 @@ func isInPlaceAbove(p *state.Publisher, floor rows.Position) bool {
 	return !(isMerged || isCopied || wasReset || hasOffChain)
 }
 
-// lacksContentBefore reports whether the store's checkpoint has passed ads whose content it has left to other stores, since the start of
-// its last range.
+// lacksContentBefore reports whether the store has left the content of an ad to other stores, if that ad is between the start of the
+// store's last range and stand.
 func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	if !a.Open() {
 		return a.Ranges[len(a.Ranges)-1].To != stand.Ad
@@ -247,8 +249,8 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 // removals follow the target's checkpoint, which is the case if the source has copied its older content from the target. The removals then
 // concern only content that the target already has, and the target inherits the request to apply them.
 //
-// With that request, the target cannot merge content from this source later. A target that accepts no content at the moment therefore
-// waits. If it has already skipped content, that later merge is impossible anyway.
+// While the target has that request, it cannot merge content from this source. A target that currently accepts no content therefore
+// must not inherit the request, unless it has already skipped content, in which case the later merge is impossible anyway.
 func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false

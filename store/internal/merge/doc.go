@@ -9,13 +9,15 @@
 //
 // The two parts of a chain need different methods.
 //
-// Above its mark, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are merged one
-// by one, at positions that fit between the target's own (place.go, room.go). Both stores can merge from each other, and then are equal.
+// A store's mark is its own checkpoint. In this package, "the checkpoint" is the source's, and "the floor" is the target's before the
+// merge. Above its mark, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are merged
+// one by one, at positions that fit between the target's own (place.go, room.go). Two stores that have each merged from the other are
+// equal.
 //
-// Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It
-// loads the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark.
-// It loads no postings if it has already applied the same ads, as it has if the source has only skipped a gap. A target that has
-// borrowed content, and lacks only the entries of some ads, loads just those.
+// Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It loads
+// the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark. It loads no
+// postings if it has already applied the same ads, which is the case if the source is ahead only because it has skipped a gap. A
+// target that has borrowed content, and lacks only the entries of some ads, loads just those.
 //
 // A target that has no room for the content borrows the source's tail instead, and does not catch up. The pool then copies the missing
 // ranges to other indexers.
@@ -26,8 +28,8 @@
 //  2. The source exports records (export.go), and the target loads them (load.go) and their postings.
 //  3. The target deletes removed content (prune.go), and records its progress (commit.go).
 //
-// The steps scan the ledger and the records once in each store. Neither has the publisher in its keys, so the cost of a merge is
-// proportional to the size of the stores, however small the difference is. All chains of a merge share those scans.
+// The steps scan the ledger and the records once in each store. The keys of those rows do not include the publisher, so the cost of a
+// merge is proportional to the size of the stores, however small the difference is. All chains of a merge share those scans.
 //
 // A holder's content beyond its ranges is not merged. It is only compared (extra.go).
 //

@@ -13,7 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// pageBytes is the size of the provider rows in one page. A row can be as large as an ad.
+// pageBytes is the size at which a page of provider rows is sent. A count would not limit the size, because one row can be as large as
+// an ad.
 const pageBytes = 1 << 20
 
 // exporter holds the state of one call to Export.

@@ -18,7 +18,8 @@ import (
 type extraSearch struct {
 	storeapi.ExtraAds
 	after, last rows.Position
-	filled      []rows.Span // these ads are included too
+	// filled has the holder's filled spans. Their ads are collected too, even outside that interval.
+	filled []rows.Span
 }
 
 func (s *extraSearch) includes(pos rows.Position) bool {
@@ -41,7 +42,8 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		}
 		search := &extraSearch{after: a.Stop.Pos}
 		search.filled = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool { return !s.Filled })
-		if len(a.Ranges) > 0 || len(search.filled) == 0 { // a holder with only filled spans has no content up to its stop
+		// After states that the holder has content up to its handoff point, which is untrue if it has only filled spans.
+		if len(a.Ranges) > 0 || len(search.filled) == 0 {
 			search.After = a.Stop.Ad
 		}
 		switch n := len(a.Ranges); {
@@ -52,7 +54,8 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		case n > 0 && a.Ranges[n-1].To != a.Stop.Ad && len(a.Spans) == 0:
 			continue
 		case len(search.filled) == 0:
-			lists[publisher] = search.ExtraAds // its content ends with its ranges, so no scan is needed
+			// The holder has no content beyond its ranges, so the ledger need not be scanned.
+			lists[publisher] = search.ExtraAds
 			continue
 		}
 		searches[publisher] = search

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// inTail returns the target's position of the ad of the tail that has a position at the source, or 0.
+// inTail converts the source's position of an ad in the tail to the target's position. It returns 0 if the tail has no ad at pos.
 func (p *plan) inTail(pos uint64) rows.Position {
 	i, found := slices.BinarySearchFunc(p.tail, pos, func(s step, pos uint64) int { return cmp.Compare(s.Pos, pos) })
 	if !found || p.tail[i].Gap {
@@ -85,7 +85,8 @@ func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) er
 // AddRecords implements storeapi.Merge.
 func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) error {
 	for _, r := range page {
-		// If the policy kept out the record, its ads would still be recorded as applied.
+		// If the policy forbids a record, the merge of the whole chain is abandoned. Skipping only that record would not be safe,
+		// because its ads would still be recorded as applied.
 		if p := m.active[r.Publisher]; p != nil && len(r.Generations) > 0 && !m.mayPublish(r.Publisher, r.Provider) {
 			m.abandon(p, nil)
 			p.result.Obstacle = differentRules
@@ -108,11 +109,13 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 	})
 }
 
-// replacesOlderContent reports whether the target's content of a record up to the floor is obsolete, because all of the source's is newer.
+// replacesOlderContent reports whether the target's content of a record up to the floor is obsolete. That is the case if the source
+// has only newer content for the record, which shows that the older content was removed.
 func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
 	floor := p.source.Floor + 1 // a copy puts content one position above its ledger entries
 	if !p.expected.Takes {
-		// The source's older content can be above the floor, after a copy or a merge. This target would not load it again.
+		// A copy or a merge can have put old content above the floor at the source, where it would seem to be new. A target that
+		// accepts no content would then delete that content without loading it again.
 		floor = max(floor, p.source.FloorContent)
 	}
 	return r.First > floor && !p.hasContent
@@ -190,7 +193,8 @@ func (p *plan) addProvider(t *state.Tx, ad records.Ad, encoded []byte, registere
 	switch {
 	case ad.Pos != 0:
 		return records.MergeProvider(t, ad, records.ProviderUpdate{Addrs: row.Addrs, Time: row.LastAdTime})
-	case !registered: // lookups need its addresses
+	case !registered:
+		// The target needs no ad of this provider, but must still register it, because lookups return its addresses.
 		return records.TakeOverProvider(t, records.Provider{ID: ad.Provider, Addrs: row.Addrs, Publisher: ad.Publisher}, 0)
 	}
 	return nil

@@ -27,7 +27,8 @@ type merge struct {
 	mayPublish func(publisher, provider peer.ID) bool
 	pause      func() error
 	plans      []*plan
-	active     map[peer.ID]*plan // those that have work to do, and have not been abandoned
+	// active has the plans that have work to do, and have not been abandoned.
+	active map[peer.ID]*plan
 }
 
 // Begin implements storeapi.Merger.
@@ -78,8 +79,9 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// A copied span may have no ledger entries, because a copy omits those of the ads that a walk has yet to read. A source that has
-	// skipped or rejected ads may never have had that span. The span then stays unconfirmed, unless the scan finds one of its entries.
+	// The scan finds unconfirmed content by its ledger entries, but a copied span may have none, because a copy omits the entries of
+	// the ads that a walk has yet to read. If the source has skipped or rejected ads, it may never have had such a span. The span
+	// therefore counts as unconfirmed, unless the scan finds that the source has applied one of the span's ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {
@@ -165,8 +167,8 @@ func (m *merge) Results() (all []storeapi.MergeResult) {
 	return all
 }
 
-// update runs one transaction of an active plan. If the chain has changed since the previous one, other than by newer ads, it abandons
-// the plan, and returns nil.
+// update runs one transaction of an active plan. If the target's chain has changed since the plan's previous transaction, other than
+// by gaining newer ads, update abandons the plan and returns nil.
 func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	publisher := p.source.Publisher
 	if m.active[publisher] == nil {

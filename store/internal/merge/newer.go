@@ -20,12 +20,13 @@ import (
 
 // newerRows counts the target's rows above an ad. Subtracting them from a summary shows whether anything else has changed.
 type newerRows struct {
-	after               rows.AdRef // its position is 0 if the plan tolerates no new ads
+	// after is the ad above which rows are counted. Its position is 0 if the plan tolerates no new ads.
+	after               rows.AdRef
 	done, pending, gaps uint64
 }
 
-// countNewer counts the rows that follow an ad, which must be sorted. It returns the zero value if they include a fork, because a walk
-// along another branch can reach the ads of the plan.
+// countNewer counts the rows that follow an ad. The rows must be sorted by position. It returns the zero value, which tolerates no new
+// ads, if the rows include a fork, because a walk along another branch can reach the ads of the plan.
 func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
 	n, previous := newerRows{after: after}, after.Ad
 	for _, row := range sorted {
@@ -44,7 +45,8 @@ func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
 	return n
 }
 
-// tolerateNewerAds sets p.newer if the target has read the newest ad of the plan. All walks from newer ads then stop there.
+// tolerateNewerAds sets p.newer if the target has read the newest ad of the plan. Every walk from a newer head then stops at that ad,
+// and so cannot change the ads of the plan.
 func (p *plan) tolerateNewerAds() {
 	var newest step
 	if p.checkpoint != nil {
@@ -84,7 +86,7 @@ func (p *plan) isCurrent(r engine.Reader, now storeapi.ChainSummary) (bool, erro
 	return true, nil
 }
 
-// removeFrom returns a summary that does not count the rows.
+// removeFrom returns s with the counts of n subtracted.
 func (n newerRows) removeFrom(s storeapi.ChainSummary) storeapi.ChainSummary {
 	s.Above -= n.done
 	s.Pending -= n.pending

@@ -19,11 +19,12 @@ import (
 // oldSpan is a span of the target that has positions below the epoch.
 type oldSpan struct {
 	rows.Span
-	end rows.Position // of its newest ad after the merge, or 0 if that is unknown
+	// end is the position that the span's newest ad has after the merge, or 0 if that position is unknown.
+	end rows.Position
 }
 
-// placeOldSpans sets p.oldSpans. If one of them may be newer than the checkpoint, the merge prunes nothing below the epoch. If its order
-// relative to the tail is unknown, the tail is not merged.
+// placeOldSpans sets p.oldSpans. If an old span may be newer than the checkpoint, the merge prunes nothing below the epoch. If it is
+// unknown whether an old span precedes or follows the ads of the tail, the tail is not merged.
 func (m *merge) placeOldSpans(p *plan) error {
 	own, epoch := p.before.Assignment, p.before.Progress.Epoch
 	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// walkStride is the distance from the highest position at which package ingest starts a walk from a new head.
+	// walkStride is how far above the highest position in use package ingest places a new head when it starts a walk.
 	walkStride rows.Position = 1 << 32
 	// minGap is the least number of positions that is left for the unread ads of a gap.
 	minGap rows.Position = 1 << 20
@@ -20,11 +20,11 @@ type step struct {
 	storeapi.ChainAd
 	known bool         // the target has read the ad, or has a gap at the same ad
 	own   rows.Verdict // its outcome at the target; 0 if the target has not read it
-	// pos is its position at the target. It is 0 if the target does not know the ad, and no position fits.
+	// pos is the ad's position at the target. It is 0 if the target does not know the ad, and no position fits.
 	pos rows.Position
-	// reserve is the number of positions that must stay free below it, for older ads that have no step.
+	// reserve is the number of positions that must stay free below pos, for older ads that have no step.
 	reserve rows.Position
-	// borrowed is true if the target leaves its content to a previous owner.
+	// borrowed is true if the target leaves the ad's content to a previous owner.
 	borrowed bool
 }
 
@@ -33,8 +33,9 @@ func (s step) isUnapplied() bool { return s.own == 0 || s.own == rows.Pending ||
 
 // layout describes the positions that the target uses.
 type layout struct {
-	mark rows.Position // of the mark, or else the epoch
-	tail []tailRow     // sorted by position
+	// mark is the position of the target's mark, or the epoch if the target has no mark.
+	mark rows.Position
+	tail []tailRow // sorted by position
 }
 
 // above returns the rows above a position.
@@ -101,7 +102,8 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 		if newer := l.above(after); len(newer) > 0 {
 			before = newer[0].Pos
 		}
-		// Only the lower half of the free positions is used, because a walk would use the highest ones.
+		// Only the lower half of the free positions is used. The upper half stays free for a later walk, which numbers ads downward
+		// from the top.
 		room, gap := (before-after)/2, piece[0].reserve+1
 		if piece[0].Gap {
 			gap = room / (gapsLeft + 1)

@@ -32,11 +32,12 @@ type plan struct {
 	omitsContent bool
 
 	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
-	before      *state.Publisher
-	expected    storeapi.ChainSummary
-	newer       newerRows
-	layout      layout
-	floor       rows.Position // of the target's checkpoint
+	before   *state.Publisher
+	expected storeapi.ChainSummary
+	newer    newerRows
+	layout   layout
+	// floor is the position of the target's checkpoint before the merge.
+	floor       rows.Position
 	incarnation uint64
 
 	tail   []step      // the source's ads above checkpoint, or else above its mark
@@ -52,11 +53,12 @@ type plan struct {
 	// hasContent is true if the target has already applied or borrowed the ads up to the checkpoint. It then loads only the postings of
 	// the ads in unfetched, and its content keeps its positions.
 	hasContent bool
-	// unfetched maps the source's positions of the ads whose entries the target could not fetch to its own.
+	// unfetched describes the ads whose entries the target could not fetch. It maps the source's position of each to the target's.
 	unfetched map[uint64]rows.Position
 	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. Their content is not pruned.
 	unconfirmed []uint64
-	// keepBelow is the position up to which no content is pruned, because it has no ledger entries to compare.
+	// keepBelow is the position up to which no content is pruned. That content has no ledger entries, so nothing shows whether the
+	// source ever had it.
 	keepBelow rows.Position
 	// remaining has the local IDs of the records that the source has too.
 	remaining []uint64
@@ -65,7 +67,8 @@ type plan struct {
 	// continued is the subset of remaining for which the source may have content that the target does not load. It is set only if the
 	// target has off-chain content.
 	continued []uint64
-	providers map[peer.ID]bool // those in the source's registry
+	// providers has the providers that are in the source's registry.
+	providers map[peer.ID]bool
 }
 
 func newPlan(source storeapi.Chain) *plan {
@@ -139,7 +142,9 @@ func (m *merge) readOwnState(p *plan) error {
 			return err
 		}
 		if p.source.Checkpoint != nil && !sameCheckpoint(summary, p.source.Target) {
-			return errChanged // the source's floor is no longer the target's, so content above it would seem to be removed
+			// The target has changed since the source described the chain, so the source's floor is outdated. Content that the target
+			// has above that floor would seem to have been removed.
+			return errChanged
 		}
 		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
 			p.result.Obstacle = tooLarge
@@ -224,8 +229,9 @@ func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Requests
 	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
 	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere
-	// The target would not remember the removals that it passes, so a queued ad could bring back removed content. The catch-up drops the
-	// queued ads only if they were requested as skipped ones, or for their removals.
+	// After a catch-up, the target does not remember the removals that its mark has passed, so an ad that is queued for reprocessing
+	// could bring back removed content. A catch-up is therefore possible only if it drops the queue, which it does if the ads were
+	// queued because they had been skipped, or only for their removals.
 	dropsQueue := request.All == nil && (request.Skipped != nil || request.Follow != nil)
 	switch {
 	case p.source.From.Defined() && needsWholeChain:
@@ -305,9 +311,9 @@ func (m *merge) planCatchUp(p *plan) error {
 	return nil
 }
 
-// findUnfetched sets p.unfetched, so that the target can load single ads. A target that has borrowed content needs that, because it may
-// have no room for all content above the floor. The map stays empty if the source cannot select single ads, or if the target may have
-// missed a removal.
+// findUnfetched sets p.unfetched, so that the target can load only the ads whose entries it could not fetch. This matters if the
+// target has borrowed content, because it may have no room for all content above the floor. The map stays empty if the source cannot
+// select single ads, or if the target may have missed a removal.
 func (m *merge) findUnfetched(p *plan, passed []step) error {
 	if !p.source.InPlace || len(p.before.Assignment.Loans) == 0 {
 		return nil
@@ -328,8 +334,9 @@ func (m *merge) findUnfetched(p *plan, passed []step) error {
 	})
 }
 
-// hasAppliedAll reports whether the target has all that the source has between the floor and its checkpoint. That is the case if only a
-// skipped or rejected ad has moved the source's mark. passed ends with the checkpoint, and floorHeight is the height of the floor.
+// hasAppliedAll reports whether the target already has all of the source's content between the floor and the checkpoint. That is the
+// case if the source is ahead only because it has skipped or rejected an ad. passed ends with the checkpoint, and floorHeight is the
+// height of the floor.
 func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	awaitsRemovals := p.source.Follows || p.before.Requests.Follow != nil
 	if !p.expected.Takes || awaitsRemovals || p.before.Progress.Again > 0 {
@@ -351,7 +358,8 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 			compared[string(s.Key)] = true
 		}
 	}
-	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge.
+	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge. The loop has not
+	// compared such ads, so the heights must show that there are none.
 	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
 }
 

@@ -34,7 +34,8 @@ func (m *merge) prune(ctx context.Context) error {
 			if err != nil || p == nil || !p.isMissingAtSource(id, gen) {
 				return err
 			}
-			// The source's operator may have removed the provider, which says nothing about this store.
+			// If the source does not know the provider, its operator may have removed that provider. The missing content is then no
+			// evidence of a removal by the publisher, so the target keeps it.
 			provider, err := m.s.Peers.Name(r, rec.Provider)
 			if p.providers[provider] && p.wasAtSource(gen) {
 				page = append(page, removal{publisher, id})
@@ -68,7 +69,8 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// Off-chain content has the lowest position, although it can be newer than the checkpoint. The merge would not load it again.
+	// Off-chain content is stored at the lowest position, so it seems obsolete although it can be newer than the checkpoint. It is
+	// kept if the source may have content of the record that this merge does not load.
 	copied := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
 	if _, continued := slices.BinarySearch(p.continued, record); continued && copied {
 		return false

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// If a chain forks above the mark, the abandoned branch stays in the tail, before the new one. A store that reads the chain later gives
-// consecutive positions to the ads on both sides of it:
+// If a chain forks above the mark, the abandoned branch stays in the tail, before the new branch. A store that reads the chain after
+// the fork never sees the abandoned branch, and so leaves no positions free for it:
 //
 //	source   ✓ ? ? 1 a b 2 3        a and b are abandoned
 //	target   ✓ ? ? 1 2 3
@@ -50,7 +50,8 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 		if !ok {
 			return
 		}
-		s.Prev = row.Prev // it differs from the source's if an operator has skipped a gap
+		// The target keeps its own predecessor of the ad, which differs from the source's if an operator has skipped a gap.
+		s.Prev = row.Prev
 		moved = append(moved, s)
 		if i+1 == len(newer) || newer[i+1].Pos-row.Pos >= 2*branchRoom {
 			break

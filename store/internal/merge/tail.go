@@ -53,9 +53,9 @@ func (p *plan) markBorrowed() {
 	p.planLoans()
 }
 
-// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content, but
-// the pool then finds that the target's replica lacks those ranges, and copies them from the indexers that have them. A target without room
-// also borrows what the source has stored.
+// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content,
+// but the loans show the pool which ranges the target's replica lacks, and the pool copies those from the indexers that have them. A
+// target without room also borrows the ads that the source has stored.
 func (p *plan) planLoans() {
 	if !p.expected.Takes {
 		return
@@ -92,7 +92,9 @@ func (p *plan) whyBehind(theirMark rows.Position) string {
 	case theirMark == 0 || slices.ContainsFunc(p.layout.tail, unread):
 		return skippedContent
 	}
-	return "" // the source has only the removals of those ads, and so has the target
+	// The source has skipped the content of the ads up to its mark, and the target has read their removals too, so the target lacks
+	// nothing that the source has.
+	return ""
 }
 
 // isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.
@@ -104,7 +106,7 @@ func (p *plan) isAtOrBeyond(pos rows.Position) bool {
 	return pos != 0 && pos <= mark
 }
 
-// finishes reports whether an ad gets the outcome that it has at the source.
+// finishes reports whether the merge gives an ad of the target the outcome that the ad has at the source.
 func (p *plan) finishes(s step) bool { return p.needsOutcome(s) && !p.omits(s) }
 
 // omits reports whether the target needs the content of an ad, but has no room for it.
@@ -129,7 +131,7 @@ func (p *plan) needsOutcome(s step) bool {
 	return false
 }
 
-// changes reports whether an ad of the tail changes the target.
+// changes reports whether merging an ad of the tail would change the target.
 func (p *plan) changes(s step) bool {
 	// A target that accepts no content still needs the removals and updates.
 	mayUpdate := s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
