@@ -155,7 +155,7 @@ func (w *Scan) fields(c *codec) {
 // MaxCursorBytes is the maximum length of Cursor.Cursor.
 const MaxCursorBytes = 512
 
-// Cursor records how many of an uncommitted ad's entries have been put, so that the ad can be resumed.
+// Cursor records how many entries of an uncommitted ad have been stored, so that ingestion of the ad can resume after them.
 type Cursor struct {
 	Ad     cid.Cid
 	ID     uint64 // record ID of the generation that received the postings

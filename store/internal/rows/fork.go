@@ -17,11 +17,13 @@ import (
 //	                   F ◄───────── L              rewind
 //	                   F ─────────────► growing
 //
-// The rewind is a range from L back to F, which has no ads. With it, the ranges still adjoin in the order of their positions, and show that
-// F precedes L even if the store has taken the publisher over after F. A range from L to L marks the range after it as a rewind.
-// If the publisher has started a new chain, the open range follows that marker directly.
+// The rewind is a range from L back to F, and has no ads. It makes each range still start where the previous one ends, in the order of
+// their positions. It also shows that F precedes L, even if the store has taken the publisher over after F. Each rewind is preceded by
+// a marker, which is an empty range from L to L. If the publisher has started a new chain, there is no rewind, and the open range
+// follows the marker directly.
 //
-// A range is abandoned if Runs has its name; see Assignment.NameOf. Older releases therefore see an ordinary off-chain part.
+// A range is abandoned if Runs lists the range's name (see Assignment.NameOf). Runs lists all other off-chain parts in the same way,
+// so older releases treat an abandoned range as an ordinary off-chain part.
 
 // rangesPerFork is the number of ranges that a fork can add to an assignment.
 const rangesPerFork = 4
@@ -65,7 +67,8 @@ func (a Assignment) HasPartsWithoutRange(runs Runs) bool {
 // HasRoomForFork reports whether a fork can add its ranges without combining older ones.
 func (a Assignment) HasRoomForFork() bool { return len(a.Ranges)+rangesPerFork <= maxRanges }
 
-// Rewound returns a copy of an owner's assignment whose open range starts at a fork point. That range must not have any ads yet.
+// Rewound returns a copy of an owner's assignment in which the open range starts at forkPoint. The open range of a must not have any
+// ads yet.
 func (a Assignment) Rewound(forkPoint cid.Cid) Assignment {
 	older := slices.Clip(a.Ranges[:len(a.Ranges)-1])
 	tip := a.Ranges[len(older)].From
@@ -98,8 +101,8 @@ func (a Assignment) Rewinds() (n int) {
 	return n
 }
 
-// Stretches returns the indexes of the first and the last range of each sequence of adjoining ranges on one branch, the newest first. An
-// abandoned range is a sequence of its own, and a rewind belongs to none.
+// Stretches iterates over the sequences of adjoining ranges on one branch, newest first. It yields the indexes of the first and the
+// last range of each sequence. An abandoned range is a sequence of its own, and a rewind belongs to no sequence.
 func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
 	isOnChain := func(i int) bool {
 		_, isAbandoned := abandoned[a.Ranges[i]]
@@ -119,8 +122,8 @@ func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
 	}
 }
 
-// SinceAbandonedStart returns Run without the abandoned ranges at its start, and without the marker of the rewind that follows them.
-// The last range must be open.
+// SinceAbandonedStart returns the result of a.Run without its leading abandoned ranges, and without the marker of the rewind that
+// follows them. The last range must be open.
 func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
 	abandoned, first := a.Abandoned(runs), len(a.Ranges)-len(a.Run())
 	for a.isMarker(first) || abandoned[a.Ranges[first]] != (ChainID{}) {
@@ -129,7 +132,8 @@ func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
 	return a.Ranges[first:]
 }
 
-// Preceding returns the ad whose position precedes those of the range with index i. That is Range.From, unless the range starts a branch.
+// Preceding returns the ad whose position is just below the positions of the range with index i. That ad is Range.From, unless the
+// range starts a new branch or chain, in which case it is the last ad of the abandoned branch.
 func (a Assignment) Preceding(i int) cid.Cid {
 	r := a.Ranges[i]
 	startsNewChain := a.isMarker(i-1) && !r.From.Defined()
@@ -143,7 +147,8 @@ func (a Assignment) Preceding(i int) cid.Cid {
 // ForkPointPosition returns the position of a fork point that is older than all ads that the store has read.
 func ForkPointPosition(epoch Position) Position { return epoch + firstSlot + 2 }
 
-// OffChainStops returns the value of Fill.Stops for an off-chain part. The format has no flag for that, so the top is the first stop.
+// OffChainStops returns the value of Fill.Stops for the fill of an off-chain part. The row format has no flag for such a fill, so it
+// is marked by listing top, the ad at which the fill ends, as the first stop.
 func OffChainStops(top cid.Cid, stops []cid.Cid) []cid.Cid {
 	return append([]cid.Cid{top}, stops[:min(len(stops), MaxStops-1)]...)
 }

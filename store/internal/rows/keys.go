@@ -52,8 +52,9 @@ const (
 	KeyTotals = "u" // totals reported by Stats
 	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
 
-	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. It has the form of the row
-	// under PrefixDead for record ID 0, which is never allocated, so releases that do not know it delete it in their next pass.
+	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key is the one that
+	// record ID 0, which is never allocated, would have under PrefixDead. Releases that do not know the key therefore delete it in
+	// their next pass.
 	KeyUncompacted = "y\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 

@@ -17,8 +17,9 @@ import (
 // stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
 var abandonedBranch = ChainID{1}
 
-// IsUnserved reports whether a name is that of ads which another store could not fetch. Their positions are not recorded, so a copy of
-// only a section of the chain may not include them, and must not pass their name on.
+// IsUnserved reports whether c names an off-chain part that consists of ads which another store could not fetch. The positions of
+// those ads are not recorded, so it is unknown whether a copy of a section of the chain includes them. Such a copy must not pass the
+// name on to its target.
 func (c ChainID) IsUnserved() bool { return offchain.IsUnserved(c) }
 
 func (r Run) isName() bool {
@@ -60,7 +61,9 @@ func (rs Runs) Named(newName func() ChainID) Runs {
 			n++ // the name replaces this empty Run
 		case next.Pos != namePos: // the position is unused
 		case r.lastPos > r.Pos:
-			namePos = r.lastPos // LeftAmong counts the position of a name as part of the branch
+			// The name takes the branch's last position. That is safe, because LeftAmong counts a name's position as part of the
+			// branch.
+			namePos = r.lastPos
 		default:
 			named = append(named, r)
 			continue
@@ -107,8 +110,8 @@ func joinNames(names []ChainID) (name ChainID) {
 // Leave returns rs with the positions in (forkPos, lastPos] marked as an abandoned branch. The chain continues at
 // nextPos. branchName identifies the branch's content, and is zero if this store may be missing some of that content.
 //
-// The branch can enclose older ones. Its name then covers their content too, but their names are also kept, because a replica that has
-// not seen this fork still reports them.
+// The branch can enclose older abandoned branches. The new name then covers their content too. Their own names are kept as well,
+// because a replica that has not seen this fork still reports those names.
 func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Runs {
 	kept := rs.Before(forkPos+1, lastPos)
 	if forkPos >= lastPos {
@@ -118,8 +121,8 @@ func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Run
 	return kept.withBranch(forkPos, lastPos, nextPos, joinNames(append(enclosed, branchName)), enclosed)
 }
 
-// LeaveRanges is like Leave for a branch whose content consists of the ranges with the given names. It reports false if there is no room
-// for them.
+// LeaveRanges is like Leave for a branch whose content consists of the ranges with the given names. fits is false if there is no room
+// to record all of the names.
 func (rs Runs) LeaveRanges(forkPos, lastPos, nextPos Position, names []ChainID) (_ Runs, fits bool) {
 	kept := rs.Before(forkPos+1, lastPos)
 	keptNames := kept.LeftNames()

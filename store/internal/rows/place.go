@@ -54,8 +54,8 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// HasLeft reports whether the ad at pos has lost its height although the mark has one, as it does if the chain forks before that ad. It
-// reports false if the height may have been dropped for lack of room.
+// HasLeft reports whether the ad at pos seems to have left the chain: its height is unknown, although the height of the ad at mark is
+// known. A fork before the ad has that effect. HasLeft reports false if the ad's Run may only have been dropped because rs is full.
 func (rs Runs) HasLeft(pos, mark Position) bool {
 	mayBeDropped := len(rs) >= maxRuns && pos < rs[0].Pos
 	return !mayBeDropped && rs.At(pos).Height == 0 && rs.At(mark).Height > 0
@@ -83,8 +83,8 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.makeRoom(1), r)
 }
 
-// WithPlace returns rs with the place of one ad, which must be older than all others that have one. It replaces an earlier place at that
-// position. The place may be unknown.
+// WithPlace returns rs with the place of the ad at pos recorded. That ad must be older than all other ads whose place is known. A
+// place that was recorded for pos earlier is replaced, or only deleted if the new place is unknown.
 func (rs Runs) WithPlace(pos Position, place Place) Runs {
 	rs = slices.DeleteFunc(slices.Clone(rs), func(r Run) bool { return r.Pos == pos && r.lastPos == pos && r.Height > 0 })
 	n, _ := slices.BinarySearchFunc(rs, pos+1, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })

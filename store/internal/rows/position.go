@@ -71,8 +71,8 @@ func DoneRemoval(ad AdRef) PendingAd {
 	return PendingAd{AdRef: ad, Trouble: Trouble{Reason: removalTag}}
 }
 
-// IsDoneRemoval reports whether a row under PrefixAbove is marked as that of a removal. Merges and older releases write no such mark. It
-// is not a method, because that would become part of the exported API.
+// IsDoneRemoval reports whether a row under PrefixAbove has the removalTag. Merges and older releases do not write the tag, so a row
+// without it may still be a removal. IsDoneRemoval is not a method, because the methods of PendingAd are part of the exported API.
 func IsDoneRemoval(w PendingAd) bool { return w.Trouble.Reason == removalTag }
 
 // DecodeAd decodes a row under PrefixAbove, PrefixPending or PrefixAgain.

@@ -16,9 +16,9 @@ type Progress struct {
 	// Epoch is above all positions that were in use when the publisher's progress was last reset. Ledger entries at or below it are
 	// ignored.
 	Epoch Position
-	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. Deleting a provider
-	// gives it a new number, so a higher number shows that this has happened since. The value is meaningless while Epoch is 0, and older
-	// releases reset it to 0.
+	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. Deleting a
+	// provider gives that provider a new number, so a provider with a higher number may have been deleted since then. The value is
+	// meaningless while Epoch is 0, and older releases reset it to 0.
 	LastPeerAtRelease uint64
 }
 
@@ -39,7 +39,7 @@ func (w *Progress) fields(c *codec) {
 	}
 	c.uvarint(&w.Again)
 	c.uvarint(&w.Scans)
-	// A lower bound of the positions under PrefixAgain. It is written only because earlier releases need it.
+	// from is a lower bound of the positions under PrefixAgain. It is written only because earlier releases need it.
 	from := Position(min(w.Again, 1))
 	c.pos(&from)
 	c.require((w.Again == 0) == (from == 0))

@@ -41,8 +41,8 @@ const (
 	PhaseInactive
 	// PhaseRemoved means that the publisher was unresponsive for so long that its content was removed.
 	PhaseRemoved
-	// PhaseReturning means that a publisher responds again whose removal by an older release has left its progress behind.
-	// The removal must be completed before its chain can be indexed from the first ad.
+	// PhaseReturning means that a removed publisher responds again, but an older release removed it without resetting its progress.
+	// The removal must be completed before the chain can be indexed from the first ad.
 	PhaseReturning
 )
 

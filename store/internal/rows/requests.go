@@ -45,15 +45,16 @@ type AllRequest struct {
 	Shortfall Shortfall
 }
 
-// Shortfall is the reason why some ads of an AllRequest could not be reprocessed. If both reasons apply, the greater one is kept.
+// Shortfall is the reason why some ads of an AllRequest could not be reprocessed. If both reasons apply, AdsMissed is kept.
 type Shortfall uint8
 
 const (
 	// NoShortfall means that no ad has failed.
 	NoShortfall Shortfall = iota
-	// AdsLost means that the publisher no longer serves them. Once the other ads are applied, the request remains only to report the loss.
+	// AdsLost means that the publisher no longer serves some ads. Once the other ads are applied, the request remains only to report
+	// the loss.
 	AdsLost
-	// AdsMissed means that the store did not accept content. The request is repeated when it does again.
+	// AdsMissed means that the store did not accept content. The request is repeated when the store accepts content again.
 	AdsMissed
 )
 
@@ -78,8 +79,9 @@ const (
 	FromIndexer
 )
 
-// FollowRequest asks for only the removals and updates of the ads after Until, up to and including Since. The store needs them for its
-// older content when its checkpoint has jumped over those ads, or when it has copied content from an indexer that had not read them.
+// FollowRequest asks for only the removals and updates of the ads after Until, up to and including Since. The store must apply those
+// to its older content in two cases: its checkpoint has jumped over the ads, or it has copied content from an indexer that had not
+// read them.
 //
 // If Until.Ad is undefined, the request reaches back to the start of the chain. Until.Pos is 0 if the position is unknown.
 type FollowRequest struct{ Since, Until AdRef }
@@ -103,15 +105,16 @@ func RequestFollow(since, until AdRef) Requests {
 // IsEmpty reports whether nothing is requested.
 func (w Requests) IsEmpty() bool { return w.All == nil && len(w.Ads) == 0 && !w.ChangesRanges() }
 
-// ChangesRanges reports whether a request has yet to complete the store's ranges, with content or with removals. The other requests only
-// repeat work.
+// ChangesRanges reports whether the store's ranges still lack content or removals that a request will supply. The other kinds of
+// request, All and Ads, only repeat work.
 func (w Requests) ChangesRanges() bool { return w.Skipped != nil || w.Fill != nil || w.Follow != nil }
 
 // BearsOnMark reports whether a walk may still queue ads below the publisher's progress mark. As long as it may, records must keep their
 // history of removals, or those ads would restore removed content.
 func (w Requests) BearsOnMark() bool { return w.ChangesRanges() || !w.IsEmpty() && w.Phase == Walking }
 
-// HasLostAds reports whether a request for all ads has failed for some that the publisher no longer serves, and will not be repeated.
+// HasLostAds reports whether a request for all ads is incomplete because the publisher no longer serves some ads. Such a request is
+// not repeated.
 func (w Requests) HasLostAds() bool { return w.All != nil && w.All.Shortfall == AdsLost }
 
 // IsRepairing reports whether a request for all ads may still restore content.
@@ -133,7 +136,7 @@ func (w Requests) Restarted() Requests {
 	return w
 }
 
-// WithShortfall returns the requests with a request for all ads that records the shortfall.
+// WithShortfall returns a copy of w whose AllRequest records the shortfall. It adds an AllRequest if w has none.
 func (w Requests) WithShortfall(s Shortfall) Requests {
 	all := AllRequest{Shortfall: s}
 	if w.All != nil {

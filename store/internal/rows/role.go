@@ -76,12 +76,14 @@ type Assignment struct {
 	Tail Position
 
 	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
-	// Above shows whether the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. It is empty if
-	// not. Otherwise it has one such ad and then the newest, which may be the same. Older releases stored only the first.
+	// Above is empty unless the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. In that
+	// case, the first element is any one of those ads, and the second is the newest of them. The two may be equal. Older releases
+	// stored only the first element.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 
-	// Claimed is true if Spans includes all content beyond that checkpoint. It has no meaning if Above is empty.
+	// Claimed is true if Spans includes all content that the store had beyond its checkpoint when ingestion stopped. It has no meaning
+	// if Above is empty.
 	Claimed bool
 	// InPlace is true if the content of each ad in Ranges is stored at that ad's position, except within Merges. If it is false, a copy
 	// may have put content elsewhere, and only an ad whose height is known is certain to be in place.

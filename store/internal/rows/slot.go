@@ -13,9 +13,9 @@ const (
 	maxSlotStride Position = 1 << 24
 )
 
-// SlotStride returns the distance to leave below a slot. A reprocessing walk that passes the slot numbers the older ads downward from
-// there, and a span that ends at one of those can reach another half stride lower; see FirstBelow. Four times the chain's length keeps
-// both above the next slot.
+// SlotStride returns the number of positions to leave free below a slot. Two things use them. A reprocessing walk that passes the slot
+// numbers the older ads downward from the slot. A span that ends at one of those ads can start another half stride lower; see
+// FirstBelow. A stride of four times the chain's length keeps both above the next slot.
 func SlotStride(w Progress, heights Runs) Position {
 	height := heights.At(w.Mark.Pos).Height
 	if height == 0 || w.Scans > 0 { // the length of the chain is unknown
@@ -55,8 +55,9 @@ func (a Assignment) HasSpanInSlot(epoch Position) bool {
 // IsAboveSlots reports whether a position is higher than those of all slots and of their content.
 func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
 
-// FirstBelow returns the lowest position that a range can include if it ends at last, and the store has not read its start. The result
-// excludes the lower slots, whose content is one position above them. stride is the result of SlotStride.
+// FirstBelow returns the lowest position that a range can include if the range ends at the position last, and the store has not read
+// the ad at which it starts. The result is above all lower slots and their content, which is one position above each slot. stride is
+// the result of SlotStride.
 func (a Assignment) FirstBelow(last, epoch, stride Position) Position {
 	if IsAboveSlots(last, epoch) {
 		return epoch + firstSlot + 2

@@ -6,8 +6,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// Span is a closed range of a chain that a store has in addition to Assignment.Ranges. Those are ordered and end at the store's
-// progress, whereas a span can be anywhere in the chain. A store gets a span in two ways:
+// Span is a closed range of a chain that a store has in addition to Assignment.Ranges. The elements of Ranges are ordered and end at
+// the store's progress, whereas a span can be anywhere in the chain. A store gets a span in two ways:
 //
 //   - It freezes after it has applied consecutive ads beyond its checkpoint.
 //   - It fills a range that lacks a replica.
@@ -26,11 +26,12 @@ func (s Span) Has(pos Position) bool {
 	return s.First <= pos && pos <= s.Last || s.Slot != 0 && pos == s.Slot
 }
 
-// Includes reports whether the span includes the ad of a ledger entry. It excludes skipped ads, because a merge can record those at the
-// positions of a span to which they do not belong.
+// Includes reports whether the span includes the ad of a ledger entry. It reports false for a skipped ad, because a merge can record
+// such an ad at a position within a span to which the ad does not belong.
 func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
 
-// Split returns the two parts into which one of its ads divides the span. The parts of a copy have the same content and positions.
+// Split divides the span after at, which must be one of its ads. If the span is a copy, both parts keep the positions of the whole
+// span, because all of the content is stored at one position.
 func (s Span) Split(at AdRef) (older, newer Span) {
 	older, newer = s, s
 	older.To, newer.From = at.Ad, at.Ad
@@ -53,8 +54,8 @@ type Loan struct {
 // Has reports whether the ad at pos is known to belong to the loan.
 func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
 
-// Merge records that a merge has displaced content. The content of an ad in the interval (After, Last] may be stored at any position from
-// the ad's own up to Last.
+// Merge records that a merge has loaded content at positions other than those of its ads. The content of an ad in the interval (After,
+// Last] may be stored at any position from the ad's own up to Last.
 type Merge struct{ After, Last Position }
 
 // maxMerges is the maximum length of Assignment.Merges.
@@ -86,7 +87,7 @@ type Fill struct {
 	Stops     []cid.Cid // see storeapi.FillRequest
 	KeepsRoom bool
 	Slot      Position // becomes Span.Slot; 0 until the fill needs a slot
-	// From and First describe the start of a range that is fetched from the publisher. First is 0 until a walk has reached it.
+	// From and First describe the start of a range that is fetched from the publisher. First is 0 until a walk has reached that start.
 	From  cid.Cid
 	First Position
 }
