@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file finds the content that belongs to some ledger entries. Ingest stores an ad's content at the position of its entry, but three
-// events separate them:
+// This file finds the content that belongs to a sequence of ledger entries. Ingest stores an ad's content at the position of the ad's
+// ledger entry, but three events give the content and the entry different positions:
 //
 //   - A reset of the progress gives the ads new positions, and leaves their content at or below Progress.Epoch.
 //   - A merge loads content at the checkpoint to which it moves the mark. Assignment.Merges records that. For the merges of older
@@ -21,9 +21,12 @@ import (
 // contentBounds selects generations by their positions.
 type contentBounds struct {
 	first, last rows.Position
-	epoch       rows.Position   // all content at or below it is selected too, unless it is 0
-	rangeEnds   []rows.Position // content that starts at one of them is selected too
-	omitted     []rows.Position // content that is only at one of them is never selected
+	// If epoch is not 0, all content at or below it is selected too.
+	epoch rows.Position
+	// A generation that starts at one of rangeEnds is selected too.
+	rangeEnds []rows.Position
+	// A generation that both starts and ends at one of the omitted positions is never selected.
+	omitted []rows.Position
 }
 
 // has implements ChainPart.Has.
@@ -54,8 +57,9 @@ func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (b con
 	return b, nil
 }
 
-// possibleCopyEnds returns the positions at which a backfill may have loaded the content of the ad at pos. That is the next end of a range.
-// A fork may have divided that range since, so the ends of the abandoned ranges after it count too.
+// possibleCopyEnds returns the positions at which a backfill may have loaded the content of the ad at pos. A backfill loads content at
+// the end of its range, so the first result is the nearest end of a range at or above pos. A fork may have divided that range since
+// the backfill, so the ends of the abandoned ranges that follow it are included too.
 func possibleCopyEnds(t *state.Tx, pub peer.ID, pos rows.Position) (ends []rows.Position, err error) {
 	a := t.Publisher(pub).Assignment
 	positions, next := make([]rows.Position, len(a.Ranges)), -1
@@ -113,7 +117,8 @@ func isInPlace(p *state.Publisher) bool {
 	return p.Assignment.InPlace && !p.Assignment.HasPartsWithoutRange(p.Runs)
 }
 
-// mayShareInRanges reports whether the ledger entries at a position of Assignment.Ranges can come from a copy or a merge.
+// mayShareInRanges reports whether several ads may share a position within Assignment.Ranges, because a copy or a merge may have
+// written the ledger entries at that position.
 func mayShareInRanges(p *state.Publisher, pos rows.Position) bool {
 	return p.Assignment.MergedUpTo(pos) != 0 || !isInPlace(p) && p.Runs.At(pos).Height == 0
 }

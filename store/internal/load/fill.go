@@ -127,10 +127,12 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	}
 	w.Fill = nil
 	w.Number++
-	// The store remembers the removals beyond its checkpoint, so it has already applied those to the copy.
+	// Only removals up to since can be missing. The store remembers the later ones, and has applied them while it loaded the copy.
 	missedRemovals := p.Behind && since.Pos > top.Pos
 	if missedRemovals && w.Follow != nil {
-		w.Follow = &rows.FollowRequest{Since: w.Follow.Since} // it is unknown which of the two bounds is older
+		// It is unknown whether the existing request's lower bound or the source's mark is older, so the request is extended back to
+		// the start of the chain.
+		w.Follow = &rows.FollowRequest{Since: w.Follow.Since}
 	}
 	if err := errors.Join(chains.EndFill(t, pub, span), t.SetRequests(pub, w)); err != nil || !missedRemovals {
 		return err
@@ -138,15 +140,16 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	return chains.AddRequests(t, pub, rows.RequestFollow(since, rows.AdRef{Ad: p.Mark}))
 }
 
-// borrowIfUnread keeps an owner from storing a copied span again when it can finally read those ads. The owner borrows the range
-// from itself.
+// borrowIfUnread records a copied span as a loan if the owner has not read the span's ads yet. When the owner later reads them, it
+// skips their content, as it does for any loan, instead of storing that content a second time.
 func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
 	a := t.Publisher(pub).Assignment
 	_, hasRead, err := chains.LedgerEntry(t, pub, span.To)
 	if err != nil || hasRead || a.Role != rows.RoleOwner || span.Last <= t.Progress(pub).Mark.Pos {
 		return err
 	}
-	// A walk would not recognize the ad at which a source has shortened a range.
+	// If a source has shortened a range, the ad at the cut is known only by its ledger key. A walk would not recognize that ad, so it
+	// cannot be an end of a loan.
 	_, startsAtCut := storeapi.KeyOfAd(span.From)
 	_, endsAtCut := storeapi.KeyOfAd(span.To)
 	overlaps := slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.To == span.To || l.From == span.From })
@@ -157,8 +160,8 @@ func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
 	return t.Assign(a)
 }
 
-// firstAboveGaps returns the value of Span.First for a span whose start the store has not read. The ads that precede an unread section
-// may be older than that start.
+// firstAboveGaps returns the value of Span.First for a span whose start the store has not read. The result is above the nearest unread
+// section below the end of the span, because the ads before that section may be older than the span.
 func firstAboveGaps(t *state.Tx, pub peer.ID, span rows.Span) (rows.Position, error) {
 	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
 	for _, scan := range scans {
@@ -187,7 +190,9 @@ func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Requests, from ci
 		return err
 	}
 	if startKnown && start.Pos < copiedTop-1 {
-		a.Tail = start.Pos // the store has read the missing ads, and contentInRanges expects a copy at the end of its range
+		// The store has read the missing ads, so the next copy uses the real position of the newest one. contentInRanges expects the
+		// content of a copy at the position where its range ends.
+		a.Tail = start.Pos
 	}
 	if !next.Equals(from) {
 		// The copy has reached an older range of this store. The missing ads must sort below that whole range. Otherwise
@@ -299,7 +304,8 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 				}
 			}
 			if pos == 0 {
-				continue // no slot is left, and a span is complete without the entries of its ads
+				// No slot is left, so the entry is omitted. The span is still valid without the ledger entries of its ads.
+				continue
 			}
 			copied := rows.Ledger{Publisher: n, Pos: pos, Verdict: rows.Verdict(e.Verdict), Time: e.Time, Reason: rows.CutReason(e.Reason)}
 			if err := chains.PutLedger(t, key, e.Publisher, copied, w); err != nil {
@@ -310,8 +316,8 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 	})
 }
 
-// takeSlot returns the slot of a publisher's fill, or 0 if none is left. It allocates the slot when it is first needed, so a range that the
-// store has read takes none.
+// takeSlot returns the slot of a publisher's fill, or 0 if no slot is left. It allocates the slot on the first call, so a fill whose
+// ads the store has all read does not use up a slot.
 func takeSlot(t *state.Tx, pub peer.ID) (rows.Position, error) {
 	a := t.Publisher(pub).Assignment
 	if a.Fill.Slot != 0 {

@@ -211,8 +211,8 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	})
 }
 
-// storeCursor stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation,
-// which excludes Checkpoint. Otherwise Checkpoint could copy the cursor without its postings.
+// storeCursor stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation, so that the
+// store's Checkpoint method cannot run concurrently and copy the cursor without its postings.
 func (l *loader) storeCursor() error {
 	if l.next.cursor == nil {
 		return nil

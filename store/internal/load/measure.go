@@ -16,10 +16,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file keeps copies within the space of their target. It measures and divides parts at the source, and deletes an unfinished copy at
-// the target.
+// This file keeps a copy from exceeding the free space of its target. At the source, it measures a part of a chain, and divides a part
+// that is too large. At the target, it deletes an unfinished copy.
 
-// scanGenerations calls visit for the generations of all records. It calls endPage after each page of records, without a snapshot.
+// scanGenerations calls visit for the generations of all records. It calls endPage after each page of records, and holds no snapshot
+// during that call.
 func (c Store) scanGenerations(visit func(record uint64, publisher peer.ID, gen rows.Generation), endPage func() error) error {
 	for from := uint64(0); ; {
 		next, err := c.scanPage(from, visit)
@@ -114,9 +115,11 @@ func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pau
 	}
 	slices.SortFunc(all, func(a, b content) int { return cmp.Compare(b.last, a.last) })
 	if len(all) > 0 && all[len(all)-1].last <= c.s.Known(publisher).Progress.Epoch {
-		return cid.Undef, nil // the ledger does not locate content from before a reset
+		// Content from before a reset is not at the positions of its ledger entries, so no ad can be chosen to divide it.
+		return cid.Undef, nil
 	}
-	// The part can have content beyond its newest ad, but the cut must be below that ad.
+	// The cut must be below the part's newest ad. The part can select content beyond that ad, so find the newest content that is at
+	// one of the part's own ads.
 	newest := slices.IndexFunc(all, func(c content) bool { return part.HasAd(uint64(c.last)) })
 	sum := uint64(0)
 	for _, next := range all {
@@ -128,13 +131,13 @@ func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pau
 	return cid.Undef, nil
 }
 
-// oldestAdBetween returns the oldest ad of a part whose position is in the interval [first, below), or cid.Undef if there is none or it
-// shares its position with another ad.
+// oldestAdBetween returns the oldest ad of a part whose position is in the interval [first, below). It returns cid.Undef if there is
+// no such ad, or if the oldest ad shares its position with another.
 func (c Store) oldestAdBetween(
 	publisher peer.ID, part storeapi.ChainPart, first, below rows.Position, pause func() error,
 ) (ad cid.Cid, err error) {
 	oldest, sharing := below, 0
-	// The function selects a row only if it is the oldest so far, so the last selected row is the result.
+	// isOlder selects a ledger entry only if it is the oldest so far, so the last selected entry is the result.
 	isOlder := func(by peer.ID, at uint64) bool {
 		pos := rows.Position(at)
 		switch {
@@ -200,7 +203,7 @@ func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedC
 	if err != nil || len(copies) == 0 {
 		return err
 	}
-	// A full store needs the space, however small its share.
+	// Reclaim the space immediately. A full store needs it, even if the copy is only a small fraction of the store's content.
 	return c.s.UntilFailure(ctx, "free the space of a copy", func(ctx context.Context) error { return records.Reclaim(ctx, c.s) })
 }
 

@@ -87,7 +87,9 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		return placed && uint64(after) < pos && pos <= uint64(entry.Pos) && !a.InSpan(rows.Position(pos))
 	}
 	p.Divisible = placed && known.Runs.LeftTo() == 0
-	if p.Divisible && after > 0 && isInPlace(known) { // otherwise the target would get the older ranges twice
+	// Exclude the content before p.From if it can be located. Otherwise the target would get it twice: with this part, and again with
+	// the older ranges.
+	if p.Divisible && after > 0 && isInPlace(known) {
 		content, err = contentInRanges(t, pub, after+1, last)
 		p.Has = content.has
 	}
@@ -103,7 +105,8 @@ func allOffChainParts(runs rows.Runs) storeapi.ChainPart {
 	}
 }
 
-// maxSeparateBranches limits the forks at which a backfill is interrupted, because each section costs a scan and some positions.
+// maxSeparateBranches is the maximum number of forks for which a backfill copies each section of the chain separately. It is limited
+// because each section costs the source a scan, and uses up positions at the target.
 const maxSeparateBranches = 8
 
 // isBranched returns the value of ChainPart.Branched.

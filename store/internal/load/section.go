@@ -15,15 +15,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file selects the content of one range of a chain. A store has its content in sections: its adjoining ranges, its spans, and
-// the runs of ads that it has applied beyond its checkpoint. A selection is a part of one section. It may include more content than its
-// range has, but it includes a ledger entry only together with the content.
+// This file selects the content of one range of a chain. A store has its content in sections: its adjoining ranges, its spans, and the
+// runs of ads that it has applied beyond its checkpoint. A selection is a part of one section. The selection may include more content
+// than the requested range has, but it includes a ledger entry only together with the content.
 
 // section is a contiguous part of a chain that the store has.
 type section struct {
 	rows.Span
-	// inRanges is true if the section is one of Assignment.Ranges. It may then include copies of any size, whose ledger entries are one
-	// position below their content.
+	// inRanges is true if the section is one of Assignment.Ranges. The section may then include copied content of any size. The ledger
+	// entries of such a copy are one position below its content.
 	inRanges bool
 	// unplaced is true if the positions of the section's ads are unknown. First and Last are then only bounds.
 	unplaced bool
@@ -59,7 +59,9 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 				return err
 			}
 			if t.State.KeySecret.SameAd(p.From, top) {
-				return nil // a copied span can have the ledger entry of the ad that precedes it
+				// A copied span can include the ledger entry of the ad that precedes the span. If top is that ad, the selection is
+				// empty, and the store does not have the requested range.
+				return nil
 			}
 			p.Life, ok = life, true
 			p.Behind, p.Mark, err = missedRemovals(t, publisher, top, mark)
@@ -69,7 +71,8 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 	return p, ok && err == nil, err
 }
 
-// namedPart returns the off-chain part that a result of offchain.End names. Such parts cannot be told apart, so it selects all.
+// namedPart returns the off-chain part that top names, if top is a result of offchain.End. The store cannot tell which content belongs
+// to which of those parts, so the result selects the content of all of them.
 func namedPart(known *state.Publisher, top cid.Cid) (_ storeapi.ChainPart, found bool) {
 	name, isPart := offchain.NameOf(top)
 	if !isPart || name == (rows.ChainID{}) || offchain.IsUnserved(name) || !slices.Contains(known.Runs.LeftNames(), name) {
@@ -115,7 +118,8 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		_, isAbandoned := abandoned[a.Spans[i].Range]
 		return section{Span: a.Spans[i], abandoned: isAbandoned}, true, nil
 	}
-	// An empty range can have been extended over another, so the same holds for ranges.
+	// A range that ends at the ad also takes precedence over one that only includes it. Ranges can overlap, because an empty range can
+	// have been extended over another.
 	var including section
 	for first, last := range a.Stretches(abandoned) {
 		s, err := sectionOfRanges(t, a, a.Ranges[first:last+1], a.Preceding(first))
@@ -140,7 +144,8 @@ func isSkippedOffChain(known *state.Publisher, entry rows.Ledger) bool {
 	return !isProcessed && known.Runs.HasLeft(entry.Pos, known.Progress.Mark.Pos)
 }
 
-// sectionOfRanges returns the section that consists of some adjoining ranges. Its positions follow that of the ad preceding.
+// sectionOfRanges returns the section that consists of the adjoining ranges in run. The section's positions start just above the
+// position of the ad in the parameter preceding.
 func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range, preceding cid.Cid) (s section, err error) {
 	s.inRanges = true
 	s.From, s.To = run[0].From, run[len(run)-1].To
@@ -193,7 +198,8 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 				first = entry.Pos
 			}
 		case !stopped && t.State.KeySecret.SameAd(stop, s.From):
-			p.From = stop // the pool knows the ad by this name
+			// Both CIDs identify the same ad. Report the one from the request, because that is the one that the pool knows.
+			p.From = stop
 		}
 	}
 	content := contentBounds{first: first, last: last}
@@ -220,8 +226,9 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 	return p, nil
 }
 
-// missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirMark is the checkpoint of the
-// requesting store. This store need not have reached it: it is enough to have read the ads in between, because a walk applies removals.
+// missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirMark is the checkpoint of
+// the requesting store. This store is not behind if it has read all ads from top to theirMark, even if its own checkpoint is older,
+// because a walk applies each removal when it reads the ad.
 func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bool, appliedTo cid.Cid, err error) {
 	w, request := t.Progress(pub), t.Requests(pub)
 	end, _, err := chains.LedgerEntry(t, pub, top)
@@ -289,7 +296,9 @@ func (c Store) Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (cl
 		return false, nil
 	}
 	if a.Role == rows.RoleOwner && (otherIsDivided || hasPieces(a)) {
-		return true, nil // whatever an owner has applied beyond its ranges is in a run, and can also be merged
+		// The keys need no check. Every ad that an owner has applied beyond its ranges is in a run that it can export, and other
+		// stores can also merge that ad.
+		return true, nil
 	}
 	if err := c.s.Enter(); err != nil {
 		return false, err
