@@ -44,7 +44,8 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 		return engine.ErrStop
 	}
 	if t.Publisher(pub).Assignment.Fill != nil {
-		if err := cancelFill(t, pub); err != nil { // one walk cannot both fill a range and find the skipped ads
+		// The new owner needs a walk to find its skipped ads, and the same walk cannot also fill a range.
+		if err := cancelFill(t, pub); err != nil {
 			return err
 		}
 	}
@@ -145,8 +146,8 @@ func backfill(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	return chains.AddRequests(t, publisher, rows.RequestFill(top, source))
 }
 
-// requestOffChainParts requests the content that a whole chain can still lack. It gets the lowest position, so that it counts as older
-// than all other content.
+// requestOffChainParts requests the off-chain parts, which are the only content that a store with the whole chain can still lack. That
+// content gets the lowest position, so that it counts as older than all other content.
 func requestOffChainParts(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	progress := t.Progress(publisher)
 	if source == rows.FromPublisher || !progress.Mark.Ad.Defined() {
@@ -161,8 +162,9 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil
 	}
-	// The store has no content after at if it has stopped there itself, and had nothing beyond its checkpoint. In a takeover, at is where
-	// another indexer has stopped, so that does not follow.
+	// OnlySkipped records that the store has no content after the point at. That is certain if this store stopped ingesting there, and
+	// had applied nothing beyond its checkpoint. It is not certain in a takeover, where at is the point at which another indexer
+	// stopped.
 	p := t.ChangePublisher(id)
 	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
 	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0

@@ -13,10 +13,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file determines which content an owner has beyond its checkpoint when it freezes, and passes that on to the next owner; see
-// chains/loans.go. The spans may omit some of the content, which the next owner then stores again.
+// This file records as spans the content that an owner has beyond its checkpoint when it freezes, and passes the spans on to the next
+// owner; see chains/loans.go. The spans may omit some of the content, which the next owner then stores again.
 
-// maxClaimed is the maximum number of spans that one freeze records for a publisher. It keeps the largest.
+// maxClaimed is the maximum number of spans that one freeze records for a publisher. If there are more runs, the largest are recorded.
 const maxClaimed = 64
 
 // A Run is a sequence of consecutive ads beyond the mark whose content the store has.
@@ -26,8 +26,8 @@ type Run struct {
 	Removals int // the number of those ads that are known to be removals
 }
 
-// EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop.
-// It gets the zero Run for an ad that follows a skipped gap, because no range can describe that ad.
+// EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop. fn
+// receives the zero Run for an ad that follows a skipped gap, because no range can describe that ad.
 //
 // The cost is linear in the number of done ads beyond the mark, so r should be a snapshot.
 func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, fn func(Run) error) error {
@@ -69,7 +69,8 @@ func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, f
 			}
 			return fn(Run{})
 		}
-		// The content of a copy is not at the positions of its ads.
+		// A copied ad cannot be part of a run. A run's content is selected by position, and copied content is not at the position of
+		// its ad.
 		copied := slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Copied && s.Has(ad.Pos) })
 		stored := !a.Borrows(ad.Pos) && !copied
 		if stored && mayHaveSkipped {
@@ -114,8 +115,8 @@ func updateWithSnapshot(s *state.State, changeFn func(*state.Tx) error) (before 
 	return before, err
 }
 
-// claimSpans records the runs of all owned publishers as spans. The store must be frozen. before must be a snapshot from the moment of the
-// freeze, because the marks later advance over the skipped ads, and delete the rows that show the runs.
+// claimSpans records the runs of all owned publishers as spans. The store must be frozen. The parameter before must be a snapshot from
+// the moment of the freeze, because the marks later advance over the skipped ads, which deletes the rows that show the runs.
 func claimSpans(s *state.State, before engine.Reader) error {
 	var owned []peer.ID
 	s.View(func(v state.View) {
@@ -149,8 +150,9 @@ func hasTail(p *state.Publisher) bool {
 // maxTailAtHandoff limits the tail that is scanned while the assigner waits for a handoff.
 const maxTailAtHandoff = 1 << 16
 
-// claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. The successor
-// normally fetches or merges that tail. Spans are needed if this store has only part of the chain, because a merge from it is impossible.
+// claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. Normally it
+// need not, because the next owner fetches that tail from the publisher or merges it from this store. If this store has only part of
+// the chain, such a merge is impossible, so the tail must be described as spans.
 func claimsAtHandoff(p *state.Publisher) bool {
 	a := p.Assignment
 	isDivided := len(a.Loans)+len(a.Spans) > 0 || !a.Whole() && p.Info.LastError != ""
@@ -187,7 +189,8 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 			stop = p.Assignment.Stop
 		}
 		a := withRuns(p, runs, stop)
-		a.Claimed = complete && progress.Mark.Pos == stop.Pos // the runs start at the mark
+		// The runs cover only ads beyond the mark, so they include all content beyond stop only if the mark was still at stop.
+		a.Claimed = complete && progress.Mark.Pos == stop.Pos
 		return t.Assign(a)
 	})
 	return err
@@ -195,9 +198,9 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 
 // largestRuns returns the maxClaimed largest of the runs that EachRun finds. complete is false if they omit some content.
 //
-// It omits the runs that have only removals. A walk applies removals first, so in a backlog each one is a run of its own. As spans, they
-// would cut the next owner's content into many ranges, which a repair would copy one by one. The newest run is always kept, because the
-// next owner may be stuck there if the publisher fails.
+// It omits the runs that have only removals. A walk applies removals before the other ads, so in a backlog each removal is a run of
+// its own. As spans, those runs would cut the next owner's content into many ranges, which a repair would copy one by one. The newest
+// run is kept even if it has only removals, because the next owner may be stuck there if the publisher fails.
 func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, complete bool, err error) {
 	complete = true
 	err = EachRun(s, r, pub, upTo, func(run Run) error {
@@ -254,8 +257,8 @@ func lendable(a rows.Assignment) []rows.Range {
 	return ranges[:min(len(ranges), storeapi.MaxBorrowed)]
 }
 
-// borrow returns the loans of a publisher that the store takes over at a position. They consist of the offered ranges, and of the earlier
-// loans whose ads the store has already skipped.
+// borrow returns the loans that the store has after it takes a publisher over at the given position. They consist of the offered
+// ranges, and of the store's earlier loans beyond that position, whose content it has already skipped.
 func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Position) ([]rows.Loan, error) {
 	pub, epoch := a.Publisher, t.Progress(a.Publisher).Epoch
 	loans := slices.DeleteFunc(slices.Clone(a.Loans), func(l rows.Loan) bool { return l.Last <= max(at, epoch) })

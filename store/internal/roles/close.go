@@ -116,7 +116,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied, it assumes so.
+// doneAbove returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied, it treats
+// the ad as applied.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Publisher(pub).OnlySkipped && t.Requests(pub).Skipped != nil {
 		return nil, nil
@@ -131,7 +132,8 @@ func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	}
 	limit := 1
 	if t.Requests(pub).Skipped != nil {
-		limit = maxCountedAds // some of the ads may have no content here
+		// Some done ads may have been skipped, so the first one is not enough. Search for one that was applied.
+		limit = maxCountedAds
 	}
 	done, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, limit)
 	if err != nil {

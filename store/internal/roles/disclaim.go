@@ -21,7 +21,9 @@ func (c Fills) DisclaimRanges(publisher peer.ID, at time.Time) error {
 		if err := cancelFill(t, publisher); err != nil {
 			return err
 		}
-		if w := t.Requests(publisher); w.All != nil { // it would refetch the chain after a takeover, and reject all fills until then
+		// Cancel a request to reprocess all ads. It would make the store fetch the whole chain again after a takeover, and reject all
+		// fills until then.
+		if w := t.Requests(publisher); w.All != nil {
 			w.All = nil
 			if err := t.SetRequests(publisher, w.Restarted()); err != nil {
 				return err

@@ -49,7 +49,8 @@ func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) 
 		}
 		preceding := a.Preceding(i)
 		before, startErr := c.positionOr(a.Publisher, preceding, p.Progress.Epoch)
-		last, endErr := c.positionOr(a.Publisher, r.To, c.endOfOpenRange(p)+1) // an open range can be divided at its newest ad
+		// An open range gets an end one position above its newest ad, so that it can be divided at that ad too.
+		last, endErr := c.positionOr(a.Publisher, r.To, c.endOfOpenRange(p)+1)
 		if err := errors.Join(startErr, endErr); err != nil {
 			return nil, err
 		}
@@ -86,7 +87,8 @@ func (c Fills) endOfOpenRange(p *state.Publisher) rows.Position {
 	return end
 }
 
-// appendSections appends the closed sections into which some ads divide a span. It appends nothing if no ad is in its middle.
+// appendSections appends the closed sections into which the given ads divide a span. It appends nothing unless one of the ads is
+// within the span, and is not the span's last ad.
 func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Position]cid.Cid) []storeapi.Section {
 	from := span.From
 	for _, pos := range slices.Sorted(maps.Keys(ads)) {
@@ -101,8 +103,8 @@ func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Po
 	return sections
 }
 
-// splitAt divides the closed range or the span that has an ad in its middle, so that one part ends at the ad. It reports false if there is
-// none, or if the store cannot tell which content belongs to each part.
+// splitAt divides the closed range or the span that has the given ad in its middle, so that the older part ends at that ad. It reports
+// false if there is no such range or span, or if the store cannot tell which content belongs to each part.
 func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	a := t.Publisher(pub).Assignment
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
@@ -121,7 +123,9 @@ func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	}
 	abandoned := a.Abandoned(t.Publisher(pub).Runs)
 	for i, r := range a.Ranges {
-		_, isAbandoned := abandoned[r] // its parts would have no names
+		// An abandoned range is not divided. It is identified by a name that depends on its ends, and Runs would not list the names of
+		// its parts.
+		_, isAbandoned := abandoned[r]
 		if !r.To.Defined() || !a.InPlace || isAbandoned || a.IsRewind(i) {
 			continue
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of Store, which
-// store.Store exposes.
+// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of Store, because
+// store.Store exposes all of those as public API.
 type Fills struct{ s *state.State }
 
 // FillsOn returns the Fills for s.
@@ -58,7 +58,9 @@ func (c Fills) Hold(publisher peer.ID, from storeapi.ReadPoint, addrs []string, 
 		if err != nil {
 			return err
 		}
-		if prior.Verdict == rows.MarkedDone { // that would mean that a previous owner has processed the chain up to there
+		// takeOver has recorded the ad as MarkedDone, which would claim that a previous owner has processed the chain up to that ad. A
+		// holder has only skipped it.
+		if prior.Verdict == rows.MarkedDone {
 			err = chains.SetLedger(t, publisher, rows.AdRef{Ad: from.Ad, Pos: prior.Pos}, rows.SkippedFrozen, "", prior)
 		}
 		return errors.Join(err, t.Assign(a.Ended(rows.Stand{})))
@@ -80,7 +82,8 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 			request.Stops = rows.OffChainStops(request.Top, request.Stops)
 			return requestFill(t, publisher, request)
 		}
-		// The assigner cannot see that one of the store's ranges includes the requested one, unless both have the same end.
+		// The store may already have the requested range as part of a larger one, which the assigner can see only if both ranges have
+		// the same end. In that case, dividing the larger range at the requested end replaces the fill.
 		if split, err := splitAt(t, publisher, request.Top); split || err != nil {
 			return err
 		}
@@ -108,7 +111,8 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		return err
 	}
 	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
-	// Only an ad that is older than the point where the store took the publisher over can be unknown below the mark.
+	// The store knows every ad between its takeover and its mark. If the top is below the mark but unknown, it is therefore older than
+	// the takeover, and gets a slot.
 	isBelowMark := progress.Height >= request.Height || request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
 	var slot rows.Position
 	switch {
@@ -127,19 +131,24 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		if top.Pos, err = placeUnread(t, pub, request.Top, *request.Order); err != nil {
 			return err
 		}
-		if progress.Mark.Ad.Defined() { // the assigner may not know that the checkpoint is within the range
+		// The range may reach back beyond this store's checkpoint without the assigner knowing. Add the checkpoint as a stop, so that
+		// the copy starts there.
+		if progress.Mark.Ad.Defined() {
 			request.Stops = append([]cid.Cid{progress.Mark.Ad}, request.Stops[:min(len(request.Stops), rows.MaxStops-1)]...)
 		}
 	}
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
 	next := w.Add(rows.RequestFill(top, rows.FromIndexer))
 	if w.Skipped != nil {
-		next.Phase = w.Phase // a copy needs no walk, and the publisher may be unable to serve another
+		// Add has restarted the walk for the skipped ads. Undo that, because a copy needs no walk, and the publisher may be unable to
+		// serve the chain again.
+		next.Phase = w.Phase
 	}
 	return errors.Join(t.Assign(a), t.SetRequests(pub, next))
 }
 
-// narrowFetch turns a running fetch of all older ads into one of a range. The ads that it has applied keep their positions.
+// narrowFetch restricts a running backfill, which fetches all older ads from the publisher, to the requested range. The ads that the
+// backfill has already applied keep their positions.
 func narrowFetch(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	a := t.Publisher(pub).Assignment
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom}

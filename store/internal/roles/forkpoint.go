@@ -13,8 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A store that has taken a publisher over does not know the older ads. If the chain forks at one of those, a walk of the new branch would
-// continue to the first ad, and the pool would store the whole chain again. Another store therefore tells it where the walk can stop.
+// A store that has taken a publisher over does not know the older ads. If the chain forks at one of those, a walk of the new branch
+// would continue to the first ad, and the pool would store the whole chain again. The walking store therefore asks another store for
+// the fork point, and stops its walk there.
 
 // FindForkPoint implements storeapi.Spans.
 func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint, err error) {

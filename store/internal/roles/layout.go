@@ -72,7 +72,9 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	switch {
 	case !ingests:
 		l.Complete = len(a.Above) == 0 || a.Claimed || c.progress.Multihashes == 0
-	case c.request.Skipped != nil: // only the ledger shows which of the done ads have content
+	case c.request.Skipped != nil:
+		// Some done ads were skipped, and finding them would require reading the ledger. The tail is therefore not listed, and the layout
+		// is complete only if the store has no content.
 		l.Complete = c.progress.Multihashes == 0
 	default:
 		l.Runs, l.Complete, err = c.appendTailRuns(l.Runs)
@@ -82,7 +84,8 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	return l, err
 }
 
-// appendTailRuns appends the ranges of done ads between the missing and the borrowed ones. complete is false if they omit some content.
+// appendTailRuns appends a range for each sequence of done ads beyond the mark. A sequence ends at a pending, unread or borrowed ad.
+// complete is false if the ranges omit some content.
 func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete bool, err error) {
 	a := c.assignment
 	complete = true
@@ -113,7 +116,8 @@ func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete b
 			return nil, false, err
 		}
 		runs = append(runs, rows.Range{From: first.Prev, To: last.Ad})
-		complete = complete && first.Prev != first.Ad // an ad after a skipped gap does not name its predecessor
+		// An ad after a skipped gap is recorded as its own predecessor, so the true start of its range is unknown.
+		complete = complete && first.Prev != first.Ad
 		after = last.Pos
 	}
 	return runs, complete, nil
@@ -138,8 +142,9 @@ func (c chainRows) nextMissing(after rows.Position) (rows.Position, error) {
 	return next, err
 }
 
-// heights returns the value of Layout.Heights: the heights of the handoff point and of the ends of the spans. It omits the ads above
-// newest, which is the newest position in the report. Other members assume that each listed ad is an ancestor of the ad at that position.
+// heights returns the value of Layout.Heights: the heights of the handoff point and of the ends of the spans. newest is the position
+// of the newest ad in the report. Ads above it are omitted, because other members assume that each listed ad is an ancestor of that
+// newest ad.
 func (c chainRows) heights(places rows.Runs, newest rows.Position) map[cid.Cid]uint64 {
 	heights := make(map[cid.Cid]uint64)
 	heightAt := func(pos rows.Position) uint64 {

@@ -11,12 +11,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A former owner that takes a publisher over again can continue another replica than the one to which its older ranges belong:
+// When a former owner takes a publisher over again, its new range and its older ranges can belong to different replicas:
 //
 //	genesis ──A──► M1 ─────────C────────► growing
 //	genesis ──────B──────► M2 ─────A────► growing
 //
-// The content has two replicas only if M1 precedes M2. A reports that order, or the pool would have to copy A's older range.
+// The content has two replicas only if M1 precedes M2. Indexer A therefore reports the order of the two ads. Without that order, the
+// pool would have to copy A's older range.
 
 // order returns the value of Layout.Order. It is nil unless the store has content from before its last takeover.
 func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, error) {
@@ -48,7 +49,8 @@ func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, err
 	return ordered, nil
 }
 
-// positionInChainOrder returns the position of an ad. It returns 0 if there is none, or if a copy or a merge may have chosen it.
+// positionInChainOrder returns the position of an ad. It returns 0 if the ad has no position, or if a copy or a merge may have
+// assigned the position, which then need not follow the order of the chain.
 func (c chainRows) positionInChainOrder(s *state.State, known *state.Publisher, ad cid.Cid) (rows.Position, error) {
 	if !ad.Defined() {
 		return 0, nil

@@ -89,8 +89,8 @@ func isOld(p *state.Publisher, s rows.Span) bool {
 	return s.Last <= p.Assignment.Tail || s.Filled && s.Last <= p.Progress.Mark.Pos
 }
 
-// hasSameSlots reports whether dropping a span leaves the allocation of slots unchanged. The ledger keeps the span's entries, so the next
-// fill must not get its slot again.
+// hasSameSlots reports whether dropping a span leaves the allocation of slots unchanged. The ledger keeps the entries of a dropped
+// span at the span's slot, so a later fill must not be given the same slot.
 func hasSameSlots(a, b rows.Assignment, epoch rows.Position) bool {
 	return a.LowestSlot(epoch) == b.LowestSlot(epoch) && a.HasSpanInSlot(epoch) == b.HasSpanInSlot(epoch)
 }

@@ -69,7 +69,8 @@ func (c *Store) RetirePublisher(
 		if !done {
 			return engine.ErrStop
 		}
-		if st.Phase != rows.PhaseRemoved && st.Phase != rows.PhaseReturning { // otherwise it completes a removal by an older release
+		// In these two phases, the call only completes a removal that an older release has begun and already counted.
+		if st.Phase != rows.PhaseRemoved && st.Phase != rows.PhaseReturning {
 			st.Removals++
 		}
 		st.Phase, st.Removed, st.Tried = rows.PhaseRemoved, at, at

@@ -151,15 +151,16 @@ type RoleState struct {
 	// AboveHeight is the height of the newest applied advertisement between Stand and the first unread one, or 0 if it is unknown.
 	AboveHeight uint64
 	// Unordered is true if the store has skipped some ads beyond Stand, and so applies the chain in another order than other replicas.
-	// AppliedAbove excludes those ads, and can be compared with their counts only while the publisher is unreachable.
+	// AppliedAbove excludes those ads, and can be compared with the counts of other replicas only while the publisher is unreachable.
 	Unordered bool
 	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
 	Ahead uint64
-	// Spans lists the closed ranges that the store has in addition to Ranges, in no particular order. Filled is true if it has got
-	// one of them to restore a replica.
+	// Spans lists the closed ranges that the store has in addition to Ranges, in no particular order. Filled is true if the store has
+	// obtained one of the spans by a fill, to restore a replica.
 	Spans  []rows.Range
 	Filled bool
-	// Borrowed lists the parts of an owner's open range whose content it leaves to other stores. The counts of advertisements include them.
+	// Borrowed lists the parts of an owner's open range whose content the owner leaves to other stores. The counts of advertisements
+	// in the other fields include the borrowed ones.
 	Borrowed []rows.Range
 	// Layout supplements Ranges and Spans. It is normally nil for an owner that ingests without errors.
 	Layout *Layout
@@ -326,8 +327,8 @@ func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.C
 	}
 }
 
-// newestBeyondGap returns the value of st.BeyondGap. A stuck tail needs it even if its heights are known, because the publisher may fork
-// within it, and equal heights then no longer mean equal ads.
+// newestBeyondGap returns the value of st.BeyondGap. The field is set for a stuck tail even if the heights of the tail are known. The
+// publisher may fork within that tail, and equal heights at two replicas then no longer mean equal ads.
 func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Progress) (cid.Cid, error) {
 	if st.AppliedAbove == 0 || w.Scans == 0 && st.AboveHeight == 0 {
 		return cid.Undef, nil
@@ -356,7 +357,8 @@ func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.S
 		return 0, err
 	}
 	if p.Runs.At(stand.Pos).Height != stand.Height {
-		return 0, nil // the height of stand is an estimate, so the two cannot be compared
+		// The height of stand is only an estimate, so the exact height of the newest ad could not be compared with it.
+		return 0, nil
 	}
 	return p.Runs.At(newest.Pos).Height, nil
 }

@@ -64,11 +64,11 @@ func checkMaySkip(p *state.Publisher) error {
 	return nil
 }
 
-// checkpointPosition returns the position of the ad to which an owner skips. It returns 0 if the owner does not know the ad, and may start
-// a new epoch instead.
+// checkpointPosition returns the position of the ad to which an owner skips. It returns 0 if the owner does not know the ad, and can
+// safely start a new epoch at that ad.
 //
-// An owner with content beyond its checkpoint must keep its positions. In a new epoch, it would read those ads again, and each removal
-// among them would also delete the content that is newer.
+// A new epoch is not safe for an owner with content beyond its checkpoint. The owner would read those ads again, at positions above
+// all of its content, so each removal among them would also delete content that is newer than the removal.
 func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
 	if err != nil || known {
@@ -103,7 +103,8 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos, t.Progress(pub).Epoch))
 		}
 	} else if !known || w.Skipped != nil {
-		// Skip ahead as if the store took the publisher over from itself. A store without content needs no removals, so it starts afresh.
+		// Skip ahead as if the store took the publisher over from itself. A store without content has nothing to which the skipped
+		// removals could apply, so it first resets its progress.
 		if isEmpty {
 			if err := resetProgress(t, pub); err != nil {
 				return err

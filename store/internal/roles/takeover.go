@@ -70,7 +70,8 @@ func takeOver(t *state.Tx, o Takeover) error {
 		return err
 	}
 	if t.Publisher(pub).Assignment.Role == rows.RoleHolder {
-		if err := cancelFill(t, pub); err != nil { // the takeover can change the positions that it relies on
+		// A running fill relies on positions that the takeover can change.
+		if err := cancelFill(t, pub); err != nil {
 			return err
 		}
 	}
@@ -128,7 +129,9 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		}
 		hasFilledBeyond := t.Publisher(pub).Assignment.HasFilledSpans() && t.Progress(pub).Height > at.Height
 		if known || hasFilledBeyond {
-			until = at.Ad // the content already reflects the removals up to there
+			// The store's content already reflects the removals up to the handoff point, so the Follow request need not reach further
+			// back.
+			until = at.Ad
 		}
 		if w := t.Requests(pub); w.Follow != nil {
 			until = w.Follow.Until.Ad

@@ -9,7 +9,7 @@ import (
 )
 
 // Replicas are mostly compared by their checkpoints, and by the numbers of ads that they have applied. This file finds the ranges that
-// those figures may omit. Other indexers contain such a range only if their own ranges cover it.
+// those figures may omit. Another replica counts as containing such a range only if that replica's own ranges cover it.
 
 // uncounted returns the value of Layout.Uncounted.
 func (c chainRows) uncounted(known *state.Publisher) (uncounted []rows.Range, err error) {
@@ -25,7 +25,9 @@ func (c chainRows) uncounted(known *state.Publisher) (uncounted []rows.Range, er
 		switch {
 		case s.Last > c.progress.Epoch:
 			isUncounted, err = c.includesMissingAds(s)
-		case isStuck: // otherwise the store reads the span again, unless it precedes the checkpoint
+		case isStuck:
+			// The span is from an earlier epoch. A store that is not stuck need not report it: either the span precedes the checkpoint, or
+			// the store will read and count the span's ads again.
 			isUncounted, err = c.mayFollowCheckpoint(s)
 		}
 		if err != nil {
@@ -49,7 +51,7 @@ func (c chainRows) includesMissingAds(s rows.Span) (bool, error) {
 }
 
 // mayFollowCheckpoint reports whether a span of an earlier epoch may end after the checkpoint. That is the case until the checkpoint
-// has passed its last ad again.
+// has passed the span's last ad again.
 func (c chainRows) mayFollowCheckpoint(s rows.Span) (bool, error) {
 	entry, _, err := engine.GetRow(c.r, c.secret.LedgerKey(s.To), rows.Decode[rows.Ledger])
 	return entry.Pos <= c.progress.Epoch || entry.Pos > c.progress.Mark.Pos, err

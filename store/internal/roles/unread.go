@@ -16,9 +16,9 @@ import (
 // This file finds a position for a range that the store must copy without reading it, because the publisher has failed. The position
 // decides which removals affect the content, so it must agree with the order of the chain.
 //
-// The store lists some ads that it knows, its landmarks, and other stores say which of them are older than the end of the range. That
-// shows which unread section has the range. The store then records an unfinished walk at the end of the range, so that any later walk
-// stops there and keeps the position:
+// The store lists some ads that it knows, called landmarks, and other stores report which landmarks are older than the end of the
+// range. Their answers show which unread section contains the range. The store then records an unfinished walk at the end of the
+// range, so that any later walk stops at that ad and keeps its position:
 //
 //	before   ✓ ✓ ? ? ? ? ? ? ? ✓ ✓        The landmarks are the checkpoint, the end of each unread section, and the newest ad.
 //	           ▲             ▲   ▲
@@ -85,8 +85,8 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 	if err != nil || at == 0 {
 		return order, err
 	}
-	// The first landmark is the other store's checkpoint. If this store has read everything from there to the ad, a landmark that it has
-	// not seen must be newer than the ad.
+	// The first landmark is the requesting store's checkpoint. If this store has read everything from that checkpoint to the ad, then
+	// a landmark that this store has not seen must be newer than the ad.
 	places, hasReadCheckpoint := t.Publisher(pub).Runs, false
 	for i, landmark := range landmarks {
 		if !landmark.Defined() {
@@ -136,7 +136,7 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 	if err != nil {
 		return 0, err
 	}
-	// The ad is above the landmark low, and in the section that ends at high.
+	// The ad is newer than the landmark in the variable low, and belongs to the unread section that ends at the position high.
 	low, high := w.Mark, rows.MaxPosition
 	for _, scan := range slices.Backward(scans) {
 		if t.State.KeySecret.SameAd(scan.Next, ad) {
@@ -155,7 +155,8 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 	floor := max(read.Pos, low.Pos, w.Epoch)
 	pos := floor + (high-floor)/2
 	if high == rows.MaxPosition {
-		// The fills of the older ranges will divide this section again.
+		// The ad is newer than all that the store has read. Leave many positions free below it, because each later fill of an older
+		// range halves this section again.
 		pos = floor + resetStride<<16
 		if read.Pos > low.Pos {
 			low = read
@@ -171,9 +172,9 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
 }
 
-// placeCut is like placeUnread for a range that ends where an earlier copy was cut short. That ad is known only by its ledger key, so no
-// walk can resume there. The range shares the position of the earlier copy instead. That is safe because the source has applied the
-// removals of both.
+// placeCut is like placeUnread for a range that ends where an earlier copy was cut short. The ad at the cut is known only by its
+// ledger key, so no walk can resume there. The range shares the position of the earlier copy instead. That is safe because the source
+// has already applied the removals of both ranges.
 func placeCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
 	for _, s := range t.Publisher(pub).Assignment.Spans {
 		if s.Copied && s.From == ad && s.Last > t.Progress(pub).Mark.Pos {
