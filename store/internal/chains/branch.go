@@ -39,9 +39,8 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// requeueOldBranch prepares the progress mark to jump to the given ad, which starts a new branch. The jump would skip
-// the pending ads of the old branch, so they are moved to the reprocessing queue. It returns false if the mark cannot
-// jump yet.
+// requeueOldBranch prepares the progress mark to jump to the given ad, which starts a new branch. The jump would skip the pending ads
+// of the old branch, so requeueOldBranch moves them to the reprocessing queue. It returns false if the mark cannot jump yet.
 func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	w := t.Progress(pub)
 	from := func(prefix byte) []byte { return rows.PeerPosKey(prefix, pub, w.Mark.Pos+1) }

@@ -4,6 +4,5 @@
 //   - Above the mark, the store tracks completed ads, pending ads (pending.go), and chain walks that have not
 //     reached a known ad yet (scans.go).
 //   - Ads that already have an outcome can be reprocessed (pending.go, revisit.go).
-//   - The ledger records the outcome of each ad, mainly for operators. The progress mark is stored separately
-//     from it (ledger.go).
+//   - The ledger records the outcome and the position of each ad (ledger.go). The progress mark is stored separately.
 package chains

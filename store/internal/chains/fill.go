@@ -23,17 +23,19 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 		a = a.WithSpan(s)
 	}
 	if a.Role == rows.RoleHolder && len(stored) > 0 {
-		a.Time = time.Now() // other members compare the content of a holder only once for each value
+		// Other members compare a holder's content again only when Assignment.Time changes, so the new spans require a new time.
+		a.Time = time.Now()
 	}
 	a.Fill = nil
 	return t.Assign(a)
 }
 
-// endFetchedFill ends a fill from the publisher whose queued ads are all applied. Ads after the range may have changed the metadata of the
-// fetched content, so it returns a request to apply their updates.
+// endFetchedFill ends a fill from the publisher once all of its queued ads are applied. It returns a request for the removals and
+// updates of the ads after the range, because those ads may have changed the metadata of the fetched content.
 func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Requests, err error) {
 	fill := t.Publisher(pub).Assignment.Fill
-	if fill.First == 0 { // the chain does not contain the range
+	// The walk has finished without reaching the start of the range, so the chain does not contain the range.
+	if fill.First == 0 {
 		return updates, EndFill(t, pub)
 	}
 	span := rows.Span{Range: rows.Range{From: fill.From, To: top.Ad}, First: fill.First, Last: top.Pos}
@@ -72,8 +74,9 @@ func InterruptFetch(t *state.Tx, pub peer.ID) error {
 	return errors.Join(EndFill(t, pub, stored...), t.SetRequests(pub, next.Restarted()))
 }
 
-// appliedEnds returns the parts of a fetched range that precede and follow all of its queued ads. The walk must have queued the whole
-// range. The queue may also have other ads, which an earlier request has left behind.
+// appliedEnds returns the applied parts at the two ends of a fetched range: the part before the oldest ad that is still queued, and
+// the part after the newest. The walk must have queued the whole range. appliedEnds ignores queued ads outside the range, which an
+// earlier request may have left behind.
 func appliedEnds(t *state.Tx, pub peer.ID, fill rows.Fill, top rows.AdRef) (ends []rows.Span, _ error) {
 	newest, err := NewestAd(t.Batch, rows.PrefixAgain, pub, fill.First-1, top.Pos+1)
 	if err != nil {

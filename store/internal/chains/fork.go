@@ -12,15 +12,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file records which content a store has of a branch that the publisher has abandoned. It becomes closed ranges; see rows/fork.go.
-// If ranges cannot describe that content, as during a backlog, it becomes one off-chain part without a range.
+// This file records which content a store has of a branch that the publisher has abandoned. The content is recorded as closed ranges;
+// see rows/fork.go. If ranges cannot describe the content, as during a backlog, it is recorded as one off-chain part without a range.
 
 // fork describes a move of the checkpoint to a new branch.
 type fork struct {
 	point rows.AdRef    // the last ad that both branches have; zero if the publisher has started a new chain
 	mark  rows.AdRef    // the checkpoint on the old branch
 	last  rows.Position // an upper bound of the old branch's positions
-	next  rows.Position // of the first ad of the new branch
+	next  rows.Position // the position of the first ad of the new branch
 }
 
 // leaveBranch updates a publisher's ranges, and returns its Runs without the heights of the old branch.
@@ -61,7 +61,8 @@ func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
 	return len(a.Above) == 0 || a.Claimed || p.Progress.Multihashes == 0
 }
 
-// leaveAsOnePart returns a publisher's Runs with the old branch as one off-chain part. The part has a name only if the store has all of it.
+// leaveAsOnePart returns a publisher's Runs with the old branch as one off-chain part. The part has a name only if the store has all
+// content of the branch.
 func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	p := t.Publisher(pub)
 	a := p.Assignment
@@ -81,8 +82,9 @@ func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	return p.Runs.Leave(f.point.Pos, f.last, f.next, name)
 }
 
-// loansAfterFork returns the loans without those of the old branch that start after the given position. The checkpoint jumps over those,
-// and settling them would add the unapplied ads before them to a range.
+// loansAfterFork returns the loans, except those on the old branch that start after the given position. The checkpoint jumps over
+// those loans. If they were kept, SettleLoans would end a range where each loan starts, and that range would include ads that the
+// store has not applied.
 func loansAfterFork(loans []rows.Loan, f fork, after rows.Position) []rows.Loan {
 	return slices.DeleteFunc(slices.Clone(loans), func(l rows.Loan) bool { return l.First > after && l.Last < f.next })
 }
@@ -93,7 +95,7 @@ type divider struct {
 	fork
 	rows.Assignment
 	earlier map[rows.Range]rows.ChainID // the ranges that earlier forks have abandoned
-	names   []rows.ChainID              // of the ranges that this fork abandons
+	names   []rows.ChainID              // the names of the ranges that this fork abandons
 }
 
 func (d *divider) divide() error {
@@ -104,7 +106,9 @@ func (d *divider) divide() error {
 	if err := errors.Join(d.divideRanges(), d.divideSpans()); err != nil {
 		return err
 	}
-	if d.t.Takes(d.Publisher) { // a frozen owner will hand over from where it has stopped
+	// Only an owner that accepts content starts a range on the new branch. A frozen owner hands the publisher off at the point where
+	// it stopped.
+	if d.t.Takes(d.Publisher) {
 		d.Assignment = d.Rewound(d.point.Ad)
 	}
 	return nil
@@ -135,7 +139,9 @@ func (d *divider) divideRanges() error {
 		if err != nil {
 			return err
 		}
-		if end < d.point.Pos || d.isPoint(r.To) { // the ads of a copy share one position
+		// A range that ends at or before the fork point stays on the chain. An equal position does not prove that, because the ads of
+		// a copy share one position, so the CIDs are compared.
+		if end < d.point.Pos || d.isPoint(r.To) {
 			divided = append(divided, r)
 			continue
 		}
@@ -154,7 +160,8 @@ func (d *divider) divideRanges() error {
 	return nil
 }
 
-// startsBeforePoint reports whether a range whose positions follow those of an ad is known to start before the fork point.
+// startsBeforePoint reports whether a range is known to start before the fork point. preceding is the result of Assignment.Preceding
+// for that range.
 func (d *divider) startsBeforePoint(preceding cid.Cid) (bool, error) {
 	if !preceding.Defined() {
 		return d.point.Ad.Defined(), nil
@@ -189,13 +196,15 @@ func (d *divider) divideSpans() error {
 	return nil
 }
 
-// followsPoint reports whether a span is known to be newer than the fork point. The position of a slot does not show that.
+// followsPoint reports whether a span is known to be newer than the fork point. For a span in a slot, the position is no evidence,
+// because slots are not in the order of the chain.
 func (d *divider) followsPoint(s rows.Span) bool {
 	hasPosition := rows.IsAboveSlots(s.Last, d.t.Progress(d.Publisher).Epoch)
 	return !d.point.Ad.Defined() || d.isPoint(s.From) || hasPosition && s.Last > d.point.Pos
 }
 
-// abandon names a span. It also marks it as filled, so that no owner borrows it, and no range absorbs it.
+// abandon records the name of a span that the fork abandons. It returns the span with Filled set, because a filled span is neither
+// lent to the next owner nor absorbed by the open range.
 func (d *divider) abandon(s rows.Span) rows.Span {
 	d.names = append(d.names, d.NameOf(s.Range))
 	s.Filled = true

@@ -13,9 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The ledger has one row per ad, keyed by a hash of the ad's CID. The row records the ad's outcome, mainly for
-// reporting to operators; the progress mark is stored separately. Entries are kept indefinitely, because each uses only
-// about 35 bytes on disk.
+// The ledger has one row per ad, keyed by a hash of the ad's CID. The row records the ad's outcome and position; the progress mark is
+// stored separately. Entries are kept indefinitely, because each uses only about 35 bytes on disk.
 
 // SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub. prior is the entry
 // that Ledger returns for the ad.

@@ -15,8 +15,9 @@ import (
 //	previous owner   ✓ ✓ · · · ✓ ✓ ✓ ✓           a range and a span
 //	next owner           ✓ ✓ ✓ b b b b ✓ ✓ ✓     b: read, but its content is borrowed
 //
-// A loan names its ends by their CIDs, and the store learns their positions as it reads the chain backward from the newer end. It skips
-// only the ads that it has reached in that way. It may therefore store a borrowed ad needlessly, but never skips one outside the loan.
+// A loan names its ends by their CIDs. The store learns their positions as it reads the chain backward from the newer end, and skips
+// the content of only those ads that it has reached from that end. The store may therefore store a borrowed ad needlessly, but never
+// skips an ad outside the loan.
 
 // PlaceLoans extends the publisher's loans over ads that the store has just read. The ads are ordered newest first.
 func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
@@ -53,7 +54,8 @@ func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 // SettleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
 // into gaps between the ranges, and drops the spans that the open range now includes.
 //
-// It does nothing during a backfill. The end of a backfill extends the newest adjoining ranges backward, and would claim a new gap too.
+// It does nothing during a backfill. When a backfill ends, it extends the newest adjoining ranges backward. If a loan had become a gap
+// in the meantime, they would be extended over that gap, and the store would claim content that it does not have.
 func SettleLoans(t *state.Tx, pub peer.ID) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
@@ -69,9 +71,9 @@ func SettleLoans(t *state.Tx, pub peer.ID) error {
 	return t.Assign(settled)
 }
 
-// Settled returns a copy of an owner's assignment as it is once the progress has reached a position. Each loan up to there becomes a gap
-// between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because their positions do not show
-// where they are in the chain.
+// Settled returns a copy of an owner's assignment, updated for a reported progress at the position stand. Each loan that ends at or
+// below stand becomes a gap between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because
+// their positions do not show where they are in the chain.
 func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
 	if !a.Open() {
 		return a
@@ -92,7 +94,8 @@ func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
 		}
 		l := a.Loans[oldest]
 		a.Loans = slices.Delete(slices.Clone(a.Loans), oldest, oldest+1)
-		if l.Last > a.Tail { // otherwise it is part of a gap already
+		// A loan that ends at or below a.Tail precedes the newest adjoining ranges, so it needs no new gap.
+		if l.Last > a.Tail {
 			a = EndedBefore(a, l).WithRange(rows.Range{From: l.To}, l.Last)
 		}
 	}

@@ -93,7 +93,8 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 			return err
 		}
 		if pending && t.Publisher(pub).FetchesRangeAt(ad.Pos) {
-			// The fill cannot queue this ad, and so would claim it although its content may be skipped. The pool will ask again.
+			// A pending ad cannot also be queued for the fill. The fill would still claim the ad as part of its span, although the
+			// ad's content may be skipped. End the fill instead; the pool will request the range again.
 			return InterruptFetch(t, pub)
 		}
 		if pending {

@@ -75,9 +75,9 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the
-// branch loses its name, because other stores with that name may not have the ad. An ad that a fill copies belongs to its span
-// instead.
+// dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the branch loses
+// its name, because other stores that report the same name may not have the ad. The name is kept if a fill is copying the ad, which
+// then belongs to the fill's span rather than to the branch.
 func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
 	if p := t.Publisher(pub); p.Assignment.Fill != nil && p.Requests.IsCopying() && pos <= p.Requests.Fill.Top.Pos {
 		return

@@ -62,8 +62,8 @@ func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 }
 
 // cachedProgress returns the in-memory copy of a publisher's progress. If its counters show that there are no rows above the progress
-// mark, the caller needs no snapshot. ok is false if the store is not open. It is also false during a commit, when the copy may be older
-// than the rows.
+// mark, the caller needs no snapshot. ok is false if the store is not open, and also during a commit, when the in-memory copy may be
+// older than the rows.
 func (c *Store) cachedProgress(publisher peer.ID) (w rows.Progress, ok bool) {
 	if c.s.Enter() != nil {
 		return w, false
@@ -231,8 +231,8 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 // NewestDoneHeight returns the height of a publisher's newest done ad beyond the progress mark. It ignores the ads that follow an
 // unfinished walk, because their heights are unknown. It returns 0 if there is no such ad.
 //
-// limit bounds the rows that it reads. If more older ads than that are pending, the result is 0. If more ads are done both before and
-// after the walk, the result is only an upper bound.
+// limit bounds the number of rows that are read. The result is 0 if more than limit older ads are pending. It is only an upper bound
+// if at least limit ads are done on each side of the oldest unfinished walk.
 func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
 	if w.Above == 0 {
 		return 0, nil
@@ -261,7 +261,7 @@ func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) 
 }
 
 // countDoneBelow returns the number of done ads between the progress mark and a position. It reads at most limit rows on each side of
-// the position, and returns an upper bound if there are more on both.
+// the position. If both sides have more rows than that, the result is only an upper bound.
 func countDoneBelow(r engine.Reader, pub peer.ID, w rows.Progress, pos rows.Position, limit int) (uint64, error) {
 	skip := func(_, _ []byte) (struct{}, error) { return struct{}{}, nil }
 	middle := rows.PeerPosKey(rows.PrefixAbove, pub, pos)

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PutLedger writes a ledger entry of the publisher pub, and keeps State.Rejections current. prior is the entry that it
+// PutLedger writes a ledger entry of the publisher pub, and keeps State.Rejections current. prior is the entry that the new one
 // replaces, as returned by LedgerAt.
 func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) error {
 	if prior.Verdict == rows.Rejected {
@@ -45,7 +45,8 @@ func countOnCommit(t *state.Tx, pub peer.ID, key []byte, reason string, delta in
 // maxCountedAtLoad limits the ledger entries that are read while the store opens.
 const maxCountedAtLoad = 10_000
 
-// LoadRejections rebuilds State.Rejections if SaveRejections has saved it, or if the ledger is small. No transaction may be running.
+// LoadRejections rebuilds State.Rejections from the file that SaveRejections has written, or else from the ledger if the ledger is
+// small. No transaction may be running.
 func LoadRejections(s *state.State) {
 	if restoreRejections(s) {
 		return
@@ -81,7 +82,8 @@ func countRejections(ctx context.Context, s *state.State, r engine.Reader, limit
 		limit--
 		entry, err := rows.Decode[rows.Ledger](value)
 		if err != nil || entry.Verdict != rows.Rejected {
-			return ctx.Err() // a check of the store reports malformed rows
+			// A malformed row is skipped here, because the consistency check of the store reports it.
+			return ctx.Err()
 		}
 		publisher, err := s.Peers.Name(r, entry.Publisher)
 		if err != nil {

@@ -18,7 +18,7 @@ type reprocessing struct {
 	gaps sync.Map // storeapi.ReprocessingGap by peer.ID
 }
 
-// ReprocessingOn returns the keeper of the temporary state of a store's reprocessing walks.
+// ReprocessingOn returns an object that holds the temporary state of a store's reprocessing walks.
 func ReprocessingOn(s *state.State) storeapi.Reprocessing { return &reprocessing{s: s} }
 
 func passedRemovalKey(publisher peer.ID, context storeapi.ContextHash) []byte {

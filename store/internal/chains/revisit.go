@@ -116,7 +116,8 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 			*w = w.WithShortfall(rows.AdsLost)
 		}
 		w.Phase = rows.Walking
-		if w.All != nil || w.Follow != nil { // these end when their queued ads are applied
+		// The requests All and Follow remain. In the phase Applying, they end once the ads that are already queued have been applied.
+		if w.All != nil || w.Follow != nil {
 			w.Phase = rows.Applying
 		}
 	})
@@ -153,9 +154,9 @@ func advanceRevisit(t *state.Tx, pub peer.ID) error {
 	return SettleLoans(t, pub)
 }
 
-// completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill,
-// it records that the store now has the chain from its first ad. Two kinds of work may remain, and are stored as a new
-// request: a backfill that is being copied from another indexer, and ads that could not be reprocessed.
+// completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
+// the store now has the chain from its first ad. Three kinds of work may remain, and are stored as a new request: a backfill that is
+// being copied from another indexer, the updates that follow a fetched range, and ads that could not be reprocessed.
 //
 // completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
@@ -281,9 +282,9 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 	})
 }
 
-// EndRevisitBelow cancels the reprocessing of the ads up to the given one, after another store has supplied their removals and updates.
-// withContent is true if it has also supplied their content. Newer ads stay queued, because older removals cannot affect them, and the
-// walk restarts.
+// EndRevisitBelow cancels the reprocessing of the ads up to the given one, after another store has supplied their removals and
+// updates. withContent is true if that store has also supplied their content. Newer ads stay queued, because the older removals cannot
+// affect them. The walk for the remaining requests restarts.
 func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
 	w := t.Requests(pub)
 	if w.IsEmpty() || onlyLostAdsRemain(t.Publisher(pub)) {
@@ -321,12 +322,15 @@ func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	if upTo.Pos < progress.Mark.Pos || progress.Above > 0 || progress.Again > 0 {
 		return nil
 	}
-	w.Skipped = nil // no walk is needed, so the publisher need not respond
+	// No ad after upTo can have been skipped. End the request now, because otherwise only a walk would end it, and the publisher may
+	// be unreachable.
+	w.Skipped = nil
 	return t.SetRequests(pub, w)
 }
 
-// skipQueuedAgain records the queued ads up to a position as skipped, if the store still needs their content. Call it before removing them
-// from the queue. Their outcome would otherwise stay Pending, and a later walk selects only skipped ads.
+// skipQueuedAgain records the queued ads up to a position as skipped, if the store still needs their content. Call it before removing
+// them from the queue. Their outcome would otherwise stay Pending, and a later walk would miss them, because it selects only the ads
+// whose outcome is SkippedFrozen.
 func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {
 	contentEnd := min(t.Stand(pub).Pos, t.StoppedAt(pub))
 	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, contentEnd, clampLimit(math.MaxInt32, t.Progress(pub).Again))

@@ -187,8 +187,8 @@ func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 const maxExaminedAds = 1024
 
 // HasReadRemovals reports whether the store has applied all removals in the interval (after, last], even if the mark is lower. A walk
-// applies removals as it reads them. The result is therefore true if no ad in the interval is unread, and each pending one is known to
-// have entries.
+// applies removals as it reads them. The result is therefore true if no ad in the interval is unread, and no pending one can be a
+// removal. A pending ad is known not to be a removal if the store has failed to fetch its entries.
 func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last rows.Position) (bool, error) {
 	scans, err := ListScans(r, pub, w)
 	if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return after < s.Pos && s.Pos < last }) {

@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// SpansReflecting returns the spans that already reflect the removal at pos, although their positions are lower. The removal must not
-// delete their content, which is newer. A span is in that state if a walk has given its last ad a higher position since it was stored:
+// SpansReflecting returns the spans whose content is newer than the removal at pos, although their positions are lower. Such a span
+// already reflects the removal, which must not delete the span's content. This happens if a walk has given the span's last ad a higher
+// position since the span was stored, which is possible in two cases:
 //
 //   - The store has started a new epoch, and reads the chain again.
 //   - The store had copied the span without reading it, and its checkpoint has jumped over it.
@@ -30,7 +31,9 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 			return nil, err
 		}
 		if !known && isOfOlderEpoch && bordersUnreadLoan(t, a, s) {
-			end.Pos, known = progress.Mark.Pos, true // a lower bound, because loans follow the checkpoint
+			// Every loan follows the checkpoint, so a span that shares an end with a loan does too. The position of the checkpoint is
+			// therefore a lower bound for the end of the span.
+			end.Pos, known = progress.Mark.Pos, true
 		}
 		isEnd := func(ad cid.Cid) bool { return t.State.KeySecret.SameAd(ad, s.To) }
 		if known && pos <= end.Pos || slices.ContainsFunc(passed, isEnd) {

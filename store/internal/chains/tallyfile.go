@@ -48,11 +48,12 @@ func SaveRejections(s *state.State) {
 	}
 }
 
-// restoreRejections loads State.Rejections from tallyFile, and reports whether that was valid.
+// restoreRejections loads State.Rejections from tallyFile, and reports whether the file was valid.
 func restoreRejections(s *state.State) bool {
 	saved, err := readTally(s)
 	if err != nil || saved.RowSeq != s.RowSeq() {
-		// After a repair has discarded rows, their sequence numbers are used again, and the file could then appear to be valid.
+		// Delete the outdated file. After a repair has discarded rows, their sequence numbers are used again, and the file could then
+		// appear to be valid.
 		_ = s.Config.FS.Remove(tallyPath(s)) // it may not exist, or the disk may be read-only
 		s.Skimmed.Import(nil)
 		return false
