@@ -35,11 +35,12 @@ type interval struct{ from, to end }
 // link is a range that a path can pass in the forward direction.
 type link struct {
 	interval
-	part   int        // the index of the Part that stores it
-	keeper int        // links with the same keeper fail together; see Part.Zone
-	loans  []interval // the borrowed ranges of an open one
-	// isAbandoned is true for a range of an abandoned branch. It completes the paths through indexers that have yet to follow the fork,
-	// but its start is no top of a hole.
+	part int // the index of the Part that stores it
+	// keeper identifies the indexer that stores the range, or its zone if zones are counted. Links with the same keeper fail together.
+	keeper int
+	loans  []interval // if the range is open, the sections of it that its indexer has borrowed instead of storing them
+	// isAbandoned is true for a range of an abandoned branch. Paths need such a link to pass through indexers that have yet to follow the
+	// fork. The search for holes ignores the link, so its start does not become the top of a hole.
 	isAbandoned bool
 }
 
@@ -51,7 +52,7 @@ type Chain struct {
 	starting [][]*link // by end
 	older    [][]end   // by end, some of the ends that precede it
 
-	unobtainable []string // see unobtainable.go
+	unobtainable []string // the tops of the holes that cannot be filled; see unobtainable.go
 
 	// These fields are the state of findPath.
 	search int
@@ -171,11 +172,12 @@ func (c *Chain) index() {
 	}
 }
 
-// position describes the advertisements that a search examines. Those are newer than the ends in after, and not newer than any in upTo.
+// position describes the advertisements that a search examines: those that are newer than every end in the field after, and not newer than
+// any end in the field upTo.
 type position struct {
 	after, upTo []end
-	omitted     []int   // the keepers that are assumed to have them
-	lent        []*link // the open ranges that are assumed to have borrowed them
+	omitted     []int   // the keepers that are assumed to store these advertisements; paths must avoid them
+	lent        []*link // the open ranges that are assumed to have borrowed these advertisements; paths must avoid them too
 }
 
 func (p position) excludes(l *link) bool {
@@ -208,7 +210,8 @@ func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bo
 	if c.hasSeparatePaths(at, path, wanted-len(at.omitted)) {
 		return nil, false
 	}
-	// The advertisement is within some link of the path. That link's keeper either has it, or has borrowed it.
+	// The advertisement is within some link of the path, and the keeper of that link has either stored or borrowed it. Try both cases for
+	// each link.
 	for i, l := range path {
 		if !slices.ContainsFunc(path[:i], func(tried *link) bool { return tried.keeper == l.keeper }) {
 			next := at
@@ -229,8 +232,8 @@ func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bo
 	return nil, false
 }
 
-// hasSeparatePaths reports whether a path is the first of n that have no keeper in common and borrow nothing. It is a shortcut for the
-// usual case, and can miss such paths.
+// hasSeparatePaths reports whether n paths, including the given one, cross a position without sharing a keeper or using a borrowed range.
+// Such paths prove n replicas. This is a shortcut for the usual case, and can return false although the paths exist.
 func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
 	for _, l := range path {
 		if len(l.loans) > 0 {

@@ -18,11 +18,12 @@ import (
 //     down, frontends then know that the responding indexers are missing content.
 //
 // An advertisement may also be a removal, which takes effect only when every indexer that lookups query has applied it. The
-// pool therefore waits for each responding indexer that keeps the publisher, but only until frontends stop querying it.
+// pool therefore waits for each responding indexer that keeps the publisher, but only until frontends stop querying a lagging indexer.
 
-// MustProcess reports whether the pool waits for an indexer that has not processed an advertisement at the given height, which is 0 if
-// unknown. An indexer that is higher may have taken the publisher over after the advertisement, and then has no content that it could
-// remove. If such an indexer has the start of the chain, it is on another branch instead.
+// MustProcess reports whether the pool waits for an indexer that has not processed an advertisement. height is the advertisement's height,
+// or 0 if that is unknown. An indexer whose checkpoint is at least as high may have taken the publisher over after the advertisement. It
+// then has no content that the advertisement could remove, so the pool does not wait. The exception is an indexer that has the start of
+// the chain: it must be on another branch instead, and the pool waits.
 func MustProcess(ranges []admin.Range, checkpointHeight, height uint64) bool {
 	hasStart := len(ranges) > 0 && ranges[0].From == ""
 	return height == 0 || checkpointHeight < height || hasStart

@@ -13,16 +13,17 @@ type Scope int
 const (
 	// ReportedContent is the content in the indexer's report. That suffices if the indexer is known to ingest no more.
 	ReportedContent Scope = iota
-	// ConfirmedContent is the content that the pool may have reported as indexed. Some of that is newer than the report, so another
-	// indexer must also continue the chain of an owner. Lookups, upgrades and health ask about it.
+	// ConfirmedContent is the content that the pool may have reported as indexed. Some of that content is newer than the indexer's report,
+	// so if the indexer is an owner, another one must be ingesting the chain too. Lookups, upgrades and health use this scope.
 	ConfirmedContent
-	// AllContent is everything that the indexer stores, and every removal that it has read. Drains and cleanups ask about it, because
+	// AllContent is everything that the indexer stores, and every removal that it has read. Drains and cleanups use this scope, because
 	// they delete the replica.
 	AllContent
 )
 
-// Compare counts the replicas of needed's content on the other indexers, up to the wanted number, and says why there are too
-// few. It is the only function that decides this. Each part of the content (see extent.go) has its own evidence:
+// Compare counts how many replicas the other indexers have of the content of one replica, the argument needed. It counts up to the wanted
+// number, and returns the cause if there are fewer. No other function decides whether indexers contain a replica. Each part of the content
+// (see extent.go) has its own evidence:
 //
 //	part        evidence
 //	off-chain   some other indexer reports the same name
@@ -32,7 +33,8 @@ const (
 // If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	if scope != AllContent && needed.isEmptyHolder() {
-		return Result{Replicas: wanted} // a shortcut, because most publishers add nothing between two handoffs
+		// A holder without content needs no replicas. This shortcut is common, because most publishers add nothing between two handoffs.
+		return Result{Replicas: wanted}
 	}
 	const usualReplicas = 3
 	c := newComparison(others, needed, scope, make([]extent, 0, usualReplicas))
@@ -57,7 +59,8 @@ func (r *Replica) isEmptyHolder() bool {
 	if r.Role != admin.RoleHolder || r.Plain || listsContent {
 		return false
 	}
-	// Top is no sign of content, because it also covers the removals that the holder had applied beyond its checkpoint.
+	// r.Top is not checked. It can be nonzero without any content, because it also covers the removals that the holder had applied beyond
+	// its checkpoint.
 	hasEmptyLayout := r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
 	return r.Above == 0 && hasEmptyLayout
 }
@@ -79,10 +82,11 @@ func (c *comparison) compareProgress(wanted int) Result {
 	return result
 }
 
-// comparison holds the arguments of Compare.
+// comparison holds the arguments of Compare. In the comments of its methods, "needed" is the replica whose content the others must have,
+// and r is one of the other replicas.
 type comparison struct {
 	others  []extent
-	leaving []extent // they only show the order of advertisements
+	leaving []extent // replicas whose content does not count; they only show the order of advertisements
 	needed  extent
 	scope   Scope
 }
@@ -117,9 +121,10 @@ func (c *comparison) objection(r *extent) Cause {
 	case r.unusable != None || c.scope != AllContent:
 		return r.unusable
 	case (r.foreign || n.foreign) && !r.current:
-		return Unknown // there are no heights to compare
+		return Unknown // an indexer that does not run Signpost reports no height, so r counts only if it is current
 	case r.foreign && r.body.checkpoint != n.body.checkpoint:
-		// After a restart, such an indexer forgets the advertisements that it has not applied, so it can appear to be current.
+		// After a restart, an indexer that does not run Signpost forgets the advertisements that it has not applied. It can then appear to
+		// be current although it is behind, so its checkpoint must equal needed's too.
 		return Unknown
 	case c.hasUnexaminedFailures(r):
 		return Uncompared
@@ -155,8 +160,8 @@ func (c *comparison) countBodies(limit int) int {
 	return max(whole, limit)
 }
 
-// parts returns a Part for each of c.others, followed by those that only show the order of advertisements. A deletion cannot rely on what
-// needed shows, because that evidence is deleted too.
+// parts returns a Part for each of c.others, followed by parts that only show the order of advertisements. For a deletion, it omits the
+// order that needed shows, because that evidence would be deleted together with the replica.
 func (c *comparison) parts() []Part {
 	parts := make([]Part, 0, len(c.others)+len(c.leaving)+1)
 	for i := range c.others {
@@ -175,8 +180,8 @@ func (c *comparison) parts() []Part {
 	return parts
 }
 
-// involvesSpans reports whether an indexer may have passed advertisements beyond needed's checkpoint without storing them. Its counts then
-// show that it has needed's tail only if its replica is complete.
+// involvesSpans reports whether one of the other indexers may have passed advertisements beyond needed's checkpoint without storing them.
+// That indexer counts them as applied, so its counts prove that needed's tail is stored only if the others also cover the whole chain.
 func (c *comparison) involvesSpans() bool {
 	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
 		hasTakenOver := len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
@@ -191,7 +196,8 @@ func (c *comparison) hasNoBody() bool {
 	return c.scope != AllContent && !n.hasCheckpoint() && mayHaveTail
 }
 
-// endsWithRanges reports whether needed has no content between its ranges and its end. Lookups then need no other part of the chain.
+// endsWithRanges reports whether needed is known to have no content beyond its ranges. For lookups, the others then have to cover only
+// those ranges, not the whole chain.
 func (c *comparison) endsWithRanges() bool {
 	t := &c.needed.tail
 	return t.top == 0 && !t.overtaken && !t.unreported
@@ -205,7 +211,8 @@ func (c *comparison) part(r *extent) Part {
 	return p
 }
 
-// ranges returns the ranges that r has reported. Only a deletion distrusts their order after a fork.
+// ranges returns the ranges that r has reported. If they may cross a fork, a deletion does not use them as evidence of the order of
+// advertisements. The other scopes do.
 func (c *comparison) ranges(r *extent) Part {
 	p := r.part()
 	p.Forked = c.scope == AllContent && p.MayCrossFork()
@@ -234,14 +241,17 @@ func (c *comparison) reachesEnd(r *extent) bool {
 	case c.hasNoBody() || c.hasMatchedLists(r):
 		return true
 	case c.needed.state == held && hasOnlySpans && c.hasAsMany(r):
-		return true // needed's checkpoint does not mark its content, and may be beyond a gap at which r is stuck
+		// needed has only spans, so its checkpoint does not show where its content ends. The checkpoint may even be beyond a gap at which
+		// r is stuck, so the numbers of applied advertisements are compared instead of the heights.
+		return true
 	case r.body.empty:
 		return false
 	}
 	return r.foreign || c.height(r)+r.tolerance >= c.needed.endHeight()
 }
 
-// height returns the height of r's checkpoint. For lookups, it is raised to needed's if something else shows that r has needed's body.
+// height returns the height of r's checkpoint. Except for a deletion, the result is raised to needed's height if other evidence shows that
+// r has needed's body.
 func (c *comparison) height(r *extent) uint64 {
 	if c.scope != AllContent && (c.hasSameCheckpoint(r) || c.hasLeftBranch(r) || c.hasLastContent(r)) {
 		return max(r.body.height, c.needed.body.height)
@@ -256,13 +266,14 @@ func (c *comparison) hasSameCheckpoint(r *extent) bool {
 	return at != "" && (at == n.body.skippedTo || isAtEnd)
 }
 
-// hasLeftBranch reports whether r has passed needed's end, and has then followed a fork to a shorter branch.
+// hasLeftBranch reports whether r has passed the advertisement at which needed ends, and has then followed a fork to a shorter branch.
 func (c *comparison) hasLeftBranch(r *extent) bool {
 	isFromEnd := func(rewind admin.Range) bool { return rewind.From == c.needed.end.Passed }
 	return r.answers.HasPassed(c.needed.end) || slices.ContainsFunc(r.part().rewinds(), isFromEnd)
 }
 
-// hasLastContent reports whether r has reached the newest content of a held replica, whose checkpoint can stay ahead of all owners.
+// hasLastContent reports whether needed is held, and r has reached needed's newest content. Requiring needed's checkpoint would be too
+// strict, because a holder's checkpoint advances without content, and can stay ahead of all owners.
 func (c *comparison) hasLastContent(r *extent) bool {
 	last := c.needed.body.lastContent
 	return last > 0 && r.body.exact && r.body.height >= last
@@ -275,25 +286,28 @@ func (c *comparison) isOnSameBranch(r *extent) bool {
 	isLevel := bothGrow && r.body.height > 0 && r.body.height == n.body.height
 	isStrictLookup := c.scope == ConfirmedContent && r.tolerance == 0
 	if isLevel && isStrictLookup && r.answers == nil {
-		return r.body.checkpoint == n.body.checkpoint // nobody has asked r, but a branch has only one advertisement at each height
+		// r has not been asked whether it has needed's checkpoint. A branch has only one advertisement at each height, so two replicas of
+		// equal height are on the same branch exactly if their checkpoints are equal.
+		return r.body.checkpoint == n.body.checkpoint
 	}
 	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
 }
 
-// endsBeforeTakeover reports whether needed is held, and its content precedes the advertisement at which r has taken the chain over. r has
-// not read those advertisements, and a holder that is too full to record new ones never reaches one that r knows.
+// endsBeforeTakeover reports whether needed is held, and its content precedes the advertisement at which r has taken the chain over.
+// Asking r cannot show that the two are on the same branch in this case: r has not read the older advertisements, and a holder that is too
+// full to record new ones never advances to an advertisement that r knows.
 func (c *comparison) endsBeforeTakeover(r *extent) bool {
 	n := &c.needed
 	if c.precedesTakeover(n.end.Ad, r) {
 		return true
 	}
-	// Without ranges, the end is only the newest advertisement that needed has read.
+	// If needed has only spans, n.end is merely the newest advertisement that it has read, so the ends of the spans are checked instead.
 	isNewer := func(span admin.Range) bool { return !c.precedesTakeover(span.To, r) }
 	return len(n.body.ranges) == 0 && len(n.body.spans) > 0 && !slices.ContainsFunc(n.body.spans, isNewer)
 }
 
-// precedesTakeover reports whether needed is held, and the others show that one of its advertisements is not newer than the start of r's
-// last range.
+// precedesTakeover reports whether needed is held, and the reports of the other indexers show that ad, an advertisement of needed, is not
+// newer than the start of r's last range.
 func (c *comparison) precedesTakeover(ad string, r *extent) bool {
 	if c.needed.state != held || ad == "" || len(r.body.ranges) == 0 {
 		return false

@@ -19,8 +19,8 @@ func (c *comparison) explainOffChain() Result {
 	return result
 }
 
-// explainChain explains why there are too few replicas of needed's ranges. It prefers an owner that lacks newer content, because
-// older content can be on any indexer.
+// explainChain explains why there are too few replicas of needed's ranges. If several indexers have a cause, it names an owner that lacks
+// newer content rather than one that lacks older content, because older content is allowed to be on any other indexer.
 func (c *comparison) explainChain() Result {
 	best, bestRank := Result{Cause: TooFew}, 0
 	for i := range c.others {
@@ -44,7 +44,8 @@ func (c *comparison) explainChain() Result {
 	return best
 }
 
-// causeAt returns why r alone is no replica. It returns None if it is one, or if it is only expected to keep older ranges.
+// causeAt returns why r alone is not a complete replica. It returns None if r is complete, or if r is usable but no longer growing, and is
+// therefore only expected to keep older ranges.
 func (c *comparison) causeAt(r *extent) Cause {
 	if cause := c.objection(r); cause != None || r.state != growing {
 		return cause

@@ -44,8 +44,8 @@ type extent struct {
 // body is the content in a replica's ranges.
 type body struct {
 	ranges []admin.Range
-	// spans are closed ranges that it has in addition. Unless it has filled them, they are also part of its tail. borrowed are the parts
-	// of the open range that it relies on others for.
+	// spans are closed ranges that the indexer has besides those in the field ranges. A span is also part of the tail, unless a fill has
+	// copied it. borrowed are the sections of the open range that other indexers store instead of this one.
 	spans, borrowed []admin.Range
 
 	hasHoles   bool // some content of the ranges is on another indexer
@@ -69,27 +69,29 @@ type tail struct {
 	// newestHeight is the height of the newest applied advertisement before the first unread section, or 0.
 	newestHeight uint64
 	// overtaken is true if the indexer had a tail when it handed the publisher over. Its checkpoint may have passed that content since.
-	// unreported is true if the report would not show that.
+	// unreported is true if the report comes from the assigner, and would therefore not show such a tail.
 	overtaken, unreported bool
-	// missing has the newest advertisement of each unread section, and then the pending advertisements, oldest first. unread and
-	// pending are those two parts. The lists are incomplete if truncated is true.
+	// missing lists the newest advertisement of each unread section, and then the pending advertisements, oldest first. The fields unread
+	// and pending are those two parts of the list. The lists are incomplete if truncated is true.
 	missing, unread, pending []string
 	truncated                bool
 	// reading is true if a walk is in progress. An unread section is otherwise a gap at which the indexer is stuck.
 	reading bool
-	// offsets says, for the first few of missing, how far beyond the checkpoint they are. Unread advertisements do not count.
+	// offsets[i] is the distance of missing[i] from the checkpoint, not counting unread advertisements. Only the first few entries of
+	// missing have an offset.
 	offsets []uint64
 }
 
 // lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/peersync.
 type lists struct {
-	// givenUp and retried are the advertisements that the indexer cannot fetch, and tail those that a held replica has beyond its ranges.
+	// givenUp is the digest of the advertisements that the indexer has given up, and retried of those that it still tries to fetch. tail
+	// is the digest of the advertisements that a held replica has beyond its ranges.
 	givenUp, retried, tail string
-	// examined has the other indexers' failures that this one has looked up. It reports those that it has as off-chain content.
-	// canExamine is false for an older release.
+	// examined has the givenUp and retried digests of other indexers whose lists this indexer has looked up in its ledger. It reports the
+	// listed advertisements that it has as off-chain content. canExamine is false if its release is too old to do this.
 	examined   []string
 	canExamine bool
-	// matched has the other indexers' tails that this one has applied.
+	// matched has the tail digest of each other indexer whose whole tail this indexer has applied.
 	matched []string
 }
 

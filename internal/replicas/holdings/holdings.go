@@ -72,8 +72,9 @@ func countWholeChains(parts []Part, height uint64, limit int) (n int, isKnown bo
 	return min(n, limit), true
 }
 
-// copiesOfClosedRange implements Copies for a closed range. It accepts only adjoining ranges, because the wanted range may be on a branch
-// that the publisher has abandoned. A range that starts on that branch and ends on another would then seem to pass it.
+// copiesOfClosedRange implements Copies for a closed range. It joins two ranges only if one starts exactly where the other ends, and
+// ignores the reported order. The wanted range may be on a branch that the publisher has abandoned, and by that order, a range that starts
+// on this branch and ends on another would seem to include the wanted range.
 func copiesOfClosedRange(parts []Part, wanted admin.Range, limit int) int {
 	c := newChain()
 	for i, p := range parts {

@@ -15,9 +15,10 @@ import (
 type Hole struct {
 	// Top is the hole's newest advertisement.
 	Top string
-	// Keepers are the indexers that have Top, if the unknown parts of the order are such that it has too few replicas.
+	// Keepers are the indexers that have Top in the worst case: an order of the ends that the reports allow, and in which Top has too few
+	// replicas.
 	Keepers []int
-	// Possible are the indexers that may have Top, including the Keepers. Growing are those that may have it in their open range.
+	// Possible are the indexers that may have Top, including the Keepers. Growing are those that may have Top in their open range.
 	Possible, Growing []int
 }
 
@@ -25,14 +26,14 @@ type Hole struct {
 type doubt int
 
 const (
-	certain  doubt = iota // a range is missing, and too few indexers can have the top in any order
-	likely                // a range is missing
+	certain  doubt = iota // a range is missing, and too few indexers can have the top in any order of the ends
+	likely                // a range is missing, which means that more ranges start than stop at the top
 	unproven              // the ranges are all there, but are not known to be on different indexers
 )
 
-// Holes returns the tops of the ranges with fewer than the wanted number of replicas, the newest first. A hole in one place can make
-// others seem possible, so it returns only those that have the best evidence. Filling all of them may reveal further ones. It omits
-// the holes that are unobtainable.
+// Holes returns the ranges with fewer than the wanted number of replicas, the newest first. A real hole can make holes elsewhere seem
+// possible, so Holes returns only those with the strongest evidence (see type doubt). Filling all of them may reveal further holes.
+// Unobtainable holes are omitted.
 func (c *Chain) Holes(wanted int) []Hole {
 	var holes []Hole
 	least, surplus := unproven, c.surplus()
@@ -162,7 +163,8 @@ func (c *Chain) countKeepers(parts []int) int {
 	return len(keepers)
 }
 
-// newestFirst returns the ends of links and loans, other than those of the chain. Each precedes the ends that are known to be older.
+// newestFirst returns the ends of links and loans, except genesis and growingEnd. In the result, each end comes before the ends that are
+// known to be older.
 func (c *Chain) newestFirst() (ends []end) {
 	for _, l := range c.links {
 		if !l.isAbandoned {
@@ -184,10 +186,10 @@ func (c *Chain) newestFirst() (ends []end) {
 	return ends
 }
 
-// olderThan returns the ends that are known to precede one, except the genesis.
+// olderThan returns the ends that are known to precede e, except the genesis.
 func (c *Chain) olderThan(e end) map[end]bool { return reachable(c.older, e) }
 
-// notOlderThan returns an end and those that are known to follow it, except the growing end.
+// notOlderThan returns e and the ends that are known to follow it, except the growing end.
 func (c *Chain) notOlderThan(e end) map[end]bool {
 	newer := make([][]end, len(c.ads))
 	for to, older := range c.older {

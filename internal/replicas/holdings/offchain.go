@@ -23,8 +23,8 @@ func OffChainNames(hasOffChain bool, names []string) []string {
 	return names
 }
 
-// OffChainCovered reports whether all of an indexer's off-chain parts are among those that others have named. It is false for a part
-// without a name, and it does not recognize a branch that the others have divided differently.
+// OffChainCovered reports whether an indexer has off-chain parts, and other indexers report all of their names. It returns false if a part
+// has no name, or if the others have the same abandoned branch but have divided it into different parts.
 func OffChainCovered(names, elsewhere []string) bool {
 	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
 	return len(names) > 0 && !slices.ContainsFunc(names, missing)
@@ -72,12 +72,13 @@ func (p Part) MayCrossFork() bool {
 	return p.HasPartsWithoutRange() || p.Layout != nil && p.Layout.Forked && len(p.rewinds()) == 0
 }
 
-// forkPoints returns, for each end that is known to be abandoned, the oldest known advertisement from which its branch continues.
+// forkPoints maps each advertisement that is known to end an abandoned range to its fork point, the oldest known advertisement from which
+// its branch continues.
 func forkPoints(parts []Part) map[string]string {
 	parents := make(map[string]string)
 	for _, p := range parts {
 		for _, r := range p.abandoned() {
-			if known, ok := parents[r.To]; !ok || r.From < known { // the result must not depend on the order
+			if known, ok := parents[r.To]; !ok || r.From < known { // the lowest wins, whatever the order of the parts
 				parents[r.To] = r.From
 			}
 		}
@@ -89,7 +90,7 @@ func forkPoints(parts []Part) map[string]string {
 	}
 	points := make(map[string]string)
 	for ad, root := range parents {
-		for range parents { // a publisher that returns to an old branch can cause a cycle
+		for range parents { // the loop is bounded, because a publisher that returns to an old branch can cause a cycle
 			if parent, ok := parents[root]; ok {
 				root = parent
 			}
@@ -109,8 +110,8 @@ func (c *Chain) foldBranches(parts []Part) {
 	}
 }
 
-// hasUnnoticedBranches reports whether the others have the wanted number of replicas of each branch that needed does not know to be
-// abandoned. That lasts for as long as it is down, or too full to follow the chain.
+// hasUnnoticedBranches reports whether the others have the wanted number of replicas of each range of needed that is abandoned without
+// needed knowing it. An indexer does not notice a fork for as long as it is down, or too full to follow the chain.
 func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 	showsFork := func(e extent) bool { return len(e.layout.Abandoned) > 0 || e.layout.Forked }
 	if !slices.ContainsFunc(c.others, showsFork) && !slices.ContainsFunc(c.leaving, showsFork) {
@@ -133,7 +134,8 @@ func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 	return true
 }
 
-// offChainParts returns a part for needed, followed by those of the others. Only the usable ones among the latter have content.
+// offChainParts returns a part for needed, followed by one for each leaving replica and each other replica. The content counts only for
+// the replicas in c.others that are usable.
 func (c *comparison) offChainParts() []Part {
 	parts := []Part{c.needed.part().OrderOnly()}
 	for _, r := range c.leaving {
@@ -147,7 +149,8 @@ func (c *comparison) offChainParts() []Part {
 	return parts
 }
 
-// isFolded reports whether an advertisement is known to be abandoned. A range that ends there need not start before the fork point.
+// isFolded reports whether foldBranches has made an abandoned advertisement another name of its fork point. A range that ends at such an
+// advertisement can start after the fork point, so callers must not infer that its start precedes the fork point.
 func (c *Chain) isFolded(ad string) bool {
 	e, known := c.ends[ad]
 	return known && c.ads[e] != ad
@@ -168,7 +171,7 @@ type OffChainHole struct {
 	// The hole extends from Top back to the nearest of the Stops. Top is empty if the part has no range.
 	Top   string
 	Stops []string
-	// Keepers are the indexes of the parts that may have it.
+	// Keepers are the indexers that may have the content of the hole, as indexes into the slice of Parts.
 	Keepers []int
 }
 
@@ -190,15 +193,16 @@ func FindOffChainHole(parts []Part, source int, name string, wanted int) (h OffC
 	return findOffChainHole(parts, nil, source, name, wanted)
 }
 
-// SeemsToLackOffChain is like FindOffChainHole, but also trusts the order of the ranges on indexers that show no sign of a fork. Those have
-// normally yet to read the new branch, so a false result is no proof.
+// SeemsToLackOffChain is like FindOffChainHole, but also trusts the order of the ranges on indexers that show no sign of a fork. Such
+// indexers have normally not read the new branch yet, so their ranges do not cross the fork. That is not certain, so a result of false
+// does not prove that there are enough replicas.
 func SeemsToLackOffChain(parts []Part, source int, name string, wanted int) bool {
 	showsFork := func(p Part) bool { return len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
 	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), showsFork), source, name, wanted)
 	return isShort
 }
 
-// findOffChainHole implements FindOffChainHole with the order that the hints show in addition.
+// findOffChainHole implements FindOffChainHole. hints are parts whose order of advertisements it trusts in addition.
 func findOffChainHole(parts, hints []Part, source int, name string, wanted int) (h OffChainHole, isShort bool) {
 	r, hasRange := OffChainRange(parts, name)
 	if !hasRange {
@@ -230,8 +234,9 @@ func findOffChainHole(parts, hints []Part, source int, name string, wanted int) 
 	return h, true
 }
 
-// newAbandonedChain returns a graph with the closed ranges of the parts. It uses only the order within abandoned branches, because a range
-// that starts on such a branch and ends on another would otherwise seem to include it. The caller must call index.
+// newAbandonedChain returns a graph with the closed ranges of the parts, and the set of ends at which abandoned ranges stop. The graph has
+// only the order within abandoned branches. With the full order, a range that starts on such a branch and ends on another would seem to
+// include the rest of the abandoned branch. The caller must call c.index before a search.
 func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	c, abandoned = newChain(), make(map[end]bool)
 	for i, p := range parts {
@@ -259,7 +264,8 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	return c, abandoned
 }
 
-// narrowHole returns the section of an abandoned range that only the keepers may have. An earlier copy can have stored its newer ads.
+// narrowHole returns the section of the abandoned range r that only the keepers may have. That section can be shorter than r, because an
+// earlier copy may have stored the newer advertisements of r on another indexer.
 func (c *Chain) narrowHole(r interval, keepers []int, abandoned map[end]bool) (top string, stops []string) {
 	others := slices.DeleteFunc(slices.Clone(c.links), func(l link) bool { return slices.Contains(keepers, l.keeper) })
 	// A fork point must not become the top, because the copy would then store the current branch again.

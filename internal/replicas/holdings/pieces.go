@@ -9,13 +9,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file compares closed ranges, which needs neither counts nor an owner that has caught up. Other indexers have a range if a path leads
-// from its start to its end that moves forward only through their pieces. It may move back to any known ancestor (order.go):
+// This file compares closed ranges, called pieces. That requires neither counts of advertisements nor an owner that has caught up. The
+// other indexers have a range if a path leads from the range's start to its end, and moves forward only through their pieces. The path may
+// move back to any known ancestor (order.go):
 //
 //	needed            ├──────────┤
 //	others      ├──────────┼────────────┤        back, forward twice, and back again
 //
-// Such a path passes each advertisement of the range in the forward direction, so it is a proof.
+// Such a path passes each advertisement of the range in the forward direction, which proves that one of the others has it.
 
 // maxPieces limits the ranges of a chain that are compared in this way, because the cost is quadratic.
 const maxPieces = 4096
@@ -54,8 +55,8 @@ func (c *comparison) supply() supply {
 	return s
 }
 
-// reach returns the advertisements to which paths lead without the omitted indexers, each with the last move of such a path. A move back
-// has no indexer.
+// reach returns the advertisements to which paths lead from start without using the pieces of the omitted indexers. It maps each
+// advertisement to the last move of such a path. A move back is a piece that belongs to no indexer.
 func (s supply) reach(start string, omitted []*extent) map[string]piece {
 	reached := map[string]piece{"": {Range: admin.Range{From: start}}, start: {}}
 	queue := []string{start, ""}
@@ -76,8 +77,8 @@ func (s supply) reach(start string, omitted []*extent) map[string]piece {
 	return reached
 }
 
-// findShortage reports whether a part of a range has fewer than the wanted number of replicas, and returns the indexers that have that
-// part. omitted are those that the search has chosen so far.
+// findShortage reports whether a section of a range has fewer than the wanted number of replicas, and returns the indexers that have that
+// section. omitted are the indexers that the recursion already assumes to have it.
 func (s supply) findShortage(r admin.Range, wanted int, omitted []*extent) (keepers []*extent, found bool) {
 	if len(omitted) >= wanted {
 		return nil, false
@@ -123,8 +124,8 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 	return c.hasRanges(slices.Concat(n.piecesOnChain(), n.body.borrowed), wanted)
 }
 
-// isDivided reports whether some replica of the chain spans several indexers. Whole replicas are compared only by their tails, because a
-// run does not show an abandoned branch within it.
+// isDivided reports whether some replica of the chain spans several indexers. If none does, replicas are compared by their tails instead
+// of their pieces, because a run (admin.Layout.Runs) does not show whether it includes an abandoned branch.
 func (c *comparison) isDivided() bool {
 	hasPart := func(e extent) bool {
 		return len(e.body.spans)+len(e.body.borrowed) > 0 || len(e.body.ranges) > 0 && e.body.ranges[0].From != ""
@@ -141,9 +142,9 @@ func (c *comparison) countGrowing() (n int) {
 	return n
 }
 
-// countInformedChains counts the replicas without a hole whose owners can learn no further removal from needed, up to the limit. Such an
-// owner has read as much, or has merged all that it can of a chain that it cannot follow through the spans of its predecessors.
-// Nor can it follow the chain through a holder without content.
+// countInformedChains counts the replicas without a hole whose owners can learn no further removal from needed, up to the limit. That is
+// true of an owner that has read as much as needed. It is also true of an owner that has merged all that it can, if it has no way to read
+// further: the chain continues in the spans of earlier owners, or needed is a holder without content.
 func (c *comparison) countInformedChains(limit int) int {
 	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
 	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
@@ -159,8 +160,9 @@ func (c *comparison) countInformedChains(limit int) int {
 	return ObtainableCopies(parts, limit)
 }
 
-// hasMergedAtHandoff reports whether needed has the whole chain up to its handoff, and r is stuck at that advertisement after merging all
-// that it can. That merge has applied the removals that needed has read since; see package store/internal/merge.
+// hasMergedAtHandoff reports whether needed has the whole chain up to the advertisement at which it handed the publisher over, and r is
+// stuck at that advertisement after merging all that it can. The merge has applied the removals that needed has read since its handoff;
+// see package store/internal/merge.
 func (c *comparison) hasMergedAtHandoff(r extent) bool {
 	ranges := c.needed.body.ranges
 	if c.needed.state != held || len(ranges) == 0 || !r.layout.Merged {
@@ -179,8 +181,8 @@ type Shortage struct {
 	Keepers []peer.ID
 }
 
-// FindShortage returns a part of needed's closed ranges of which the others are not known to have the wanted number of replicas. It
-// explains a result of [Compare], which has further evidence.
+// FindShortage returns a part of needed's closed ranges of which the others are not known to have the wanted number of replicas. Use it
+// only to explain a shortage that [Compare] has reported: Compare has further evidence, and may find enough replicas without the pieces.
 func FindShortage(others []Replica, needed Replica, wanted int) (_ Shortage, found bool) {
 	c := newComparison(others, needed, ReportedContent, nil)
 	s := c.supply()
@@ -214,7 +216,9 @@ func (s supply) newestMissing(r admin.Range, omitted []*extent) string {
 		older := s.order.upTo(top)
 		i := slices.IndexFunc(pieces, func(p piece) bool {
 			if p.To == top && p.of.filled {
-				return true // an earlier fill of this range has ended early, at an advertisement whose order nothing shows
+				// p comes from an earlier fill of this range that stopped early. No report shows where p.From is in the order of
+				// advertisements, so the check below would not recognize p.
+				return true
 			}
 			return p.From != top && older[p.From] && s.order.upTo(p.To)[top] && s.order.upTo(p.From)[r.From]
 		})

@@ -21,8 +21,8 @@ type Replica struct {
 
 	// The remaining fields are not part of a coverage report. Frontends set only Leaving.
 
-	// The content of an indexer does not count if it is Unavailable, Damaged or Leaving. Leaving means that the pool does not
-	// expect the indexer to get the content either. Its ranges still show the order of advertisements.
+	// The content of an indexer does not count if the indexer is Unavailable, Damaged or Leaving. If it is Leaving, the pool also does not
+	// expect it to get the content later. In all three cases, its ranges still show the order of advertisements.
 	Unavailable, Damaged, Leaving bool
 	// Tolerance is the number of advertisements by which the indexer may lag, because it is expected to catch up.
 	Tolerance uint64
@@ -95,10 +95,11 @@ func Progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p
 // has read it, even if it is frozen or still has older advertisements to apply.
 func Walked(p *admin.CoveredPublisher) uint64 { return p.Height + max(p.Above, p.Ahead) }
 
-// MayMissRemovals reports whether the indexer of own has read less of the chain than that of other.
+// MayMissRemovals reports whether the indexer that reported own has read less of the chain than the indexer that reported other.
 func MayMissRemovals(own, other *admin.CoveredPublisher) bool {
 	if own.Mark == other.Mark && own.Passed == "" && other.Passed == "" {
-		// Equal replicas can disagree about their height, because it may be an estimate.
+		// Both replicas have the same checkpoint. Their heights can still differ, because a height may be an estimate, so compare only
+		// what they have read beyond the checkpoint.
 		return Walked(own)-own.Height < Walked(other)-other.Height
 	}
 	return Walked(own) < Walked(other)

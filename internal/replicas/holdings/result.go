@@ -13,7 +13,8 @@ type Result struct {
 	Cause Cause
 	// Indexer is an indexer to which the cause applies. It is empty if there is none.
 	Indexer peer.ID
-	// Has and Of are the numbers of advertisements that Indexer and the needed indexer have applied, if Cause is Behind.
+	// If Cause is Behind, Has is the number of advertisements that Indexer has applied, and Of is the number applied by the replica that
+	// was passed to Compare as needed.
 	Has, Of uint64
 }
 
@@ -28,7 +29,7 @@ const (
 	Behind            // the indexer has applied fewer advertisements
 	OtherBranch       // it is not known to be on the same branch of the chain
 	OffChain          // it lacks content that the publisher does not serve
-	Uncompared        // it has given up advertisements, and the needed indexer has not looked for them yet
+	Uncompared        // it has given up advertisements, and the compared indexer has not yet looked them up in its ledger
 	Damaged           // its store may have lost content
 	Unknown           // the reports do not show whether it has the content
 	Incomplete        // it lacks older ranges of the chain

@@ -8,7 +8,7 @@ import "slices"
 //   - The other has applied as many advertisements, has the newest one, and is not known to miss one in between. Owners apply
 //     advertisements in the same order, so that is wrong only if the publisher has withheld different blocks from each.
 
-// needsSuccessor reports whether needed can have content that its ranges do not show.
+// needsSuccessor reports whether needed can have content that its ranges do not show. A growing replica must then have that content.
 func (c *comparison) needsSuccessor() bool {
 	return c.needed.tail.applied > 0 || c.scope == ConfirmedContent && c.needed.state != held
 }
@@ -32,7 +32,7 @@ func (c *comparison) hasTail(r *extent) bool {
 	case !c.hasAsMany(r):
 		return false
 	case r.tolerance > 0:
-		return true // it is expected to catch up
+		return true // r has a tolerance because it is expected to catch up, so the count suffices
 	case c.mayDifferInOrder(r):
 		return false
 	}
@@ -45,8 +45,9 @@ func (c *comparison) missesOlderAd(r *extent) bool {
 	return c.missesAnsweredAd(r) || c.missesListedAd(r) || c.isStuckAtNewerGap(r)
 }
 
-// hasMatchedLists reports whether needed is held, and one of the two indexers has found in its ledger that r has all of needed's content.
-// Either list can be too long for that. For a deletion, r must also have read as much, because any advertisement may be a removal.
+// hasMatchedLists reports whether needed is held, and an exchange of lists has shown that r has all of needed's content. Either r has
+// found needed's tail in its ledger, or needed has looked up the advertisements that r is missing. Both ways are accepted, because either
+// list can be too long to exchange. For a deletion, r must also have read as much as needed, because any advertisement may be a removal.
 func (c *comparison) hasMatchedLists(r *extent) bool {
 	if c.needed.state != held {
 		return false
@@ -69,10 +70,12 @@ func (c *comparison) mayDifferInOrder(r *extent) bool {
 		return false
 	}
 	if n.state == growing {
-		return r.tail.reading || r.tail.truncated // otherwise the lists of pending advertisements decide
+		// If r has finished reading and has listed all that it is missing, hasTail can compare the pending advertisements, which reveals a
+		// difference in order.
+		return r.tail.reading || r.tail.truncated
 	}
-	// If r is stuck at a gap within one of needed's spans, newer advertisements can still give it an equal count. That would go unnoticed,
-	// because frontends ask only owners about the advertisements that others are missing.
+	// If r is stuck at a gap within one of needed's spans, newer advertisements can still give r an equal count. missesAnsweredAd would
+	// not detect that if needed is held, because frontends ask only owners about the advertisements that others are missing.
 	hasGap := len(r.tail.missing) > 0 || r.end.Beyond != ""
 	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && hasGap
 	// An uncounted tail can include advertisements that r has skipped while it was frozen, and has yet to fetch.
@@ -93,13 +96,14 @@ func (c *comparison) lacksOnlyExaminedAds(r *extent) bool {
 // hasAsMany reports whether r is known to have applied as many advertisements as needed may have.
 func (c *comparison) hasAsMany(r *extent) bool {
 	applied := c.height(r)
-	if !r.tail.uncounted && r.state == growing { // the count of any other replica includes what it has skipped
+	if !r.tail.uncounted && r.state == growing { // for a replica that is not growing, tail.applied includes skipped advertisements
 		applied += r.tail.applied
 	}
 	return applied+r.tolerance >= c.needed.processed()
 }
 
-// hasNewestBeforeGaps compares the newest applied advertisements whose heights are known.
+// hasNewestBeforeGaps reports whether r has reached the height of the newest advertisement that needed has applied before its first unread
+// section. It also returns true if r has a tail without a known height, and has applied nothing beyond a gap.
 func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
 	unmeasured := r.tail.applied > 0 && r.tail.newestHeight == 0 && r.end.Beyond == ""
 	return unmeasured || max(c.height(r), r.tail.newestHeight) >= c.needed.tail.newestHeight
@@ -115,9 +119,9 @@ func (c *comparison) missesAnsweredAd(r *extent) bool {
 	return slices.ContainsFunc(r.tail.missing, func(ad string) bool { return c.needed.answers.HasMissing(r.end.Indexer, ad) })
 }
 
-// missesListedAd reports whether needed's report shows that it has applied one of r's pending advertisements. That is the case if the
-// advertisement is not pending at needed, and cannot be newer than everything that needed has read. If needed has unread sections, r must
-// have the same ones. Otherwise, the numbers of advertisements that they have read are not comparable.
+// missesListedAd reports whether needed's report shows that needed has applied one of r's pending advertisements. That is the case if the
+// advertisement is not pending at needed, and cannot be newer than everything that needed has read. If needed has unread sections that
+// differ from r's, the result is false, because the numbers of advertisements that the two have read are then not comparable.
 func (c *comparison) missesListedAd(r *extent) bool {
 	n := &c.needed
 	listsTail := n.state != held && !n.tail.truncated && n.tail.applied > 0
@@ -141,15 +145,15 @@ func (c *comparison) missesListedAd(r *extent) bool {
 	return false
 }
 
-// rank returns the number of advertisements that r has read up to and including a pending one. If r has not reported that, the result is
-// an upper bound.
+// rank returns the number of advertisements that r has read up to and including r.tail.pending[pending]. If r has not reported the offset
+// of that advertisement, the result is an upper bound.
 func (c *comparison) rank(r *extent, pending int) uint64 {
 	t := &r.tail
 	switch i := len(t.unread) + pending; {
 	case i < len(t.offsets) && t.offsets[i] > 0:
 		return c.height(r) + t.offsets[i]
 	case pending == 0 && len(c.needed.tail.unread) == 0:
-		return c.height(r) + 1 // the checkpoint has stopped before it
+		return c.height(r) + 1 // the oldest pending advertisement directly follows the checkpoint
 	}
 	return r.read() - uint64(len(t.pending)-1-pending)
 }

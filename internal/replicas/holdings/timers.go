@@ -11,21 +11,22 @@ const (
 	PollWithin = 2 * time.Second
 	// CoverageAge is how long an indexer caches its report.
 	CoverageAge = time.Second
-	// usualSync is how long a commit normally needs to become durable, and thereby to appear in a report. If it needs longer than
-	// SyncedWithin, the age of its advertisement counts from the end of the wait.
+	// usualSync is how long a commit normally needs to become durable, and thereby to appear in a report. If a commit needs longer than
+	// SyncedWithin, the age of its advertisement counts from the end of the wait for the disk.
 	usualSync    = time.Second
 	SyncedWithin = 2 * time.Second
 	// noticedWithin is how long frontends need to learn of a change at an indexer.
 	noticedWithin = CoverageAge + PollEvery + PollWithin
 
-	// ReliedOn is how long frontends rely on a report. They rely on that of a frozen indexer for longer if the indexer has
-	// promised to stay frozen for longer (a maintenance hold).
+	// ReliedOn is how long frontends rely on a report. They rely on the report of a frozen indexer for longer if the indexer has promised
+	// to stay frozen for longer (a maintenance hold).
 	ReliedOn = 10 * time.Second
 	// HoldNoticeDelay is how long an indexer keeps running after it has started a maintenance hold, or others have caught up with it.
 	HoldNoticeDelay = 6 * time.Second
 	// ReleaseNoticeDelay is how long an indexer reports that it will delete a replica before it does so.
 	ReleaseNoticeDelay = 6 * time.Second
-	// IncompleteNoticeDelay is how long an indexer reports that it is incomplete before its lookups of lost content stop failing.
+	// IncompleteNoticeDelay is how long an indexer that has lost content reports that it is incomplete before it answers lookups of that
+	// content with "not found". Until then, those lookups fail.
 	IncompleteNoticeDelay = 6 * time.Second
 	// DiscoveryTime is how long the pool withholds the progress of a new member. Frontends poll the assigners every second,
 	// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
@@ -34,14 +35,14 @@ const (
 	// have had it for this long.
 	LookupTime = 6 * time.Second
 
-	// ReportedAfter is the age at which the pool reports an advertisement that too few indexers have.
+	// ReportedAfter is the age at which the pool reports an advertisement as indexed although too few indexers have it.
 	ReportedAfter = 15 * time.Second
-	// RelayedAfter is the age at which it does so although a responding indexer lags. By then, the assigner has also relayed
-	// the report to frontends that cannot reach the indexer.
+	// RelayedAfter is the age at which the pool reports an advertisement as indexed although a responding indexer has not processed it. By
+	// then, the assigner has also relayed that indexer's coverage report to the frontends that cannot reach the indexer.
 	RelayedAfter = time.Minute
 	// StalledAfter is how long a commit may wait for the disk before the indexer reports that it is unwritable.
 	StalledAfter = 10 * time.Second
-	// ReturnedFor is how long after an indexer's return frontends assume that it has missed whatever it lags by.
+	// ReturnedFor is how long after an indexer's return frontends treat any lag as advertisements that it has missed while it was away.
 	ReturnedFor = 6 * time.Second
 	// StaleAfter is how long a replica may lag behind another before frontends stop using it.
 	StaleAfter = 30 * time.Second
@@ -55,11 +56,11 @@ const (
 
 // Each line is an inequality: a negative difference cannot be converted to uint64, so it does not compile.
 const (
-	// Frontends compare a failed indexer's report of the previous round, and that report has every advertisement that the
-	// pool has reported. The content is therefore found, or the miss is inconclusive.
+	// When an indexer fails, frontends use its coverage report of the previous polling round. That report includes each of its
+	// advertisements that the pool has reported as indexed. A lookup therefore finds the content, or the miss is inconclusive.
 	_ = uint64(ReportedAfter - (SyncedWithin + WatchedFor + noticedWithin + PollEvery + PollWithin))
-	// Frontends stop using a replica that lags before the pool reports a removal without it. If the pool has not waited because of
-	// a fault, they still do so within a minute.
+	// Frontends stop using a lagging replica before the pool confirms a removal that this replica has not applied. If the pool confirms
+	// the removal earlier because the indexer is down or cannot write, frontends still stop using the replica within a minute.
 	_ = uint64(min(RelayedAfter, time.Minute) - (noticedWithin + StaleAfter + noticedWithin))
 	// Within ReturnedFor, a polling round shows all that the others had applied when the indexer returned.
 	_ = uint64(ReturnedFor - (SyncedWithin + CoverageAge + PollEvery))

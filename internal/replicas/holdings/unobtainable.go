@@ -6,8 +6,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// A range that no member has, and of which the publisher has lost an advertisement, can never get a replica. It is a gap like any other
-// in a broken chain, so repairs, drains and health do not wait for it. It is never evidence that an indexer has some content.
+// A range is unobtainable if no member has it, and the publisher has lost one of its advertisements. Such a range can never get a replica.
+// It is a gap like any other in a broken chain, so repairs, drains and health do not wait for it. However, it never counts as content that
+// an indexer has.
 
 // UnobtainableOf returns the field Unobtainable of a layout, which may be nil.
 func UnobtainableOf(l *admin.Layout) []string {
@@ -24,7 +25,9 @@ func ObtainableCopies(parts []Part, limit int) int {
 		return n
 	}
 	c := NewChain(parts, 0)
-	growing := make(map[int]bool) // the keepers of the newest advertisements, which no hole includes
+	// growing has the keepers of open ranges. Holes does not report a shortage of the newest advertisements, so the number of these
+	// keepers must limit the count separately.
+	growing := make(map[int]bool)
 	for _, l := range c.links {
 		if l.to == growingEnd {
 			growing[l.keeper] = true
@@ -46,8 +49,8 @@ func unobtainableTops(parts []Part) (tops []string) {
 	return tops
 }
 
-// isUnobtainable reports whether the hole with the given top cannot be filled. A report is outdated if an indexer with such a range has
-// returned since.
+// isUnobtainable reports whether the hole with the given top cannot be filled. If some indexer has a range that ends at the top, that
+// indexer has returned since the hole was reported as unobtainable, so the report is ignored.
 func (c *Chain) isUnobtainable(top end) bool {
 	endsThere := func(l link) bool { return l.to == top }
 	return slices.Contains(c.unobtainable, c.ads[top]) && !slices.ContainsFunc(c.links, endsThere)
