@@ -259,14 +259,14 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 	owners := 0
 	for _, c := range t.placements[p] {
 		if c.denied || c.blocked {
-			return false // it causes no load any more
+			return false // the policy excludes the publisher, so it causes no load that a move could shift
 		}
 		isAbsentOwner := c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost)
 		if isAbsentOwner || c.on == from && c.Filling {
 			return false
 		}
 		if c.on == from && c.beyondGap != "" && t.fillsRanges(p) {
-			return false // the next owner would store the content beyond the checkpoint again
+			return false // the next owner would start at the checkpoint, and store the content beyond the gap again
 		}
 		if t.owns(c) {
 			owners++

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// Check returns an error if a view or its plan violates an invariant. The planner tolerates such a view, because it consists of the reports
-// of other processes. A correct pool never produces one, so tests and the simulator check every plan.
+// Check returns an error if a view or its plan violates an invariant. The planner itself tolerates an invalid view, because a view
+// consists of the reports of other processes. A correct pool never produces an invalid view or plan, so tests and the simulator check
+// every plan.
 func Check(v View, steps []Step) error {
 	t := newTally(v)
 	if err := t.check(); err != nil {

@@ -33,12 +33,13 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 	}
 }
 
-// SetBranches records which of the indexers that are about to delete content are on the same branch as ix. Without it, the planner
-// assumes that all are. It is a function and not a field, because Indexer is part of the exported API.
+// SetBranches records which of the indexers that are about to delete content are on the same branch as ix. If it is not called, the
+// planner assumes that all of them are. It is a function and not a field, because Indexer is part of the exported API.
 func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
 
 // SetEarlier adds a report of the same content that a holder made a few seconds earlier. The holder may delete its replica if the owners
-// have caught up with either report, so that a busy publisher cannot delay that for ever.
+// have caught up with either report. With only the latest report, a busy publisher could keep the holder ahead of the owners, and delay
+// the deletion for ever.
 func SetEarlier(h *Held, earlier Held) { h.earlier = &earlier }
 
 // ReplicaOf converts one of an indexer's roles. The result includes no information about branches.
@@ -68,8 +69,8 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 // replica returns what c's indexer has reported. c must not be the result of a planned step.
 func (c placement) replica() holdings.Replica { return ReplicaOf(&c.on.Indexer, c.reported) }
 
-// replicas returns what the indexers have reported about publisher p, and ignores planned steps. It omits one indexer, which
-// may be nil.
+// replicas returns what the indexers have reported about publisher p, and ignores planned steps. It leaves out the indexer omit, which may
+// be nil.
 func (t *tally) replicas(p peer.ID, omit *entry) []holdings.Replica {
 	replicas := make([]holdings.Replica, 0, len(t.placements[p]))
 	for _, c := range t.placements[p] {
@@ -80,7 +81,7 @@ func (t *tally) replicas(p peer.ID, omit *entry) []holdings.Replica {
 	return replicas
 }
 
-// addBranches adds what SetBranches has recorded.
+// addBranches sets Replica.Known of each replica to what SetBranches has recorded for its indexer.
 func (t *tally) addBranches(replicas []holdings.Replica) {
 	byID := func(e *entry, id peer.ID) int { return cmp.Compare(e.ID, id) }
 	for i := range replicas {
@@ -93,7 +94,8 @@ func (t *tally) addBranches(replicas []holdings.Replica) {
 func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
-	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
+	// The content must survive the loss of all but one of the owners' domains. If all owners are in one zone, that requires nothing: no
+	// other zone can accept the publisher, and the drain does not wait for one that can.
 	result := t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
 	if result.Enough() && t.awaitsOffChainFill(c) {
 		return holdings.Result{Cause: holdings.OffChain}
@@ -101,8 +103,8 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 	return result
 }
 
-// compareForDeletion determines whether the others have enough replicas of c's content, and would still have acrossZones of them after
-// the loss of a zone. If they are merely behind, it tries c's earlier report.
+// compareForDeletion determines whether the others have enough replicas of c's content, and would still have acrossZones replicas after
+// the loss of a zone. If the others are merely behind, it compares them with c's earlier report too; see SetEarlier.
 func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := t.compareAllContent(c, others, acrossZones)
 	if result.Cause != holdings.Behind || c.reported.earlier == nil {
@@ -131,7 +133,8 @@ func (t *tally) compareAllContent(c placement, others []holdings.Replica, across
 func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
 	// Frontends get no reports from an indexer without the roles API.
 	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })
-	// Some differences end only by a repair. An older release takes no part in repairs, so its upgrade must not wait for one.
+	// Some differences between replicas disappear only through a repair. An indexer of an older release takes no part in repairs, so the
+	// restart that upgrades it must not wait for those differences.
 	repairable := c.on.Compares
 	for i := range others {
 		r := &others[i]

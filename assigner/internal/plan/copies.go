@@ -42,8 +42,9 @@ func isFilling(cs []placement) bool {
 // mayStartCopy reports whether no copy of a publisher's content is running, and no indexer hides any of it.
 func mayStartCopy(cs []placement) bool { return !isFilling(cs) && !isHidden(cs) }
 
-// backfill appends the Backfill steps that restore missing replicas. In a pool with older members, owners that are missing the start of
-// the chain get all of it, until the planned backfills will produce enough replicas.
+// backfill appends the Backfill steps that restore missing replicas. Normally, fillHoles does that one range at a time. If some member is
+// too old to fill single ranges, owners that lack the start of the chain backfill all older ads instead, and backfill plans as many of
+// those steps as are needed for enough replicas.
 func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
@@ -84,8 +85,8 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// backfillForMerge appends a Backfill step if an owner is stranded. The step either lets it skip ahead (see strandedOwner), or makes
-// another owner the source of a merge (see mergeSource).
+// backfillForMerge appends a Backfill step if an owner is stranded (admin.PublisherRole.Stranded). The step either lets the stranded owner
+// skip ahead (see strandedOwner), or gives another owner the whole chain, so that the stranded one can merge it (see mergeSource).
 func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 	if c := t.strandedOwner(s.publisher); c != nil && !s.stale {
 		c.Filling = true
@@ -100,8 +101,8 @@ func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonHole})
 }
 
-// mergeSource returns an owner that is ahead of a stranded one (admin.PublisherRole.Stranded), or nil. The stranded owner can merge
-// its replica once that has the whole chain.
+// mergeSource returns an owner that is ahead of a stranded owner, but lacks older ads, or nil. Once the returned owner has backfilled the
+// whole chain, the stranded owner can merge its replica.
 func (t *tally) mergeSource(p peer.ID) *placement {
 	cs := t.placements[p]
 	i := slices.IndexFunc(cs, func(c placement) bool { return c.stranded && t.owns(c) })
@@ -109,7 +110,7 @@ func (t *tally) mergeSource(p peer.ID) *placement {
 		return nil
 	}
 	applied := cs[i].Height
-	if !cs[i].Unsure { // otherwise Above includes the advertisements that it has skipped while it was frozen
+	if !cs[i].Unsure { // if Unsure, Above also counts ads that the owner skipped while it was frozen
 		applied += cs[i].Above
 	}
 	for n, c := range cs {
@@ -154,7 +155,8 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// isDrainStuck reports whether no step or running copy will let a draining indexer release s's publisher. cause is why it cannot do so now.
+// isDrainStuck reports whether no step or running copy will let a draining indexer release s's publisher. cause is the reason why the
+// indexer cannot release the publisher now.
 func (t *tally) isDrainStuck(s *shortage, cause holdings.Cause) bool {
 	switch {
 	case s.owned < s.desired, s.waiting == WaitsRoom, t.beginningLost(s.publisher):

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 )
 
-// This file finds the indexers that have duplicates of a publisher's content besides content that a replica needs, so that Surplus cannot
-// release them. relocate.go frees them. There are three kinds of duplicates:
+// This file finds the indexers that have both duplicates of a publisher's content and content that a replica needs. Surplus cannot release
+// such an indexer, so relocate.go frees its duplicates instead. There are three kinds of duplicates:
 //
 //   - A range that no replica needs.
 //   - Content outside all ranges, such as a tail that the next owner has stored again, or the rest of an unfinished copy.
@@ -21,8 +21,8 @@ import (
 // Reports show only the first kind, and no sizes. The indexers therefore count their entries. An indexer's duplicates are its entries minus
 // the size of its needed ranges, and the size of a range is the lowest count of any indexer that has it.
 
-// maxCopiedPerFreed is the number of entries that a cleanup may copy to free one. The duplicates that remain are therefore at most an
-// eighth of the needed content.
+// maxCopiedPerFreed is the number of entries that a cleanup may copy for each duplicate entry that it frees. The duplicates that remain
+// are therefore at most an eighth of the content that the replicas need.
 const maxCopiedPerFreed = 8
 
 // Counts has, for each indexer, the number of entries in the parts that it stores completely.
@@ -36,12 +36,13 @@ type Survey struct {
 	shares []share
 }
 
-// share is one indexer's content of one publisher. That of an owner ends at its checkpoint.
+// share is one indexer's content of one publisher. An owner's share ends at its checkpoint.
 type share struct {
 	on  *entry
 	all measure.Part
-	// needed has the ranges that the pool would need after the steps of Surplus. moved has those that it needs even before, and essential
-	// is the role with only those. A relocation precedes these steps, so that it does not copy what a surplus replica has.
+	// The field needed has the ranges that the pool would still need on this indexer after the steps of Surplus. moved has the ranges that
+	// the pool needs here even while the surplus replicas exist, and essential is the indexer's role with only those ranges. A relocation
+	// runs before the steps of Surplus and copies only moved, so it does not copy what a surplus replica already has.
 	needed, moved []measure.Part
 	essential     Held
 }
@@ -87,8 +88,8 @@ func NewSurvey(v View) Survey {
 	return s
 }
 
-// dropUnneededRanges removes closed ranges from the placements of publisher p, as long as it keeps its replicas and their zones. It does
-// not change the exempt indexers.
+// dropUnneededRanges removes closed ranges from the placements of publisher p, as long as p keeps enough replicas in enough zones. It does
+// not change the placements of the exempt indexers.
 func (t *tally) dropUnneededRanges(p peer.ID, exempt []peer.ID) {
 	cs := t.placements[p]
 	slices.SortFunc(cs, func(a, b placement) int { return cleanupOrder(a.on, b.on) })
@@ -125,7 +126,8 @@ func shareOf(c placement) share {
 		switch last := len(s.needed) - 1; {
 		case part.From == part.To, c.part().IsRewind(r):
 		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r) && !c.OffChain:
-			s.needed[last].To = part.To // a context that spans both ranges would otherwise count twice
+			// Join adjoining ranges, because a context with entries in both would otherwise be counted twice.
+			s.needed[last].To = part.To
 		default:
 			s.needed = append(s.needed, part)
 		}
@@ -162,7 +164,8 @@ func (s Survey) Relocations(counts Counts) (all []Relocation) {
 	return all
 }
 
-// entriesOn returns the number of entries on an indexer. For a publisher that it has not counted, that includes the removed ones.
+// entriesOn returns the number of entries on an indexer. For a publisher whose entries the indexer has not counted, it uses the reported
+// number of multihashes, which includes removed entries.
 func (c Counts) entriesOn(e *entry) int64 {
 	byPublisher := make(map[peer.ID]int64)
 	for _, h := range e.Held {

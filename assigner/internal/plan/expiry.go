@@ -10,7 +10,8 @@ import (
 // forgetExpired returns the Release steps for the publishers that have expired in the whole pool, and marks those publishers as busy, so
 // that the plan has no other steps for them.
 //
-// A publisher gets one step in each plan. The indexers that vote expiry.Due come last, so the next plan reaches the same decision.
+// Each plan releases a publisher from only one indexer. The indexers that vote expiry.Due are released last, because hasExpired requires
+// such a vote, and must still be true when the next plan is made.
 func (t *tally) forgetExpired() (steps []Step) {
 	if t.v.Unread > 0 {
 		return nil
@@ -29,7 +30,8 @@ func (t *tally) forgetExpired() (steps []Step) {
 	return steps
 }
 
-// hasExpired reports whether all of a publisher's indexers respond and agree to forget it, and at least one has measured its silence.
+// hasExpired reports whether all of a publisher's indexers respond and agree to forget the publisher, and at least one of them has itself
+// observed that the publisher has been unresponsive for long enough (expiry.Due).
 func hasExpired(cs []placement) bool {
 	isDue := func(c placement) bool { return c.expiry == expiry.Due }
 	objects := func(c placement) bool { return !c.on.Reachable || c.expiry != expiry.Due && c.expiry != expiry.Empty }

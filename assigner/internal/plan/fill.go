@@ -11,12 +11,13 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file chooses where the holes of a chain (holes.go) are filled. The planner has only a rough idea of their size. The target
-// measures it, stores what fits, and reports if nothing does. Later plans then find the rest of the hole, and choose again.
+// This file chooses the indexers that fill the holes of a chain (holes.go). The planner has only a rough estimate of a hole's size. The
+// target of the fill has the hole measured, stores what fits, and reports if nothing fits. Later plans then find the rest of the hole, and
+// choose a target again.
 
 const (
-	// roomyFactor is how many times its estimated size a range must fit into an owner before a repair relies on that owner alone.
-	// The estimate omits the reserve for compactions, and the owner needs room for new advertisements.
+	// roomyFactor is how many times the estimated size of a range must fit into an owner's room before a repair relies on that owner
+	// alone. The margin is large because the estimate omits the reserve for compactions, and the owner also needs room for new ads.
 	roomyFactor = 4
 	// An indexer gets no range unless 1/minRoomDivisor of its capacity is free.
 	minRoomDivisor = 32
@@ -26,12 +27,13 @@ const (
 type Unfilled struct {
 	Publishers int
 	Bytes      int64 // an estimate
-	// OtherZones lists the zones that already have one of those ranges. It belongs in another zone.
+	// OtherZones lists the zones that already have a replica of one of those ranges. The missing replica must go to a different zone.
 	OtherZones []string
 }
 
-// SetFills records that an indexer can fill single ranges, except for the publishers whose last request it has rejected. Unless all
-// responding indexers can, owners copy whole chains instead. It is a function and not a field, because Indexer is part of the exported API.
+// SetFills records that an indexer can fill single ranges. refused lists the publishers whose last fill request it has rejected. If some
+// responding indexer cannot fill single ranges, owners copy whole chains instead. SetFills is a function and not a field, because Indexer
+// is part of the exported API.
 func SetFills(ix *Indexer, refused []peer.ID) { ix.fills, ix.refusedFills = true, refused }
 
 // FillOf returns the request of a Backfill step that asks for a single range, and nil for all other steps.
@@ -76,7 +78,9 @@ func (t *tally) fillOne(holes []hole, why Reason) (Step, fillOutcome) {
 	if len(holes) == 0 {
 		return Step{}, fillPostponed
 	}
-	// An indexer reports only the last range that has not fitted. If it were asked for another one, it would fail at each in turn for ever.
+	// An indexer reports only the last range that has not fitted. If it were then asked for another hole, it would forget the first
+	// failure, and fail at each hole in turn for ever. An indexer that has failed at any of the holes is therefore excluded from all of
+	// them.
 	var tops []string
 	for _, h := range holes {
 		tops = append(tops, h.Top)
@@ -100,15 +104,16 @@ func (t *tally) fillOne(holes []hole, why Reason) (Step, fillOutcome) {
 	return Step{}, outcome
 }
 
-// noteUnfilled records that a range of publisher p lacks some replicas, and fits nowhere. Its other replicas are in the given domains.
+// noteUnfilled records that a range of publisher p lacks the given number of replicas, and fits nowhere. others are the domains that have
+// the range's existing replicas.
 func (t *tally) noteUnfilled(p peer.ID, replicas int, others []holdings.Domain) {
 	t.unfilled.Publishers++
 	t.unfilled.Bytes += t.holeBytes(p) * int64(replicas)
 	t.unfilled.OtherZones = t.zonesOf(others)
 }
 
-// fillTarget returns the candidate that should fill a hole, or nil. The result may be an owner that cannot do that at the moment, because
-// a short absence or a rejection is no reason to add an indexer to the chain.
+// fillTarget returns the candidate that should fill a hole, or nil. The result may be an owner that cannot fill the hole at the moment.
+// The fill then waits for that owner, because a short absence or a rejection is no reason to spread the chain over one more indexer.
 func (t *tally) fillTarget(h hole, candidates []*entry) *entry {
 	p, taken := h.publisher, t.domainsTakenBy(h)
 	candidates = slices.DeleteFunc(slices.Clone(candidates), func(e *entry) bool {
@@ -152,7 +157,7 @@ func (h hole) adjoins(e *entry) bool {
 	})
 }
 
-// fillStep returns the step with which an indexer fills a hole, and records it.
+// fillStep returns the step with which an indexer fills a hole, and records the fill in the model.
 func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
 	p := h.publisher
 	bytes, stops := t.holeBytes(p), h.stopsFor(target)
@@ -217,7 +222,8 @@ func (t *tally) hasRoomFor(e *entry, p peer.ID, tops ...string) bool {
 	return !hasFailed && (e.Room < 0 || e.Room > (e.Room+e.Stored)/minRoomDivisor)
 }
 
-// mustKeepRoom returns the value of fill.Request.KeepsRoom. A drain must not stop ingest, whereas a lost replica takes precedence.
+// mustKeepRoom returns the value of fill.Request.KeepsRoom. A fill for a drain must leave room if the pool needs its target for ingest,
+// because a drain must not stop ingest. A fill that restores a lost replica is more urgent, and may use that room.
 func (t *tally) mustKeepRoom(e *entry, p peer.ID) bool {
 	return t.isOnDrainingIndexer(p) && t.isNeededForIngest(e)
 }
@@ -233,8 +239,8 @@ func (t *tally) isNeededForIngest(e *entry) bool {
 	return others < t.v.Replication
 }
 
-// holeBytes estimates the size of the holes of publisher p. The best evidence is an indexer that had no room for one, followed by
-// the content of the indexers that are leaving.
+// holeBytes estimates the size of the holes of publisher p. It uses the first of these that is known: the size reported by an indexer that
+// had no room for a hole, the content of the lost and draining indexers, and the largest content of any one indexer.
 func (t *tally) holeBytes(p peer.ID) int64 {
 	var measured, leaving, largest int64
 	for _, c := range t.placements[p] {
@@ -266,11 +272,12 @@ func (t *tally) mayCopyAll(owner placement) bool {
 	return owner.hasCompleteReplica() || owner.on.isRoomyFor(stored/int64(t.desiredReplicas(owner.Publisher)))
 }
 
-// strandedOwner returns an owner of publisher p that should continue from the higher checkpoint of another owner, or nil. It cannot reach
-// that checkpoint, because the publisher is unavailable and the other replica is divided. The range in between then becomes a hole.
+// strandedOwner returns an owner of publisher p that should skip ahead to the higher checkpoint of another owner, or nil. The stranded
+// owner cannot reach that checkpoint, because the publisher is unavailable, and the other replica spans several indexers and so cannot be
+// merged. The skipped range then becomes a hole.
 //
-// A merge is better if the owner has content, because it also applies the removals that the owner has missed. It requires that the other
-// owner has room for the whole chain.
+// If the stranded owner has content, a merge is preferred, because a merge also applies the removals that this owner has missed. That is
+// possible only if the other owner has room to backfill the whole chain first; see mergeSource.
 func (t *tally) strandedOwner(p peer.ID) *placement {
 	cs := t.placements[p]
 	for i, c := range cs {
@@ -292,7 +299,7 @@ func (t *tally) strandedOwner(p peer.ID) *placement {
 	return nil
 }
 
-// hasSpans reports whether an indexer has content of a publisher beyond its ranges that another one may rely on.
+// hasSpans reports whether any of a publisher's indexers has spans, or has borrowed ranges from another indexer.
 func hasSpans(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return len(c.spans)+len(c.borrowed) > 0 })
 }

@@ -11,16 +11,16 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file finds the ranges of a chain that are on too few indexers, and fill.go chooses the indexers that store them.
+// This file finds the ranges of a chain that are on too few indexers, and fill.go chooses the indexers that fill them.
 //
-// Both depend on the order of the ends of ranges, for which there are two kinds of evidence:
+// Both decisions depend on the order of the ends of ranges, for which there are two kinds of evidence:
 //
 //   - Proof is what the indexers that stay in the pool report. Only proof decides whether a chain has enough replicas, so the decision
 //     still holds when the other indexers have left.
 //   - Hints also include the heights, and the reports of all other indexers. They only help to choose a range and its target, so a wrong
 //     hint costs at most an unnecessary copy.
 
-// unit is what a count of replicas counts.
+// unit says whether replicas are counted by indexer or by zone.
 type unit int
 
 const (
@@ -28,8 +28,8 @@ const (
 	byZone
 )
 
-// partsOf returns a part for each placement. It has the content that the indexer will store once the steps planned so far are done and the
-// owners have caught up. The part of a lost or draining indexer is empty.
+// partsOf returns a part for each placement. Each part has the content that its indexer will store once the steps planned so far are done
+// and the owners have caught up. The part of a lost or draining indexer is empty.
 func partsOf(cs []placement, counted unit) []holdings.Part {
 	parts := make([]holdings.Part, len(cs))
 	for i, c := range cs {
@@ -62,7 +62,8 @@ func hints(cs []placement) (parts []holdings.Part) {
 		part := c.part().OrderOnly()
 		if c.layout != nil && !part.Forked {
 			for ad, height := range c.layout.Heights {
-				byHeight[height] = max(byHeight[height], ad) // branches can disagree, and the result must be deterministic
+				// Two branches can have different ads at one height. Taking the greater name makes the choice deterministic.
+				byHeight[height] = max(byHeight[height], ad)
 			}
 		}
 		part.Forked = false
@@ -84,7 +85,7 @@ func orderHint(ads ...string) holdings.Part {
 	return holdings.Part{Layout: &admin.Layout{Order: ads}}.OrderOnly()
 }
 
-// hole is a range of a chain that has too few replicas. Its indexes refer to the placements.
+// hole is a range of a chain that has too few replicas. Keepers, Possible and Growing are indexes into the field placements.
 type hole struct {
 	holdings.Hole
 	publisher  peer.ID
@@ -93,13 +94,14 @@ type hole struct {
 	chain      *holdings.Chain
 }
 
-// findHoles returns the holes of publisher p that should be filled next, the newest first. Publishers mostly lose their oldest
-// advertisements, and a fetch that is stuck there delays all other holes.
+// findHoles returns the holes of publisher p that should be filled next, the newest first. The oldest come last because publishers mostly
+// lose their oldest advertisements, and a fetch that is stuck at a lost one would delay all other holes.
 func (t *tally) findHoles(p peer.ID, wanted int, counted unit) (holes []hole) {
 	cs := t.placements[p]
 	parts := partsOf(cs, counted)
 	for i, c := range cs {
-		if c.Filling && t.owns(c) { // reports do not say which range it is filling
+		// Reports do not say which range an owner is filling, so assume that it will have the whole chain.
+		if c.Filling && t.owns(c) {
 			parts[i].Ranges, parts[i].Borrowed = []admin.Range{{}}, nil
 		}
 	}
@@ -114,12 +116,12 @@ func (t *tally) findHoles(p peer.ID, wanted int, counted unit) (holes []hole) {
 	return holes
 }
 
-// includes reports whether an indexer is among some of the hole's placements.
+// includes reports whether indexer e has one of the placements at the given indexes.
 func (h hole) includes(indexes []int, e *entry) bool {
 	return slices.ContainsFunc(indexes, func(i int) bool { return h.placements[i].on == e })
 }
 
-// domains returns the domains of some of the hole's placements.
+// domains returns the domains of the placements at the given indexes.
 func (h hole) domains(indexes []int) (domains []holdings.Domain) {
 	for _, i := range indexes {
 		domains = append(domains, h.placements[i].on.domain)
@@ -127,15 +129,15 @@ func (h hole) domains(indexes []int) (domains []holdings.Domain) {
 	return domains
 }
 
-// excludes reports whether an indexer might store content twice if it filled the hole. It does not if it has the top in a closed range
-// that it has ingested itself, because it then only divides that range.
+// excludes reports whether indexer e must not fill the hole, because it might then store content twice. An indexer that may have the
+// hole's top in a closed range that it has ingested itself is not excluded, because a fill would only divide that range.
 func (h hole) excludes(e *entry) bool {
 	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool { return h.placements[i].on == e && h.placements[i].filled })
 	return h.includes(h.Keepers, e) || h.includes(h.Growing, e) || mayHaveCopied
 }
 
-// stopsFor returns the value of fill.Request.Stops. The fill also stops where the zone of its target has content, unless that zone has
-// the top too.
+// stopsFor returns the value of fill.Request.Stops. The fill stops at content that the target has. It also stops at content that other
+// indexers in the target's zone have, unless that zone already has the hole's top.
 func (h hole) stopsFor(target *entry) []string {
 	isNewZone := !slices.Contains(h.domains(h.Keepers), target.domain)
 	return h.chain.Stops(h.Hole, func(i int) bool {
@@ -144,8 +146,8 @@ func (h hole) stopsFor(target *entry) []string {
 	})
 }
 
-// maxHeight returns the value of fill.Request.Height. That is the lowest height of an owner that is known to have passed the hole, and
-// otherwise the most that any indexer has read.
+// maxHeight returns the value of fill.Request.Height, an upper bound of the height of the hole's top. The bound is the lowest height of an
+// owner that is known to have passed the hole. Without such an owner, it is the most ads that any indexer has read.
 func (h hole) maxHeight() uint64 {
 	var bounds []uint64
 	var mostRead uint64
@@ -179,7 +181,8 @@ func (c placement) stored() []admin.Range {
 }
 
 // overlappingSuccessors returns the other indexers that may already have some of the advertisements that a successor of the given owner
-// would ingest. On them, those advertisements would be no further replica. The owner is nil for a successor that ingests the whole chain.
+// would ingest. If one of them became the successor, it would store those advertisements again without adding a replica. The owner is nil
+// for a successor that ingests the whole chain.
 func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*entry) {
 	cs := t.placements[p]
 	var source placement

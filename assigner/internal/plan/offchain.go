@@ -15,8 +15,8 @@ import (
 // This file plans the replication of off-chain parts: abandoned branches of a chain, and imports. The publisher does not serve them, so
 // indexers can get them only from each other.
 //
-// Any indexer with room can fill such a part, like a hole of the chain. A part that is no range, such as an import, preferably moves with
-// a backfill of the whole chain, and so does any part in a pool with older members.
+// Any indexer with room can fill such a part, like a hole of the chain. A part without a range, such as an import, is preferably copied by
+// an owner together with a backfill of the whole chain. If some member is too old to fill off-chain parts, all parts are copied that way.
 
 // SetFillsOffChain records whether an indexer can fill off-chain parts. It is a function and not a field, because Indexer is part of the
 // exported API.
@@ -33,20 +33,23 @@ func (t *tally) lacksOffChainReplicas(p peer.ID) bool {
 	return t.offChainTarget(p) != nil || t.findOffChainHole(p) != nil
 }
 
-// isFromFork reports whether one of h's ranges is abandoned or a rewind. The count of a chain's replicas ignores both.
+// isFromFork reports whether r, which is one of h's ranges, is abandoned or a rewind. The count of a chain's replicas ignores both kinds.
 func (h Held) isFromFork(r admin.Range) bool {
 	part := h.part()
 	return part.IsAbandoned(r) || part.IsRewind(r)
 }
 
-// offChainParts returns a part for each placement. Those of lost and draining indexers only show the ranges of their off-chain parts.
+// offChainParts returns a part for each placement. The content of lost and draining indexers does not count, but their parts still show
+// which range each off-chain part has.
 func offChainParts(cs []placement, counted unit) []holdings.Part {
 	parts := make([]holdings.Part, len(cs))
 	for i, c := range cs {
 		parts[i] = c.part()
 		parts[i].LacksContent = !c.countsAsReplica()
 		if last, ok := c.last(); ok && last.To == "" && c.Mark != "" && len(c.borrowed) == 0 && !c.OffChain {
-			parts[i].Spans = append(slices.Clip(c.spans), admin.Range{From: last.From, To: c.Mark}) // it may have yet to follow the fork
+			// This owner may not have followed the fork yet. Its content up to the checkpoint can then include the abandoned branch, so
+			// count that content as a closed range.
+			parts[i].Spans = append(slices.Clip(c.spans), admin.Range{From: last.From, To: c.Mark})
 		}
 		if counted == byZone {
 			parts[i].Zone = c.on.Zone
@@ -62,8 +65,9 @@ type offChainHole struct {
 	counted unit
 }
 
-// findOffChainHole returns an off-chain part of publisher p that needs a fill, or nil. It starts with the indexers that are leaving,
-// because their ranges are exactly what the pool lacks. Another replica may be divided differently.
+// findOffChainHole returns an off-chain part of publisher p that needs a fill, or nil. It examines the parts of lost and draining indexers
+// first, because their ranges are exactly what the pool lacks. Another replica may have divided the same branch into different ranges, and
+// a fill of one of those could copy more than is missing.
 func (t *tally) findOffChainHole(p peer.ID) *offChainHole {
 	if h := t.findOffChainHoleOn(p, func(c placement) bool { return !c.countsAsReplica() }); h != nil {
 		return h
@@ -76,7 +80,7 @@ func (t *tally) awaitsOffChainFill(c placement) bool {
 	return t.findOffChainHoleOn(c.Publisher, func(other placement) bool { return other.on == c.on }) != nil
 }
 
-// findOffChainHoleOn is like findOffChainHole for the parts of some placements.
+// findOffChainHoleOn is like findOffChainHole, but examines only the parts of the placements for which selects returns true.
 func (t *tally) findOffChainHoleOn(p peer.ID, selects func(placement) bool) *offChainHole {
 	cs := t.placements[p]
 	for i, c := range cs {
@@ -100,7 +104,9 @@ func offChainHoleOf(cs []placement, source, wanted int, counted unit) *offChainH
 	responds := func(i int) bool { return cs[i].on.Reachable && !cs[i].on.Lost }
 	for _, name := range parts[source].OffChain {
 		h, isShort := holdings.FindOffChainHole(parts, source, name, wanted)
-		if isShort && cs[source].countsAsReplica() { // the indexers follow a fork one after another, which is no reason for a copy
+		// Indexers follow a fork one after another, so a part can seem to lack replicas only because the others have not named it yet.
+		// That is no reason for a copy. If the source stays in the pool, the weaker evidence of SeemsToLackOffChain therefore suffices.
+		if isShort && cs[source].countsAsReplica() {
 			isShort = holdings.SeemsToLackOffChain(parts, source, name, wanted)
 		}
 		hasSource := responds(source) || slices.ContainsFunc(h.Keepers, responds)
@@ -153,7 +159,7 @@ func (t *tally) countStaying() (n int) {
 }
 
 // offChainFillTarget returns the indexer that should fill an off-chain part, or nil, and the domains that have the part. It prefers an
-// owner with ample room, because a merge requires that both owners have the same parts.
+// owner with ample room, because two owners can later merge their replicas only if both have the same off-chain parts.
 func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []holdings.Domain) {
 	p := h.source.Publisher
 	var keepers []*entry
@@ -182,8 +188,8 @@ func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []ho
 	}), domains
 }
 
-// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy
-// that content. Owners copy one at a time, so that each also passes on what the others have copied.
+// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy that content. Only
+// one owner copies at a time, so that a later copy also includes the parts that its source has received in an earlier one.
 func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	if s.stale || isFilling(t.placements[s.publisher]) {
 		return steps
@@ -214,8 +220,8 @@ func (t *tally) offChainTarget(p peer.ID) *placement {
 	return t.findOffChainTarget(p, func(source placement, name string, _ placement) bool { return t.needsAnotherReplica(source, name) })
 }
 
-// findOffChainTarget returns an owner of publisher p that lacks an off-chain part and needs it, or nil. It prefers an owner with
-// the complete chain, because any other owner first backfills all older content.
+// findOffChainTarget returns an owner of publisher p that lacks an off-chain part, and for which the predicate needs is true, or nil. It
+// prefers an owner with the complete chain, because any other owner would first have to backfill all older content.
 func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name string, target placement) bool) (target *placement) {
 	cs := t.placements[p]
 	for _, source := range cs {

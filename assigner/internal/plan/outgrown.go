@@ -10,17 +10,18 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up its
-// space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits for room in another zone,
-// provided that some owner still ingests. It does not wait for a zone that is lost.
+// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up that
+// zone's space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits for room in
+// another zone, provided that some owner still ingests. The handoff does not wait for a zone that is lost.
 
-// SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether it was full, because a compaction can free much space.
-// It is a function and not a field, because Indexer is part of the exported API.
+// SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether the indexer was full, because a compaction can have
+// freed much space since the freeze. SetFrozenBy is a function and not a field, because Indexer is part of the exported API.
 func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
 	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
-// keepsZonesApart reports whether publisher p has filled an indexer, so that its replicas wait for room in separate zones.
+// keepsZonesApart reports whether one of publisher p's indexers has frozen for lack of space, so that p's replicas must wait for room in
+// separate zones.
 func (t *tally) keepsZonesApart(p peer.ID) bool {
 	if !t.usesZones(p) || t.pinned[p] {
 		return false
@@ -28,8 +29,9 @@ func (t *tally) keepsZonesApart(p peer.ID) bool {
 	return t.fillsRanges(p) && slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
 }
 
-// takenDomains returns the domains that should not get the next owner of publisher p, because they have or will have the same
-// advertisements. previous is the source of the handoff, or nil. The result is empty if there is no other choice.
+// takenDomains returns the domains that should not get the next owner of publisher p, because they have or will have the advertisements
+// that this owner would ingest. previous is the source of the handoff, or nil. The result is empty if excluding those domains would leave
+// no indexer.
 func (t *tally) takenDomains(p peer.ID, previous *entry) []holdings.Domain {
 	if !t.keepsZonesApart(p) {
 		return nil
@@ -118,8 +120,8 @@ func (t *tally) chooseApart(p peer.ID, previous *entry) *entry {
 	return t.among(elsewhere, p, previous)
 }
 
-// matchSourceApart is like matchSource. It prefers a source whose successor is in the same zone, and uses a taken zone only if the
-// publisher would otherwise have no owner.
+// matchSourceApart is like matchSource, for a publisher whose zones are kept apart. It prefers a source whose successor is in the source's
+// own zone, and uses one of the takenDomains only if the publisher would otherwise have no owner.
 func (t *tally) matchSourceApart(s *shortage, sources []placement) (best int, successor *entry) {
 	for n, source := range sources {
 		if n >= s.missing+t.v.Unread && source.Role != admin.RoleOwner {

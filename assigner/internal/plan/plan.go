@@ -98,7 +98,7 @@ type Indexer struct {
 	Crashing bool
 	// Unwritable is true if the indexer responds, but cannot apply changes. It is then treated like a Crashing one.
 	Unwritable bool
-	// Damaged is true if the indexer may have lost content. Nothing is deleted because this indexer has it.
+	// Damaged is true if the indexer may have lost content. Its replicas then never justify a deletion on another indexer.
 	Damaged bool
 	// Compares is true if the indexer reports Held.Compared.
 	Compares bool

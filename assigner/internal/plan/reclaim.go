@@ -12,15 +12,17 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
-// This file keeps the number of a chain's ranges proportional to the number of those that have content; see package reclaim. It tries
-// each change on a copy of the placements, and requests it only if the publisher would keep its replicas.
+// This file keeps the number of a chain's ranges proportional to the number of ranges that have content; see package reclaim. The planner
+// tries each change on a copy of the placements, and requests the change only if the publisher would keep its replicas.
 
 const (
-	// minOldRanges is the number of old ranges from which a publisher is examined, because that costs a scan of the records.
+	// minOldRanges is the number of old ranges that a publisher must have before it is examined. Examining it costs a scan of the records,
+	// which is not worthwhile for fewer ranges.
 	minOldRanges = 6
 	// maxAttempts limits the combinations of extensions that are tried for one publisher in a round.
 	maxAttempts = 1024
-	// maxPartial limits the ranges that an extension covers if it does not cover all that it could.
+	// maxPartial is the maximum number of ranges that a partial extension covers. An extension is partial if it stops before the oldest of
+	// the adjoining empty ranges.
 	maxPartial = 4
 )
 
@@ -97,7 +99,7 @@ type reclaimer struct {
 	counts    Counts
 }
 
-// emptyRanges returns a change that drops it for each range of the placements that has no content.
+// emptyRanges returns one change for each old range of the placements that has no content. Each change drops its range.
 func (r reclaimer) emptyRanges(cs []placement) (drops []change) {
 	for _, c := range cs {
 		for _, old := range c.oldRanges() {
@@ -120,8 +122,9 @@ func (r reclaimer) drops() (changes []change) {
 	return changes
 }
 
-// extensions returns changes after which some empty ranges are no longer needed. Replicas that use the same indexers in turn may have to
-// change together, because one indexer would otherwise claim the same advertisements for two of them. It tries fewer changes first.
+// extensions returns changes after which some empty ranges are no longer needed. If replicas alternate between the same indexers, several
+// indexers may have to extend a range together. After only one extension, a single indexer would claim the same advertisements for two
+// replicas, and so count only once. Combinations with fewer changes are tried first.
 func (r reclaimer) extensions() []change {
 	type attempt struct {
 		changes []change
@@ -151,13 +154,14 @@ func (r reclaimer) extensions() []change {
 	return nil
 }
 
-// extension is a change that extends a range, with those that drop the ranges that it covers.
+// extension is a change that extends a range. covered has the changes that drop the older ranges which the extended range includes.
 type extension struct {
 	change
 	covered []change
 }
 
-// complements reports whether e is for another indexer than the earlier changes, and relieves one of theirs of a range.
+// complements reports whether e is worth combining with the earlier changes. That requires that e extends a range on an indexer that they
+// have not changed, and covers a range on an indexer that they have changed.
 func (e extension) complements(earlier []change) bool {
 	isChanged := func(c change) bool {
 		return slices.ContainsFunc(earlier, func(other change) bool { return other.on == c.on })
@@ -176,7 +180,7 @@ func (r reclaimer) possibleExtensions(cs []placement) (all []extension) {
 		e := extension{change: newest}
 		e.Extend, e.NewFrom = true, newest.From
 		older, found := endingAt[e.NewFrom]
-		for found && older != newest && !slices.Contains(e.covered, older) { // only wrong reports can contain a cycle
+		for found && older != newest && !slices.Contains(e.covered, older) { // the checks end a cycle, which only wrong reports have
 			e.NewFrom, e.covered = older.From, append(slices.Clip(e.covered), older)
 			older, found = endingAt[e.NewFrom]
 			if !found || len(e.covered) <= maxPartial {
@@ -212,7 +216,8 @@ func applied(cs []placement, changes ...change) []placement {
 	return cs
 }
 
-// remainingLayout returns the part of an indexer's evidence of the order that it still reports once the ranges are those of cs.
+// remainingLayout returns the layout that c's indexer would report if the placements were cs. Dropping a range also drops the evidence of
+// where its ends are in the order of advertisements. isChanged is true if the indexer's own ranges have changed.
 func (c placement) remainingLayout(cs []placement, isChanged bool) *admin.Layout {
 	if c.layout == nil {
 		return nil
@@ -236,8 +241,8 @@ func (h Held) hasEnd(ad string) bool {
 	return slices.ContainsFunc(h.Ranges, endsThere) || slices.ContainsFunc(h.spans, endsThere)
 }
 
-// keepsReplicas reports whether other placements give the publisher all of its replicas, spread them as well as the reported ones, and
-// show the same handoffs to be complete.
+// keepsReplicas reports whether cs can replace the reported placements. They must give the publisher all of its replicas, spread those
+// over the zones equally well, and still show each completed handoff as completed.
 func (r reclaimer) keepsReplicas(cs []placement) bool {
 	t, p := r.t, r.publisher
 	spreadBefore := r.spread()

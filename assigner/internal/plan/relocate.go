@@ -10,24 +10,25 @@ import (
 // reasonDuplicates replaces ReasonDrain in the steps of a Relocation.
 const reasonDuplicates Reason = "the indexer has duplicates of its content"
 
-// keptRoomDivisor gives the share of an indexer's capacity that a copy is expected to leave for new advertisements.
+// A relocation is expected to leave 1/keptRoomDivisor of each target's capacity free for new advertisements.
 const keptRoomDivisor = 8
 
 // Relocation frees the duplicates on an indexer by draining only some of its publishers. Other indexers copy the ranges that the replicas
 // need, and the indexer then releases each publisher as a whole. A store therefore never has to decide which of its entries belong to a
-// range, and the deletion requires the same evidence as that of any drain.
+// range, and the deletion requires the same evidence as in any other drain.
 type Relocation struct {
 	Indexer    peer.ID
 	Publishers []peer.ID
-	// Needed is the number of entries that are copied, and Duplicates the number by which the pool shrinks.
+	// Needed is the number of entries that other indexers have to copy, and Duplicates is the number of entries by which the pool shrinks.
 	Needed, Duplicates int64
 
 	essential []Held // the indexer's roles with only the ranges that are copied
 	entries   int64  // an upper bound of the entries of all its publishers
 }
 
-// SurplusAfter predicts the result of Surplus once the relocations are done. It includes the releases that are in progress, and those that
-// an indexer has rejected for now. An indexer rejects a release until it has checked the records of a large provider.
+// SurplusAfter predicts the result of Surplus once the relocations are done. The result includes the releases that are in progress. It
+// also includes those that an indexer has rejected, because a rejection is often temporary: an indexer rejects a release until it has
+// checked the records of a large provider.
 func SurplusAfter(v View, relocations []Relocation) []Step {
 	v.Busy, v.Indexers = nil, slices.Clone(v.Indexers)
 	for i := range v.Indexers {
@@ -47,14 +48,15 @@ func SurplusAfter(v View, relocations []Relocation) []Step {
 
 // RelocationPlan is the result of Relocation.Plan.
 type RelocationPlan struct {
-	// Publishers lists those that have yet to leave the indexer. Steps replaces all other steps for them.
+	// Publishers lists the publishers that have yet to leave the indexer. Steps replaces the regular plan's steps for them.
 	Publishers []peer.ID
 	Steps      []Step
 	Copying    bool // a copy is in progress
 	Stuck      bool // the relocation cannot finish, usually for lack of room
 }
 
-// Plan returns the next steps of the relocation. It leaves a publisher to the regular plan once one of its indexers is lost or drained.
+// Plan returns the next steps of the relocation. If one of a publisher's indexers is lost or draining, Plan omits that publisher, and
+// leaves it to the regular plan.
 func (r Relocation) Plan(v View) RelocationPlan {
 	var result RelocationPlan
 	t := newTally(v)
@@ -86,8 +88,8 @@ func (r Relocation) Plan(v View) RelocationPlan {
 			s.Why = reasonDuplicates
 		}
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
-			// fitsOn has already left room for new advertisements. If the target did that again, it would divide the copy needlessly,
-			// and a source of an older release may be unable to send the rest.
+			// fitsOn has already left room for new advertisements. If the target reserved that room a second time, it would divide the
+			// copy needlessly, and a source of an older release may be unable to send the rest of a divided range.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)
@@ -95,7 +97,8 @@ func (r Relocation) Plan(v View) RelocationPlan {
 	return result
 }
 
-// Fits reports whether the relocation is expected to finish. One that ends early would leave more duplicates than before.
+// Fits reports whether the relocation is expected to finish. A relocation that ends early leaves more duplicates than before, because the
+// content is then both on the indexer and on the targets.
 func (r Relocation) Fits(v View) bool {
 	t := newTally(v)
 	source := t.indexer(r.Indexer)
@@ -139,11 +142,11 @@ func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
 	return from != nil && to != nil && r.bytesAt(from) <= to.spareRoom()
 }
 
-// SetUsed records how much of the space that Indexer.Room refers to is in use. Unlike Indexer.Stored, that includes the reserve that a
-// quota keeps for compactions. It is a function and not a field, because Indexer is part of the exported API.
+// SetUsed records how much of the space that Indexer.Room refers to is in use. Unlike Indexer.Stored, this figure includes the reserve
+// that a quota keeps for compactions. SetUsed is a function and not a field, because Indexer is part of the exported API.
 func SetUsed(ix *Indexer, bytes int64) { ix.used = bytes }
 
-// usedSpace returns a size that is comparable with Room.
+// usedSpace returns the space in use, measured in the same way as Room, so that the two add up to the capacity.
 func (ix *Indexer) usedSpace() int64 { return cmp.Or(ix.used, ix.Stored) }
 
 // bytesAt estimates the size of the content that is copied from the relocation's indexer.

@@ -67,7 +67,7 @@ func (t *tally) shortages() []shortage {
 func (t *tally) needsStep(s *shortage) bool {
 	switch p := s.publisher; {
 	case s.missing > 0, s.surplus > 0, s.owned == 0, t.replacedOwner(s) != nil:
-		return true // it needs other owners
+		return true // the publisher's owners must change
 	case t.lacksReplicas(p, s.desired), t.lacksOffChainReplicas(p), t.findUnreached(p) != nil:
 		return true // some content must be copied
 	case t.mergeSource(p) != nil, t.strandedOwner(p) != nil:
@@ -112,7 +112,8 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 	}
 	s.surplus -= s.desired
 	slices.SortFunc(s.sources, newestContentFirst)
-	if hasSpans(copies) { // only the last owner knows all ranges that its successor can borrow
+	// Only the last owner knows all ranges that its successor can borrow, so prefer current owners to holders as sources.
+	if hasSpans(copies) {
 		slices.SortStableFunc(s.sources, func(a, b placement) int {
 			return falseFirst(a.Role != admin.RoleOwner, b.Role != admin.RoleOwner)
 		})
@@ -198,8 +199,9 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// matchSource returns the index of the next source of a handoff, and its successor. The successor is nil if no indexer can accept the
-// publisher. It is chosen for the first source, but continues another stopped owner if its zone or its content suits that one better.
+// matchSource returns the index of the next source of a handoff, and the new owner that succeeds it. The new owner is nil if no indexer
+// can accept the publisher. It is chosen as the successor of the first source, but takes over from another source instead if its zone or
+// its existing content suits that source better.
 func (t *tally) matchSource(s *shortage, sources []placement) (int, *entry) {
 	p, first := s.publisher, sources[0].on
 	if t.keepsZonesApart(p) {
@@ -266,8 +268,8 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 }
 
 // replacedOwner returns a frozen owner that will get no successor, because the publisher has enough other owners. It returns nil if there
-// is none. Such an owner must be closed. Its open range would count as a replica that keeps growing, and only a holder's tail can be
-// compared exactly.
+// is none. Such an owner must be closed for two reasons: its open range would count as a replica that keeps growing, and its tail can be
+// compared exactly only once it is a holder.
 func (t *tally) replacedOwner(s *shortage) *placement {
 	cs := t.placements[s.publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool {

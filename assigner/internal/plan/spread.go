@@ -48,8 +48,8 @@ func (t *tally) isSpread(p peer.ID) bool {
 	return !t.lacksZones(p) && t.spreadingTarget(p) == nil && t.crowdedOwner(p) == nil
 }
 
-// lacksZones reports whether a fill should copy a range of publisher p to another domain. It is false while the range lacks a replica,
-// because fillHoles has precedence.
+// lacksZones reports whether a fill should copy a range of publisher p to another domain. It is false while p also has too few replicas
+// counted by indexer, because fillHoles must restore those first.
 func (t *tally) lacksZones(p peer.ID) bool {
 	cs, wanted := t.placements[p], t.ownerDomains(p)
 	if !t.fillsRanges(p) || isFilling(cs) {
@@ -69,8 +69,8 @@ func (t *tally) hasSeveralDomains() bool {
 	return len(domains) > 1
 }
 
-// spreadForDrain appends a step if a draining indexer has the publisher, and the other indexers do not have it spread. The drain waits
-// for that step, so View.Moves does not limit it.
+// spreadForDrain appends a step if a draining indexer has the publisher, and the replicas on the other indexers are not spread over the
+// zones. The drain waits for that step, so View.Moves does not limit it.
 func (t *tally) spreadForDrain(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	if s.stepped || !t.isOnDrainingIndexer(p) || !t.maySpread(p) {
@@ -87,8 +87,8 @@ func (t *tally) spreadForDrain(s *shortage, steps []Step) []Step {
 	return append(steps, step)
 }
 
-// maySpread reports whether publisher p may get a step that spreads it. All of its indexers must have the roles API, because it is
-// otherwise unknown what they store.
+// maySpread reports whether publisher p may get a step that spreads its replicas over the zones. All of p's indexers must have the roles
+// API, because the planner does not otherwise know what they store.
 func (t *tally) maySpread(p peer.ID) bool {
 	if !t.usesZones(p) || t.isExempt(p) || t.isStale(p) {
 		return false
@@ -118,8 +118,8 @@ func (t *tally) startBackfill(target *placement) (Step, bool) {
 	return Step{Kind: Backfill, Publisher: target.Publisher, Indexer: target.on.ID, Why: ReasonZone}, true
 }
 
-// spreadingTarget returns an owner that should copy the whole chain of publisher p, so that it depends less on another domain, or nil.
-// Owners do that one at a time, because one backfill often makes the next unnecessary.
+// spreadingTarget returns an owner that should copy the whole chain of publisher p, so that p depends less on another domain, or nil. Only
+// one owner copies at a time, because one backfill often makes the next unnecessary.
 func (t *tally) spreadingTarget(p peer.ID) *placement {
 	cs := t.placements[p]
 	if isFilling(cs) {
@@ -136,8 +136,9 @@ func (t *tally) spreadingTarget(p peer.ID) *placement {
 	})
 }
 
-// incompleteOwner returns an owner of publisher p that can backfill and satisfies the predicate, or nil. It prefers one without older
-// ranges. Those may belong to another replica, which could no longer use them once the backfill has merged them.
+// incompleteOwner returns an owner of publisher p that can backfill and satisfies the predicate, or nil. It prefers the owner with the
+// fewest ranges. An owner's older ranges may be part of another replica, and that replica could no longer count them once the backfill has
+// joined them into one range.
 func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target *placement) {
 	for i, c := range t.placements[p] {
 		available := t.owns(c) && c.acceptsSteps() && len(c.Ranges) > 0
@@ -166,8 +167,9 @@ func (t *tally) backfillSeparates(c placement) bool {
 	return slices.ContainsFunc(others, leavesTooFew) || wanted > 1 && !t.survivesLoss(p, others, min(wanted, maxFailedDomains))
 }
 
-// handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain with at least two owners fewer. If the other
-// replicas depend too much on that domain, and the pool cannot fill single ranges, it returns a Backfill step that must come first.
+// handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain that has at least two owners fewer than its
+// current one. If the other replicas depend too much on the new domain, and the pool cannot fill single ranges, it instead returns a
+// Backfill step that must precede the handoff.
 func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
 	from := t.crowdedOwner(p)
 	if from == nil || t.moved[p] {
@@ -189,9 +191,9 @@ func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
 	return Step{Kind: Handoff, Publisher: p, Indexer: to.ID, From: from.ID, Why: ReasonZone}, true
 }
 
-// crowdedOwner returns the owner of publisher p that should leave the domain with the most owners. It prefers an incomplete replica,
-// so that the domain keeps a complete one, and then the most loaded indexer. It returns nil if no domain has two owners, or if the
-// publisher has another problem.
+// crowdedOwner returns the owner of publisher p that should leave the domain with the most owners. It prefers an owner without a complete
+// replica, so that the domain keeps a complete one, and then the most loaded indexer. It returns nil if no domain has two owners, or if p
+// is not stable: it has surplus owners, too few replicas, or an indexer that is unreachable, damaged or filling.
 func (t *tally) crowdedOwner(p peer.ID) *entry {
 	cs := t.placements[p]
 	crowd := func(c placement) int { return t.ownersIn(c.on.domain, p, c.on) }

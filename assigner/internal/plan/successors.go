@@ -20,8 +20,9 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
 	done, lends := continuedByRanges(sorted), hasSpans(copies)
 	for _, c := range sorted {
-		// The ID of the previous owner is the only evidence if either indexer has no roles API, or if the successor has no range. It also
-		// decides if ranges are lent, because successive owners can then stop at the same ad.
+		// isNamedBy reports whether d.Continued shows that d has taken over from c. That ID is the only evidence if either indexer has no
+		// roles API, or if d has no range. It is also used if the chain has spans, because successive owners can then stop at the same ad,
+		// so that their ranges do not show who took over from whom.
 		isNamedBy := func(d placement) bool {
 			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
 				return false
@@ -69,7 +70,8 @@ func continuedByRanges(cs []placement) map[*entry]bool {
 			}
 		}
 	}
-	// A filled span can have replaced the range of a successor that has left the pool. Another handoff would store that content again.
+	// If a successor has left the pool, a fill may have replaced its range with a span on another indexer. That span counts as the
+	// continuation, because another handoff would store the same content again.
 	for _, d := range successors {
 		for _, span := range d.spans {
 			if e := findPredecessor(ends[span.From], d, ""); d.filled && e != nil && !e.isOwner {
@@ -80,8 +82,8 @@ func continuedByRanges(cs []placement) map[*entry]bool {
 	return done
 }
 
-// isDeadEnd reports whether a former owner has nothing to hand off, and neither has any of its successors. The publisher must then be
-// handed off from its predecessor again. depth limits the search, because successors can form a cycle.
+// isDeadEnd reports whether the former owner c has nothing to hand off, and neither has any of its successors. The publisher must then be
+// handed off from c's predecessor again. depth limits the search, because successors can form a cycle.
 func isDeadEnd(c placement, copies []placement, depth int) bool {
 	if c.Role != admin.RoleHolder || len(c.Ranges) > 0 || c.canLend() {
 		return false
@@ -112,10 +114,10 @@ type rangeEnd struct {
 // findPredecessor determines from which indexer successor took over the chain. ends lists the indexers that stopped at
 // the ad where successor started. The result is one of these, or nil.
 //
-// If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has
-// left the pool. findPredecessor then prefers the indexer from which the successor has last taken over, because a borrowed
-// span may have divided its range. The next choice is an indexer that also stores a later part of the chain, because some
-// other indexer must have ingested the part in between. In a tie, it returns the first candidate.
+// If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has left the pool.
+// findPredecessor then chooses in this order. First comes the indexer that successor.Continued names: a borrowed span can divide the
+// successor's range, so that an earlier range belongs to the last takeover too. Next comes an indexer that also stores a later part of the
+// chain, because some other indexer must have ingested the part in between. In a tie, the first candidate wins.
 func findPredecessor(ends []*rangeEnd, successor placement, predecessorID peer.ID) *rangeEnd {
 	var best *rangeEnd
 	for _, e := range ends {
@@ -138,8 +140,8 @@ func newestContentFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(cmp.Or(b.contentHeight(), b.Height), cmp.Or(a.contentHeight(), a.Height)), highestFirst(a, b))
 }
 
-// contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that is unknown, and for an owner.
-// Height does not show it, because a holder still follows the chain.
+// contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that height is unknown, or if h is an
+// owner. Held.Height cannot be used instead, because a holder's checkpoint keeps advancing without content.
 func (h Held) contentHeight() uint64 {
 	if h.Role != admin.RoleHolder || h.layout == nil || len(h.layout.Heights) == 0 {
 		return 0
@@ -147,9 +149,10 @@ func (h Held) contentHeight() uint64 {
 	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
 }
 
-// replaceOutdatedSources replaces each holder among the sources by one that has stopped after all of its content, even if that one has
-// a successor already. The reports do not show all earlier handoffs, so a holder can seem to lack a successor although the content after
-// it has enough replicas. A later start never stores too much, because fills add only what is missing before it.
+// replaceOutdatedSources replaces each holder among the sources by a holder that has stopped later in the chain, even if the later one
+// already has a successor. The reports do not show all earlier handoffs, so a holder can seem to lack a successor although the content
+// that follows its own has enough replicas. A handoff from it would store that content again. Starting later is safe, because fills then
+// add exactly what is missing before the new start.
 func (t *tally) replaceOutdatedSources(p peer.ID, sources []placement) {
 	if !t.fillsRanges(p) {
 		return

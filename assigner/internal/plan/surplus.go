@@ -49,7 +49,7 @@ func (t *tally) needs(c placement) bool {
 // Surplus assumes that no chain has forked, because the assigner compares branches only once a cleanup has begun.
 func Surplus(v View) []Step { return surplusSteps(v, false) }
 
-// VerifiedSurplus is like Surplus, but omits the content that may be on another branch than that of the owners.
+// VerifiedSurplus is like Surplus, but does not release content that may be on a different branch than the owners.
 func VerifiedSurplus(v View) []Step { return surplusSteps(v, true) }
 
 func surplusSteps(v View, verify bool) []Step {
@@ -67,8 +67,8 @@ func surplusSteps(v View, verify bool) []Step {
 	return steps
 }
 
-// cleanupOrder sorts indexers by how much the pool gains from their space. Those that still ingest come first, and then the fullest and
-// the largest.
+// cleanupOrder sorts indexers by how much the pool gains from freeing their space. Indexers that are not frozen come first, then those
+// with the least room, and then those that store the most.
 func cleanupOrder(a, b *entry) int {
 	return cmp.Or(falseFirst(a.Frozen, b.Frozen), cmp.Compare(a.Room, b.Room), cmp.Compare(b.Stored, a.Stored), cmp.Compare(a.ID, b.ID))
 }
@@ -82,7 +82,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 		}
 	}
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
-		// A frozen owner is never closed if the other owners have taken over from other indexers.
+		// A frozen owner counts as stopped if there are enough active owners. Those may have taken over from other indexers, in which case
+		// no handoff makes the frozen one a holder.
 		stopped := c.Role == admin.RoleHolder || c.on.Frozen && owners >= t.desiredReplicas(p)
 		return !stopped || !c.on.Reachable || c.on.refused[p]
 	})
@@ -102,8 +103,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 	return steps
 }
 
-// keepsReplicas reports whether c's publisher has provably enough replicas without c and the indexers that are gone. Otherwise the next
-// plan would copy the deleted content again.
+// keepsReplicas reports whether c's publisher has provably enough replicas without c and the indexers that are gone. A cleanup requires
+// this, because the next plan would otherwise copy the deleted content again.
 func (t *tally) keepsReplicas(c placement, gone map[peer.ID]bool) bool {
 	p := c.Publisher
 	others := slices.DeleteFunc(slices.Clone(t.placements[p]), func(other placement) bool { return other.on == c.on || gone[other.on.ID] })
@@ -116,7 +117,7 @@ func (t *tally) keepsReplicas(c placement, gone map[peer.ID]bool) bool {
 // lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
 // went down. It considers only publishers for which the indexer has content, and compares it as frontends do.
 //
-// Another owner may lag by tolerance advertisements, if it is expected to catch up while the indexer shuts down.
+// Another owner may lag by up to tolerance advertisements, if it is expected to catch up while the indexer shuts down.
 func (t *tally) lackingCopies(indexer peer.ID, copies int, tolerance uint64) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil

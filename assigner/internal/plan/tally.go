@@ -50,8 +50,8 @@ type entry struct {
 	publishers int
 	index      float64 // see loadIndex
 
-	multihashes uint64 // of all its publishers
-	promised    int64  // the estimated bytes of the ranges that this plan gives it
+	multihashes uint64 // the total that the indexer reports for all of its publishers
+	promised    int64  // the estimated bytes of the ranges that this plan gives the indexer
 }
 
 // placement describes one indexer's role for one publisher. The indexer is either an owner, or a former owner that
@@ -184,7 +184,7 @@ func (t *tally) choose(p peer.ID, previous *entry) *entry {
 	return preferred
 }
 
-// among is like choose, but considers only the given indexers, and ignores their preferences.
+// among is like choose, but considers only the given indexers, and ignores Indexer.Preferred.
 func (t *tally) among(es []*entry, p peer.ID, previous *entry) *entry {
 	var best *entry
 	var bestRank zoneRank

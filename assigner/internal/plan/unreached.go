@@ -12,25 +12,27 @@ import (
 )
 
 // This file replicates the ranges that owners cannot reach. If a publisher fails after a freeze, the next owner never reads the spans of
-// its predecessor. They are no holes (holes.go), because the open ranges of the owners include them:
+// its predecessor. holes.go does not find such spans, because the open ranges of the owners appear to include them:
 //
 //	A, frozen    ✓ ✓ · · · ✓ ✓ ✓ ✓
 //	B, frozen    ✓ ✓ · · · · · ✓ ✓        Two advertisements are only on A.
 //	owners           ? ? ? ? ? ? ?
 
-// unreached is a range that has too few replicas, and that no owner will get by itself.
+// unreached is a range that has too few replicas, and that no owner will get without a fill.
 type unreached struct {
 	holdings.Shortage
 	source *placement
 }
 
-// findUnreached returns such a range of publisher p, or nil.
+// findUnreached returns an unreached range of publisher p, or nil.
 func (t *tally) findUnreached(p peer.ID) *unreached {
 	isStuck, isBroken := t.hasStuckOwners(p), t.hasUnobtainableRange(p)
 	if !isStuck && !isBroken {
 		return nil
 	}
-	// A replica that stays determines the zone of the next one. A partial copy can be compared only once the rest has been copied.
+	// Indexers that stay in the pool are examined before draining ones, because a replica that stays determines which zone the next
+	// replica must avoid. Indexers with filled ranges come last, because a partial copy can be compared only once the rest has been
+	// copied.
 	cs := slices.SortedStableFunc(slices.Values(t.placements[p]), func(a, b placement) int {
 		return cmp.Or(falseFirst(a.filled, b.filled), falseFirst(a.on.Draining, b.on.Draining))
 	})
@@ -56,8 +58,9 @@ func (t *tally) hasStuckOwners(p peer.ID) bool {
 	return hasSpans(cs) && t.isQuiet(p) && !slices.ContainsFunc(cs, mayProgress)
 }
 
-// hasUnobtainableRange reports whether publisher p has an unobtainable range, and no step will change its replicas. No hole then shows
-// that the older ranges of a draining indexer need other replicas, because they seem to be a part of that range.
+// hasUnobtainableRange reports whether publisher p has an unobtainable range, and no step will change its replicas. In that case,
+// findHoles does not show that the older ranges of a draining indexer need other replicas, because they seem to be part of the
+// unobtainable range.
 func (t *tally) hasUnobtainableRange(p peer.ID) bool {
 	reportsOne := func(c placement) bool { return c.countsAsReplica() && len(holdings.UnobtainableOf(c.layout)) > 0 }
 	return slices.ContainsFunc(t.placements[p], reportsOne) && t.isQuiet(p)
@@ -77,7 +80,7 @@ func (t *tally) isQuiet(p peer.ID) bool {
 // shortageOn returns a part of c's content that too few other indexers have.
 func (t *tally) shortageOn(c placement) (_ holdings.Shortage, found bool) {
 	p, needed := c.Publisher, c.replica()
-	needed.OffChain = false // see offchain.go
+	needed.OffChain = false // off-chain parts are replicated separately; see offchain.go
 	find := func(others []holdings.Replica, scope holdings.Scope, wanted int) (holdings.Shortage, bool) {
 		if wanted < 1 || holdings.Compare(others, needed, scope, wanted).Enough() {
 			return holdings.Shortage{}, false
@@ -128,14 +131,17 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	hasRoom := len(candidates) > 0
 	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })
 	if len(candidates) == 0 {
-		// An owner may be unable to place the rest of a range that has not fitted elsewhere, whereas a new indexer always can.
+		// Report a lack of room also if the indexers with room have all rejected the range, and it has not fitted on another indexer. An
+		// owner may be unable to determine where the rest of such a range belongs in the chain. A new indexer always can, so adding one
+		// helps.
 		if !hasRoom || slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.unfilledTo == u.Top }) {
 			s.waiting = WaitsRoom
 			t.noteUnfilled(p, 1, taken)
 		}
 		return steps
 	}
-	// If the publisher returns, a successor of a keeper borrows the range, whereas any other owner would store it once more.
+	// Prefer a target that has not taken over from a keeper. If the publisher returns, a keeper's successor borrows the range and stores
+	// nothing. Any other owner would ingest the range anyway, so a fill on that owner causes no surplus replica.
 	continuesKeeper := make(map[*entry]bool)
 	for _, c := range t.placements[p] {
 		earlier := predecessors(c, t.placements[p])

@@ -8,9 +8,10 @@ import (
 
 // Wait describes why a drain or a restart of an indexer cannot proceed.
 type Wait struct {
-	Publishers int     // the number of publishers that it waits for
+	Publishers int     // the number of publishers that the drain or restart waits for
 	Example    peer.ID // one of them, to which the other fields apply
-	// Reason is set if the planner can take no step for the publisher. Otherwise Result says which indexer lacks its content.
+	// Reason is set if the planner can take no step for the publisher. Otherwise, Result says which indexer lacks the content that the
+	// draining or restarting indexer has.
 	Reason Reason
 	Result holdings.Result
 }

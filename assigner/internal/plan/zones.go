@@ -18,7 +18,8 @@ import (
 //   - Its owners are distributed over the zones as evenly as the available indexers and its pins allow.
 //   - Each advertisement is in as many zones as the owners are.
 //
-// Different advertisements may be in different zones, which saves a copy in most handoffs.
+// Different advertisements may be in different sets of zones. Because of that, most handoffs to another zone need no copy of older
+// content.
 //
 // An indexer without a zone is a failure domain of its own. No rule applies unless some indexer has a zone, and the publisher
 // has at least two replicas.
@@ -58,8 +59,8 @@ func countDomains(cs []placement, counts func(placement) bool) (n int) {
 // zoneRank rates the domain of a possible new owner. Lower values are better.
 type zoneRank struct {
 	owners int // the publisher's other owners in the domain
-	// shared is 1 if the domain has content of the publisher, and is not that of the previous owner. It may already have some of the
-	// advertisements that the new owner would ingest.
+	// shared is 1 if the domain has content of the publisher, and is not the previous owner's domain. Such a domain may already have some
+	// of the advertisements that the new owner would ingest.
 	shared int
 	// overlaps is true if the indexer may already have content that it would ingest. It is the only field that is set without zones.
 	overlaps bool
@@ -83,8 +84,8 @@ func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
 	return r
 }
 
-// replicasOutside counts the complete replicas of publisher p that will have no range in the failed domains, up to the limit. If
-// stopping is not nil, that owner is assumed to hand the publisher off into one of them.
+// replicasOutside counts the complete replicas of publisher p that will have no range in the failed domains, up to the limit. If stopping
+// is not nil, that owner is assumed to hand the publisher off to an indexer in a failed domain.
 func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *entry, limit int) int {
 	cs := t.placements[p]
 	parts := partsOf(cs, byIndexer)
@@ -148,7 +149,8 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	case !t.usesZones(p):
 		return true
 	case t.moved[p]:
-		return false // the model does not reflect balancing moves
+		// This plan already moves p. The model does not reflect balancing moves, so the effect of a second move cannot be checked.
+		return false
 	case from.domain == to.domain:
 		return true
 	case t.ownersIn(to.domain, p, from) > t.ownersIn(from.domain, p, from):
@@ -158,8 +160,9 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	return t.replicasOutside([]holdings.Domain{to.domain}, p, from, wanted) == wanted
 }
 
-// compareAcrossZones determines whether the content in c would still survive the loss of other domains if c's indexer deleted it.
-// The other replicas must contain it the wanted number of times without any one domain, and once without any wanted number of domains.
+// compareAcrossZones determines whether the content in c would still survive the loss of other domains if c's indexer deleted it. After
+// the loss of any one domain, the others must have wanted replicas of the content. After the loss of any wanted domains (at most
+// maxFailedDomains), they must still have one replica.
 func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
 	cs := t.placements[c.Publisher]
 	if !t.usesZones(c.Publisher) || wanted < 1 || slices.ContainsFunc(cs, func(d placement) bool { return d.on.Plain }) {
@@ -190,8 +193,9 @@ func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wante
 	return result
 }
 
-// limitZoneShares lowers the weights in zones that cannot get their share of the load. A zone gets no more owners of a publisher than
-// an even distribution gives it. With two zones and two replicas, each therefore has half of the load, whatever its size.
+// limitZoneShares lowers the weights of the indexers in zones that cannot get a share of the load in proportion to their weights. A zone
+// gets no more owners of a publisher than an even distribution gives it. With two zones and two replicas, each zone therefore has half of
+// the load, whatever its size.
 func (t *tally) limitZoneShares(participants []*participant) {
 	weights := make(map[holdings.Domain]float64)
 	var domains []holdings.Domain
