@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start.
-// For each publisher, it continues from the checkpoint of the most advanced pool member, and requests a backfill of the
-// older content, unless other members may have enough replicas of some of it. That member keeps its own role.
+// Adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start. For each publisher,
+// it continues from the checkpoint of the most advanced pool member, which keeps its own role. Adopt also requests a backfill of the older
+// content, unless other members may already have enough replicas of a part of that content.
 //
 // Adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
 // adopted publishers.
@@ -51,7 +51,8 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
 		switch id := batch[n].Publisher; {
 		case err != nil:
-		case handedOff[id] || len(view.Boundaries()[id]) > 0: // the assigner knows which ranges lack a replica
+		// Older ranges of this chain may have enough replicas already, so the assigner decides which ones to fill.
+		case handedOff[id] || len(view.Boundaries()[id]) > 0:
 			adopted[id] = true
 		default:
 			taken = append(taken, id)

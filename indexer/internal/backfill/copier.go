@@ -9,8 +9,8 @@
 //	transfer.go                      run the copy, and resume it after errors and restarts
 //	unobtainable.go                  give up what neither source has, and retry it later
 //
-// While it has nothing to copy, the Copier merges other members' replicas of chains whose publishers are unavailable (merge.go), or whose
-// gap an operator wants to skip (skip.go). Package copies implements the protocol.
+// While it has nothing to copy, the Copier merges other members' replicas into this indexer's. It does so for chains whose publishers are
+// unavailable (merge.go), and for chains with a gap that an operator wants to skip (skip.go). Package copies implements the protocol.
 package backfill
 
 import (
@@ -49,7 +49,8 @@ import (
 const (
 	// copyFile, in the data directory, stores the state of the running copy.
 	copyFile = "copy.json"
-	// batchDelay is how long requests are collected before a copy starts. One scan of the source serves all publishers in a copy.
+	// batchDelay is how long requests are collected before a copy starts. Collecting them saves work, because one scan of the source
+	// serves all publishers in a copy.
 	batchDelay = 2 * time.Second
 	// recheckInterval is the interval at which unfinished transfers are planned again.
 	recheckInterval = 30 * time.Second
@@ -80,8 +81,8 @@ type Config struct {
 	Registerer  prometheus.Registerer
 }
 
-// Copier carries out the store's transfers. It copies their content from other members. If no member has it, or if fetching is faster,
-// it leaves the work to the ingester. A single goroutine repeats these steps:
+// Copier carries out the store's transfers. It copies their content from other members. If no member has the content, or if fetching it
+// from the publisher is faster, the Copier leaves the work to the ingester. A single goroutine repeats these steps:
 //
 //  1. planCopy asks all members which of the requested parts they have, and selects the member with the most.
 //  2. runCopy transfers those parts. It saves its state in copyFile, so that the copy resumes after a restart.
@@ -194,7 +195,7 @@ func (c *Copier) Run(ctx context.Context) error {
 }
 
 // awaitBatch waits for further requests, and returns false if ctx is done first. A new indexer gets its publishers in several concurrent
-// calls, and a copy that started after the first of them would cause a second scan of the source.
+// calls of Adopt. If a copy started after the first call, the remaining publishers would need a second scan of the source.
 func (c *Copier) awaitBatch(ctx context.Context) bool {
 	for range maxBatchDelays {
 		if !wait.For(ctx, batchDelay) || c.adopting.Load() == 0 {

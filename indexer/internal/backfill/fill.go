@@ -66,7 +66,7 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 // if the publisher is available, because the indexer can then find that out by reading the chain.
 func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
 	request, err := parseFill(r)
-	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports the error
+	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports a parse error later
 		return question, false
 	}
 	landmarks, err := c.bulk().Landmarks(r.Publisher)
@@ -79,8 +79,8 @@ func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
 	return question, true
 }
 
-// furthestReadPoints returns, for each publisher, the answer of the member that has read the most of its chain. Its Order combines those
-// of all members.
+// furthestReadPoints returns, for each publisher, the answer of the member that has read the most of the publisher's chain. The field
+// Order of each result combines the answers of all members.
 func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) map[peer.ID]copies.ReadPoint {
 	if len(wanted) == 0 {
 		return nil
@@ -126,13 +126,16 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	err = bulk.RequestFill(r.Publisher, request)
 	isStuck := errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
 	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {
-		// That can last for hours, so the assigner should choose another indexer, as it does if the range does not fit.
+		// Both conditions can last for hours. Report the range as unfilled, as if it did not fit, so that the assigner chooses another
+		// indexer.
 		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
 	}
 	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
 		return err
 	}
-	c.cfg.Liveness.Forget(r.Publisher) // a running walk has chosen positions that the store does not know yet
+	// The store cannot place the range by itself, so repeat the request with the order that other members have reported. Stop the
+	// publisher's sync meanwhile, because a running walk has chosen positions that the store does not know yet.
+	c.cfg.Liveness.Forget(r.Publisher)
 	defer c.cfg.Liveness.Sync(peer.AddrInfo{ID: r.Publisher})
 	request.Order = &from.Order
 	return bulk.RequestFill(r.Publisher, request)
@@ -141,7 +144,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 // isReprocessingStuck reports whether the indexer cannot complete the reprocessing of a chain, for example after an unfreeze, because the
 // publisher is unavailable or has lost a block.
 func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
-	request, _, _ := c.cfg.Store.Revisit(publisher) // health reports an unreadable store
+	request, _, _ := c.cfg.Store.Revisit(publisher) // the error is ignored, because health reports an unreadable store
 	cannotFetchSkipped := request.Skipped && c.PublisherUnavailable(publisher)
 	return cannotFetchSkipped || c.walkGap(publisher).Ad.Defined()
 }
@@ -178,15 +181,16 @@ func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Orde
 	return c.cfg.Handover.SkipAhead(takeover, order, info)
 }
 
-// mayMergeNow returns the publishers for which a failed merge is worth repeating, because the ranges of the member that makes the offer
-// have changed since. A merge is better than skipping ahead, because it also applies the removals that this indexer has missed.
+// mayMergeNow returns the publishers for which a failed merge is worth repeating, because the member that makes the offer has changed its
+// ranges since that merge. A merge is better than skipping ahead, because it also applies the removals that this indexer has missed.
 func (c *Copier) mayMergeNow(ctx context.Context, offers map[peer.ID]memberOffer) map[peer.ID]bool {
 	find, sources := c.cfg.PoolMap.Members(), make(map[peer.ID]string)
 	for _, o := range offers {
 		sources[o.from] = find[o.from]
 	}
 	changed := make(map[peer.ID]bool)
-	members, answers, _ := c.askSummaries(ctx, sources, slices.Collect(maps.Keys(offers))) // a silent member cannot be merged
+	// Errors are ignored, because this indexer could not merge from a member that does not respond.
+	members, answers, _ := c.askSummaries(ctx, sources, slices.Collect(maps.Keys(offers)))
 	for i, member := range members {
 		for _, now := range answers[i] {
 			before, tried := c.MergeStatus(now.Publisher).tried[member]

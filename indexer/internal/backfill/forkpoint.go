@@ -15,7 +15,8 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// skipSilentFor is how long FindFork does not ask a member that has failed to respond, because each such request delays a walk.
+// skipSilentFor is how long FindFork skips a member that has failed to respond. Each request to such a member would delay a walk until the
+// request times out.
 const skipSilentFor = 30 * time.Second
 
 // FindFork is a storeapi.ForkFinder that asks the other members.
@@ -25,7 +26,8 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 	if !keeps || !mark.Defined() || IsCompleteChain(a.Ranges) {
 		return cid.Undef
 	}
-	// Nearly all walks are backlogs, which the oldest ad suffices to show.
+	// Nearly all walks read a backlog, not a fork. Asking about only the oldest ad of the walk rules a fork out cheaply: if that ad is not
+	// older than the checkpoint, no other one is.
 	point := c.askForForkPoint(ctx, publisher, mark, ads[len(ads)-1:])
 	if !point.Ad.Defined() {
 		return cid.Undef
@@ -40,7 +42,8 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 	return point.Ad
 }
 
-// askForForkPoint returns the first of the ads that another member knows to be older than the mark, or the zero ReadPoint.
+// askForForkPoint returns the first of the ads that another member knows to be older than the checkpoint given as mark, or the zero
+// ReadPoint.
 func (c *Copier) askForForkPoint(ctx context.Context, publisher peer.ID, mark cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint) {
 	question := copies.Part{Publisher: publisher, WantsReadPoint: true, Walked: ads}
 	question.Since.Ad = mark

@@ -29,7 +29,7 @@ type aligner struct {
 	others    map[string]*ownersReport // by the member's URL
 }
 
-// ownersReport is a copy of the entries in a member's coverage that it owns.
+// ownersReport caches the entries of a member's coverage report for the publishers that this member owns.
 type ownersReport struct {
 	cursor string
 	owned  map[peer.ID]admin.CoveredPublisher
@@ -38,7 +38,7 @@ type ownersReport struct {
 // maxOwned limits the size of an ownersReport, which a faulty member could otherwise grow with each response.
 const maxOwned = 1 << 18
 
-// apply updates the copy with a response to CoverageSince.
+// apply updates the cached entries with a response to CoverageSince.
 func (r *ownersReport) apply(c admin.Coverage) {
 	if c.Since == "" || r.owned == nil {
 		r.owned = make(map[peer.ID]admin.CoveredPublisher)
@@ -57,12 +57,12 @@ func (r *ownersReport) apply(c admin.Coverage) {
 
 // AlignHeights corrects heights that are only estimates.
 //
-// The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the
-// chain. If equal replicas disagree about it, the pool never considers the lower one complete. An import does not know
-// the length of a chain, so it counts too few ads. A copy does not know the heights of its ads, so after a fork at one of
-// them, it counts too many.
+// The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the chain. If equal replicas
+// report different heights, the pool never considers the lower one complete. Estimates have two causes. After an import, an indexer does
+// not know the length of the chain, so it counts too few ads. After a copy, it does not know the heights of the copied ads, so it counts
+// too many if the chain then forks at one of them.
 //
-// It must not be called concurrently.
+// AlignHeights must not be called concurrently.
 func (c *Copier) AlignHeights(ctx context.Context) {
 	view := c.cfg.PoolMap.View()
 	estimated := c.estimatedMarks(view)
@@ -124,8 +124,9 @@ type estimatedMark struct {
 	holder bool
 }
 
-// alignedHeight returns the height on which the owners that are at this checkpoint can agree: an exact one if there is
-// one, and otherwise the highest estimate. A holder accepts only an exact height, because the owners do not align theirs with it.
+// alignedHeight returns the height on which the owners that are at this checkpoint can agree: an exact height if one of them has it, and
+// otherwise the highest estimate. If this indexer is a holder, it accepts only an exact height, because owners ignore the heights of
+// holders, and so would not converge with it.
 func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 	height := m.Height
 	for _, other := range owners {

@@ -20,15 +20,16 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file decides when the indexer merges another member's replica into its own. That is the repair for differences that are
-// in no cache of recent blocks. A merge scans both stores, so it is the last resort, and it serves all publishers in one scan.
+// This file decides when the indexer merges another member's replica into its own. A merge repairs the differences that no member's cache
+// of recent blocks can supply. It scans both stores, so it is the last resort, and one scan serves all publishers.
 
 // stalledAfter is how long a replica of an unavailable publisher must be unchanged before it is merged. That leaves time for a
 // repair from recent blocks.
 const stalledAfter = 15 * time.Second
 
-// maxStuckBackoff limits the interval between the merges of a replica that keeps growing beyond a stuck checkpoint, and so is never
-// unchanged for stalledAfter. The attempts back off, because its difference from other replicas can be permanent.
+// maxStuckBackoff limits the interval between the merges of a replica that keeps growing beyond a stuck checkpoint. Such a replica is
+// never unchanged for stalledAfter, so it is merged on a schedule instead. The attempts back off, because the replica's difference from
+// the other replicas can be permanent.
 const maxStuckBackoff = time.Hour
 
 // stuckCheckpoint schedules the merges of a replica whose checkpoint does not move.
@@ -49,7 +50,7 @@ type stall struct {
 	status MergeStatus
 	// obstacle is why the last merge has left a difference, or "".
 	obstacle string
-	// awaitsRoom is true if the last merge has found the disk full. It is repeated as soon as there is any room.
+	// awaitsRoom is true if the last merge has found the disk full. That merge is repeated as soon as there is any room.
 	awaitsRoom bool
 }
 
@@ -72,12 +73,12 @@ func (s MergeStatus) reportsSame(other MergeStatus) bool {
 
 // merger holds the state of the merges. Only Copier.Run uses it, apart from the field statuses.
 type merger struct {
-	statuses atomic.Pointer[map[peer.ID]MergeStatus] // those of the stalls that are not zero
+	statuses atomic.Pointer[map[peer.ID]MergeStatus] // the statuses of the stalls, except those that are zero
 	stalls   map[peer.ID]*stall
 	failures wait.Streak
 }
 
-// mergeStalled merges what other members have of the stalled chains, and returns when it should be called again.
+// mergeStalled merges what other members have of the stalled chains, and returns the time until it should be called again.
 func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	defer c.publishStatuses()
 	stalled, next := c.findStalled()
@@ -98,7 +99,7 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		}
 		if changed {
 			c.merger.failures.End()
-			return 0 // the other answers are outdated
+			return 0 // this replica has changed, so the other members' summaries must be compared again
 		}
 	}
 	for _, publisher := range stalled {
@@ -110,11 +111,11 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	return next
 }
 
-// untilNewBackfill returns a context that is canceled within recheckInterval of a request for a range that lacks a replica. Such a copy
-// is more urgent than a merge, which mostly concerns a few advertisements, and which is repeated afterwards.
+// untilNewBackfill returns a context that is canceled within recheckInterval of a new request for a range that lacks a replica. Copying
+// that range is more urgent than a merge, which mostly concerns a few advertisements. The interrupted merge is repeated after the copy.
 func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	// The transfers of the last plan do not count, because no member can supply them at the moment.
+	// Transfers that the last plan has already considered do not interrupt a merge, because no member can supply them at the moment.
 	earlier := c.planned
 	isNew := func(p copies.Part) bool { return !p.OnlyLeft && earlier[p.Publisher] != p.Top }
 	var watching sync.WaitGroup
@@ -185,7 +186,8 @@ func (c *Copier) publishStatuses() {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
-	if storeapi.Of(c.cfg.Store).Inventory.Quota().Full() { // a merge records every advertisement
+	// A full store cannot merge even a chain without content, because a merge records every advertisement in the ledger.
+	if storeapi.Of(c.cfg.Store).Inventory.Quota().Full() {
 		return nil, next
 	}
 	for _, id := range c.foundUnavailable() {
@@ -193,7 +195,7 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 			continue
 		}
 		summary, keeps, err := storeapi.Of(c.cfg.Store).Merger.Summary(id)
-		if err != nil || !keeps { // health reports an unreadable store
+		if err != nil || !keeps { // the error is ignored, because health reports an unreadable store
 			continue
 		}
 		s := before[id]
@@ -284,8 +286,9 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		// The assigner makes a stranded owner skip ahead, so that it misses the removals in between. A disk that is completely full does
-		// not justify that, because the indexer will either get room again, or freeze and hand the publisher off.
+		// If this owner reports that it is stranded, the assigner makes it skip ahead, and it misses the removals in between. A disk that
+		// is completely full does not justify that loss, because the indexer will either get room again, or freeze and hand the publisher
+		// off.
 		switch {
 		case r.Obstacle == storeapi.NoRoom && budget == 0:
 			s.awaitsRoom = true

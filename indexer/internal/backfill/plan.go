@@ -34,9 +34,10 @@ const (
 	fetchFromPublisher
 	keepWaiting
 	endEmpty // no member has anything to add
-	narrow   // ask for one range instead of all older ads, so that the part after a lost ad counts
-	decline  // the assigner should choose another indexer
-	giveUp   // the content is unobtainable
+	// narrow replaces a request for all older ads by a request for one range, so that the ads after a lost one count as stored.
+	narrow
+	decline // the assigner should choose another indexer
+	giveUp  // the content is unobtainable
 )
 
 // situation holds the facts from which the next action for a transfer follows.
@@ -47,7 +48,8 @@ type situation struct {
 	oneRange     bool // the transfer is for one range
 	fetchLoses   bool // a fetch would omit content that lookups find; see forbiddenContent
 	fetchStuck   bool // the publisher has lost an ad that the fetch needs
-	// walkBusy is true if the indexer must fetch the ads that it has skipped before it can fetch a range. walkStuck is true if it cannot.
+	// walkBusy is true if the indexer must fetch the ads that it has skipped before it can fetch a range. walkStuck is true if it cannot
+	// finish that reprocessing; see isReprocessingStuck.
 	walkBusy, walkStuck bool
 }
 
@@ -105,7 +107,7 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		cp.From, cp.Find, cp.Parts = best.ID, c.cfg.PoolMap.Members()[best.ID], best.Parts
 		err := c.limitToRoom(ctx, cp, best.Bytes, mayFetch)
 		if err == nil && len(cp.Parts) == 0 {
-			c.Wake() // another source may have smaller parts
+			c.Wake() // nothing from this source fits, so plan again: another source may have smaller parts
 		}
 		errs = append(errs, err)
 	}
@@ -117,7 +119,8 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	return cp
 }
 
-// adoptUnavailable adopts the owned publishers that are unavailable. The indexer may have none of their ads.
+// adoptUnavailable adopts the owned publishers that are unavailable. If the indexer has none of a publisher's ads yet, it can get them
+// only from another member. Adopt skips the publishers of which it has some.
 func (c *Copier) adoptUnavailable(ctx context.Context) {
 	isHeld := func(id peer.ID) bool {
 		own, _ := c.cfg.Store.Assignment(id)
@@ -126,7 +129,8 @@ func (c *Copier) adoptUnavailable(ctx context.Context) {
 	c.Adopt(ctx, AskTimeout, slices.DeleteFunc(c.foundUnavailable(), isHeld))
 }
 
-// dropSlowCopies removes the parts from the sources that are better fetched from their publishers. It returns the publishers of the others.
+// dropSlowCopies removes from the sources those parts that are faster to fetch from their publishers. It returns the publishers of the
+// parts that remain.
 func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (offered map[peer.ID]bool) {
 	offered = make(map[peer.ID]bool)
 	for i := range sources {
@@ -144,10 +148,11 @@ func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (
 	return offered
 }
 
-// situationOf returns the facts about a transfer that the indexer's own store has.
+// situationOf returns the facts about a transfer that follow from this indexer's own store. The caller sets the others.
 func (c *Copier) situationOf(p copies.Part) situation {
-	request, _, _ := c.cfg.Store.Revisit(p.Publisher) // after an error, the action fails too
-	// A resync reports its own gap, and an operator decides whether to skip it.
+	request, _, _ := c.cfg.Store.Revisit(p.Publisher) // the error is ignored, because the chosen action will fail with it too
+	// A gap in the walk shows that the fetch is stuck only if the walk is fetching this transfer. A resync reports its own gap, and an
+	// operator decides whether to skip that one.
 	isFetching := !request.Copied && !request.All
 	transfer, _ := c.bulk().TransferOf(p.Publisher)
 	return situation{
@@ -185,10 +190,10 @@ func (c *Copier) perform(a action, p copies.Part) (err error) {
 }
 
 // forbiddenContent returns the publishers that have a provider whose advertisements the policy now rejects. A fetch would omit that
-// provider's content, whereas a copy keeps it. findable is the subset for which lookups still return such content.
+// provider's content, whereas a copy keeps it. findable has those of the publishers for which lookups still return such content.
 func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map[peer.ID]bool) {
 	forbidden, findable = make(map[peer.ID]bool), make(map[peer.ID]bool)
-	providers, _ := c.cfg.Store.ProvidersByPublisher() // health reports an unreadable store
+	providers, _ := c.cfg.Store.ProvidersByPublisher() // the error is ignored, because health reports an unreadable store
 	for _, p := range wanted {
 		for _, provider := range providers[p.Publisher] {
 			if !c.cfg.Policy.MayPublish(p.Publisher, provider) {

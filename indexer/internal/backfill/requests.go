@@ -65,13 +65,15 @@ func (c *Copier) PendingTransfers() (all []copies.Part) {
 	return all
 }
 
-// walkGap returns the ad at which the reprocessing walk of a chain is stuck. That walk also fetches transfers.
+// walkGap returns the ad at which the reprocessing walk of a chain is stuck. The same walk fetches transfers from the publisher, so a gap
+// also blocks those.
 func (c *Copier) walkGap(publisher peer.ID) storeapi.ReprocessingGap {
 	return storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher)
 }
 
-// requestEnded reports whether the store no longer wants a copy of the part. If the indexer has given up the publisher and become its
-// owner again, an identical request is a new one, because the running copy would miss the changes in between.
+// requestEnded reports whether the store no longer wants a copy of the part. That includes the case in which the indexer has given up the
+// publisher and become its owner again. Even an identical request then counts as a new one, because the running copy would miss the
+// changes in between.
 func (c *Copier) requestEnded(p copies.Part) bool {
 	if _, _, err := c.cfg.Store.Revisit(p.Publisher); err != nil {
 		return false // the store is recovering from a failure, and does not know its requests
@@ -93,8 +95,8 @@ func (c *Copier) PublisherUnavailable(publisher peer.ID) bool {
 	return failure != "" || liveness.Unanswered(c.cfg.Liveness.State(publisher)) || len(c.cfg.Store.PublisherAddrs(publisher)) == 0
 }
 
-// foundUnavailable returns the assigned publishers that are unavailable, except for new ones that are still waiting for their first
-// sync. Most of those will respond, and copying their content instead would cost a scan of another indexer's store.
+// foundUnavailable returns the assigned publishers that are unavailable, except for new ones that are still waiting for their first sync.
+// Most new publishers will respond, and copying their content instead would cost a scan of another indexer's store.
 func (c *Copier) foundUnavailable() []peer.ID {
 	return slices.DeleteFunc(slices.Clone(c.unavailable.Current()), c.cfg.Untried)
 }

@@ -16,19 +16,21 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file keeps copies within the indexer's space. A copy arrives in the order of its hashes, so an unfinished one is useless. The
-// indexer therefore starts only what fits, and leaves the rest of a range to the assigner, which chooses another indexer for it.
+// This file keeps copies within the indexer's space. A copy arrives in the order of its hashes, not of its advertisements, so an
+// unfinished copy completes no range. The indexer therefore starts only a copy that fits, and leaves the rest of the range to the
+// assigner, which chooses another indexer for it.
 
 const (
-	// marginDivisor gives the share of the room that a copy leaves unused, because its size is an estimate and ingest continues.
+	// A copy leaves 1/marginDivisor of the room unused, because its size is an estimate and ingest continues meanwhile.
 	marginDivisor = 8
-	// slackDivisor gives the share of the capacity that a copy also leaves, because a store needs more space until it has compacted it.
+	// A copy also leaves 1/slackDivisor of the capacity, because the copied content needs extra space until the store has compacted it.
 	slackDivisor = 32
-	// ingestDivisor gives the share of the capacity that a copy leaves for new advertisements, if the request says so.
+	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements.
 	ingestDivisor = 8
-	// smallMergeDivisor gives the share of the room that a merge may always use, so that a few missed ads do not divide a replica.
+	// A merge may always use 1/smallMergeDivisor of the room. Otherwise, a nearly full owner that has missed a few ads would have to skip
+	// ahead, which would divide its replica among several indexers.
 	smallMergeDivisor = 4
-	// minRoomDivisor gives the share of the capacity by which the room must grow before a declined range is tried again.
+	// The room must grow by 1/minRoomDivisor of the capacity before a declined range is tried again.
 	minRoomDivisor = 64
 	// retryUnfilledAfter is the time after which a declined range is tried again anyway, because removals may have shrunk it.
 	retryUnfilledAfter = time.Hour
@@ -55,14 +57,14 @@ func (c *Copier) Unfilled(publisher peer.ID) (top cid.Cid, bytes int64) {
 	return u.top, u.bytes
 }
 
-// decline ends the transfer of a part, and reports that the indexer cannot store it. The assigner then chooses another indexer, until this
-// one has more than the given room. bytes is the size of the part, or 0 if that is unknown.
+// decline ends the transfer of a part, and reports that the indexer cannot store it. The assigner then chooses other indexers for the
+// part, until this indexer's room has grown beyond the argument room. bytes is the size of the part, or 0 if that is unknown.
 func (c *Copier) decline(p copies.Part, bytes, room int64) error {
 	c.noteUnfilled(p, bytes, room)
 	return c.bulk().CancelFill(p.Publisher, p.Top)
 }
 
-// noteUnfilled is like decline for a part that the store has not accepted.
+// noteUnfilled records a declined part without ending a transfer. It is called directly if the store has not accepted the request.
 func (c *Copier) noteUnfilled(p copies.Part, bytes, room int64) {
 	c.unfilled.mu.Lock()
 	if c.unfilled.byPublisher == nil {
@@ -140,7 +142,9 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 			c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
 			err = errors.Join(err, c.perform(fetchFromPublisher, p))
 		case len(cp.Parts) == 0 && isMostlyEmpty(space) && bytes <= usableRoom(space, p.KeepsRoom):
-			cp.Parts = []copies.Part{p} // it cannot be divided, so a margin would keep it from fitting on any indexer of this size
+			// The part fits only without the margin. It cannot be divided, so insisting on the margin would keep it from fitting on any
+			// indexer of this size.
+			cp.Parts = []copies.Part{p}
 		default:
 			c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
 			err = errors.Join(err, c.decline(p, bytes, space.Room))
@@ -150,7 +154,8 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 }
 
 // isWorthFetching reports whether a range that is too large to copy should be fetched from its publisher. That is the case if this indexer
-// is mostly empty, because no other would have more room. Unlike a copy, a fetch keeps what it has stored when the indexer freezes.
+// is mostly empty, because no other indexer would have much more room. A fetch is useful even if the range does not fit: unlike a copy, it
+// keeps what it has stored when the indexer freezes.
 func isWorthFetching(p copies.Part, space diskwatch.Space) bool {
 	return p.OneRange && !p.KeepsRoom && isMostlyEmpty(space)
 }
@@ -162,13 +167,15 @@ func isMostlyEmpty(space diskwatch.Space) bool { return space.Room >= space.Capa
 func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []copies.Part) error {
 	var loaded []storeapi.UnfinishedCopy
 	for _, p := range parts {
-		// With its current room, the indexer would try again as soon as the deletion has freed some.
+		// Record the room from the start of the copy. If the current room were recorded, the deletion below would make the room grow, and
+		// the indexer would try the same copy again.
 		if err := c.decline(p, cp.Room/int64(len(parts)), cp.Room); err != nil {
 			return err
 		}
 		// Off-chain content shares its position with earlier copies, so it cannot be deleted separately.
 		hasOwnPosition := !p.OnlyLeft && p.Pos != 0
-		if hasOwnPosition && !cp.HasLedger { // a ledger entry must not outlast its content
+		// If the copy has stored ledger entries, keep its content, because the ledger would otherwise list ads whose content is gone.
+		if hasOwnPosition && !cp.HasLedger {
 			loaded = append(loaded, storeapi.UnfinishedCopy{Publisher: p.Publisher, Top: p.Top, Pos: p.Pos})
 		}
 	}

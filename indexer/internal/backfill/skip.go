@@ -17,11 +17,11 @@ import (
 )
 
 // This file merges the other replicas of a chain before an operator skips a gap in it. The skip moves the checkpoint past all unread
-// advertisements behind the gap. Another replica may have read some of them before the publisher lost the missing one. After the skip,
-// the checkpoints would be equal, and nothing would show that the content differs.
+// advertisements that are older than the gap. Another replica may have read some of those before the publisher lost the advertisement at
+// the gap. After the skip, the checkpoints would be equal, and nothing would show that the content differs.
 
-// skipWaitsFor is how long a request to skip a gap waits for its merge. The merge continues afterwards. Together with AskTimeout,
-// it must stay below api.WriteTimeout.
+// skipWaitsFor is how long a request to skip a gap waits for its merge. The merge continues afterwards. The sum of skipWaitsFor and
+// AskTimeout must stay below api.WriteTimeout.
 const skipWaitsFor = 15 * time.Second
 
 // skipMerge is a merge that must precede the skip of a gap.
@@ -80,8 +80,8 @@ func (s *skipMerges) forget(publisher peer.ID) {
 // MergeBeforeSkip merges the replicas of a chain that differ from this one, and returns nil once the gap may be skipped. It returns
 // admin.ErrBusy if the merge takes longer than skipWaitsFor.
 //
-// It also returns that error if a member does not respond or the merge fails, but only the first time. The member may never return, and
-// a publisher's new advertisements can interrupt every attempt.
+// It also returns admin.ErrBusy if a member does not respond or the merge fails, but only the first time. A repeated request succeeds
+// despite such a failure, because the member may never return, and a publisher's new advertisements can interrupt every attempt.
 func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid.Cid) error {
 	m, err := c.planSkipMerge(ctx, publisher, gap)
 	if err != nil || m == nil {

@@ -35,7 +35,8 @@ type Source struct {
 // off-chain content that this indexer already has. The timeout is that of copies.Client.Ask.
 func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
 	find := c.cfg.PoolMap.Members()
-	// A lost indexer never responds, so a request that waited for its response would never end.
+	// Lost indexers are not asked. They never respond, so anyFailed would always be true, and a transfer that waits for all members would
+	// never end.
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(find)), func(id peer.ID) bool { return lost.IsURL(find[id]) })
 	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) {
 		return c.client.Ask(ctx, find[id], wanted, timeout)
@@ -61,8 +62,8 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 // sortSources puts the source with the most parts first, with two exceptions:
 //
 //   - The source of the last abandoned copy comes last, because it may keep responding although its store has failed.
-//   - A source that has read less of a chain than another comes later, unless this indexer is getting new ads from the publisher.
-//     It may have missed removals that this indexer could then not fetch.
+//   - A source that has read less of a chain than another source comes later, because it may have missed removals. That does not
+//     matter if this indexer is getting new ads from the publisher, because it can then fetch those removals itself.
 func (c *Copier) sortSources(all []Source) {
 	furthest := make(map[peer.ID]uint64)
 	for _, s := range all {
@@ -101,7 +102,7 @@ func (c *Copier) sortSources(all []Source) {
 }
 
 // partsBehind counts the parts for which the source has read less of the chain than this indexer. After a copy of such a part, this
-// indexer needs the publisher for the removals in between.
+// indexer needs the publisher to supply the removals that the source has not read.
 func (s Source) partsBehind() (n int) {
 	for _, p := range s.Parts {
 		if p.Behind {
@@ -121,8 +122,8 @@ func (s Source) divisibleParts() (n int) {
 	return n
 }
 
-// multihashes returns how many the source has stored for the publishers of the parts. The smallest source is preferred, because a larger
-// one may have duplicates, which it would send too.
+// multihashes returns the number of multihashes that the source has stored for the publishers of the parts. The source with the fewest is
+// preferred, because a source with more may have duplicates, which it would send too.
 func (s Source) multihashes() (n uint64) {
 	for _, p := range s.Parts {
 		n += p.Multihashes

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// A copy from another indexer counts as stalled after maxCopyAttempts attempts without progress. A stalled copy is
-	// abandoned immediately if another indexer has the content too. Otherwise it is abandoned once the stall has lasted
-	// as long as the copy had run before it, or after maxCopyStall at the latest.
+	// A copy from another indexer counts as stalled after maxCopyAttempts attempts without progress. A stalled copy is abandoned
+	// immediately if a third indexer has the content too. Otherwise, it is abandoned once the stall has lasted as long as the copy had run
+	// before the stall, or after maxCopyStall at the latest.
 	maxCopyAttempts = 4
 	maxCopyStall    = time.Hour
 )

@@ -20,10 +20,10 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// A range is unobtainable if no member has it, and its publisher responds but has lost an advertisement that a fetch needs. Its transfer
-// would never finish, and would block all other transfers of the chain. The indexer therefore ends the transfer, and treats the range like
-// any other gap in a chain: health shows it, and the indexer retries it with a backoff. The assigner does not wait for such a range,
-// because no indexer could get it (admin.Layout.Unobtainable). The store never claims it.
+// A range is unobtainable if no member has it, and its publisher responds but has lost an advertisement that a fetch needs. The transfer
+// of that range would never finish, and would block all other transfers of the chain. The indexer therefore ends the transfer, and treats
+// the range like any other gap in a chain: health shows the gap, and the indexer retries the range with a backoff. The assigner does not
+// wait for such a range, because no indexer could get it (admin.Layout.Unobtainable). The store never reports the range as stored.
 
 const (
 	// unobtainableFile, in the data directory, lists the unobtainable ranges.
@@ -31,18 +31,18 @@ const (
 	// These are the bounds of the backoff between two attempts.
 	minUnobtainableBackoff = 5 * time.Minute
 	maxUnobtainableBackoff = 6 * time.Hour
-	// maxUnobtainable limits the ranges of one publisher. Beyond it, the oldest entry is forgotten.
+	// maxUnobtainable limits the number of listed ranges of one publisher. Beyond that number, the oldest entry is forgotten.
 	maxUnobtainable = 64
 )
 
 // unobtainableRange is an entry of unobtainableFile.
 type unobtainableRange struct {
-	Request  fill.Request // repeats the transfer
+	Request  fill.Request // the request with which the transfer is retried
 	Lost     cid.Cid      // the advertisement that the publisher does not serve
 	Reason   string
 	Attempts int
 	Retry    time.Time // when the next attempt is due; zero while an attempt is running
-	Skipped  bool      // an operator has acknowledged the loss, so health omits it
+	Skipped  bool      // an operator has acknowledged the loss, so health omits this gap
 }
 
 // unobtainableRanges is safe for concurrent use.
@@ -168,8 +168,8 @@ func indexOfTop(ranges []unobtainableRange, top string) int {
 	return slices.IndexFunc(ranges, func(r unobtainableRange) bool { return r.Request.Top == top })
 }
 
-// retryUnobtainable requests the ranges again that are due, and forgets those that no longer concern this indexer. A range stays listed
-// during the attempt, so that the pool's health does not change each time.
+// retryUnobtainable requests the ranges whose next attempt is due, and forgets the ranges of publishers that this indexer no longer has. A
+// range stays listed during an attempt, so that the pool's health does not change with each attempt.
 func (c *Copier) retryUnobtainable(ctx context.Context) {
 	for publisher, ranges := range c.unobtainable.all() {
 		if _, isBusy := c.bulk().TransferOf(publisher); isBusy {
@@ -195,7 +195,9 @@ func (c *Copier) retryUnobtainable(ctx context.Context) {
 // that the assigner plans it again.
 func (c *Copier) retry(ctx context.Context, r unobtainableRange) (next time.Time, isListed bool) {
 	_, hasRole := c.cfg.Store.Assignment(r.Request.Publisher)
-	hasSucceeded := r.Retry.IsZero() // a failed attempt would have ended in giveUp
+	// Retry is zero from the start of an attempt, and a failed attempt sets it again in giveUp. The caller has checked that no transfer is
+	// running, so a zero value means that the attempt has succeeded.
+	hasSucceeded := r.Retry.IsZero()
 	if !hasRole || hasSucceeded {
 		return time.Time{}, false
 	}
