@@ -50,8 +50,8 @@ const (
 	maxRequest      = 64 << 20
 )
 
-// Part identifies a run of consecutive ads in a publisher's chain. The target indexer sets the fields before Offer in its request, and
-// the source fills in the others.
+// Part identifies a run of consecutive ads in a publisher's chain. In its request, the target indexer sets the fields that are declared
+// before Offer. The source fills in Offer and the fields after it.
 type Part struct {
 	Publisher peer.ID
 	Top       cid.Cid     // newest ad to copy; if undefined, the source indexer uses its checkpoint
@@ -60,7 +60,7 @@ type Part struct {
 	Opened    time.Time   // when the target got its role
 	OnlyLeft  bool        // copy only content that the publisher no longer serves
 	Failing   []cid.Cid   // ads that the target had failed to fetch when its snapshot was taken
-	// OneRange is true for a transfer of storeapi.OneRange. Stops and KeepsRoom are then those of the transfer.
+	// OneRange is true if the extent of the target's transfer is storeapi.OneRange. Stops and KeepsRoom then come from that transfer.
 	OneRange  bool
 	Stops     []cid.Cid
 	KeepsRoom bool
@@ -68,7 +68,8 @@ type Part struct {
 	// the Landmarks are older or newer than Top. All Landmarks must be defined, because gob cannot decode an undefined CID in a list.
 	WantsReadPoint bool
 	Landmarks      []cid.Cid
-	// Walked lists the ads of a walk, newest first, and asks for ReadPoint.Fork. Older releases ignore it.
+	// Walked lists the ads that the target has read in a walk, newest first. If it is set, the source sets ReadPoint.Fork in its answer.
+	// Older releases ignore it.
 	Walked []cid.Cid
 
 	Offer *admin.Offer // how to resume the chain; set only if Top was undefined in the request
@@ -88,18 +89,19 @@ type Request struct {
 	Parts []Part
 	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
-	// MapBytes limits the size of the target's idMap instead, unless it is 0. Older releases ignore it.
+	// MapBytes limits the size of the target's idMap. Unless it is 0, it applies instead of Most. Older releases ignore it.
 	MapBytes uint64
-	// Room limits the answer to the parts that fit into that many bytes; see measure.go. It is 0 for no limit, and requires Ask.
+	// Room limits the answer to the parts that fit into that many bytes; see measure.go. Zero means no limit. Any other value requires
+	// Ask.
 	Room int64
-	// KeepAlive is the interval at which the source sends empty frames while it makes progress with the Answer. It is 0 for none, and
-	// requires Ask. Older releases ignore it.
+	// KeepAlive is the interval at which the source sends empty frames while it makes progress with the Answer. Zero means that it sends
+	// none. Any other value requires Ask. Older releases ignore the field.
 	KeepAlive time.Duration
 	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
 	// each publisher to the chain position up to which the target indexer now has that content.
 	//
-	// The source then stops reporting that content. The target therefore sends Taken only if the names of the content do
-	// not show that the target has it.
+	// After the acknowledgement, the source stops reporting that content as off-chain. The target therefore sends Taken only as a
+	// fallback, if the names of its own off-chain parts do not already show that it has the content.
 	Taken map[peer.ID]uint64
 	// Lost asks for the hashes in some ranges instead of a copy; see lost.go. It is nil otherwise.
 	Lost *Lost
@@ -127,7 +129,7 @@ type Answer struct {
 	// TooLarge has the estimated bytes of the available parts that exceed Request.Room.
 	TooLarge   map[peer.ID]int64
 	ReadPoints []ReadPoint
-	// Checkpoints has the offers of publishers that the source owns, but for which it has no content that ends at its checkpoint.
+	// Checkpoints has the offers for publishers that the source owns, but for which it has no content that ends at its own checkpoint.
 	Checkpoints []Part
 }
 
@@ -137,8 +139,8 @@ type ReadPoint struct {
 	Addrs     []string
 	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
 	storeapi.ReadPoint
-	Order storeapi.Order // of Part.Landmarks
-	// Fork is the first of Part.Walked that is older than Part.Since, if there is one.
+	Order storeapi.Order // which of Part.Since and Part.Landmarks are older or newer than Part.Top
+	// Fork is the first ad in Part.Walked that is older than Part.Since, if there is one.
 	Fork storeapi.ReadPoint
 }
 

@@ -33,7 +33,8 @@ type Copy struct {
 	Parts  []Part    // the chain parts to copy, as the source first reported them
 	Begun  bool      // the source indexer has sent its first response
 	Room   int64     // the bytes that the target had left at the start
-	// HasLedger is true if all postings are durable, so that the store may have ledger entries of the parts.
+	// HasLedger is true once the ledger has started to arrive. All postings are durable by then, and the store may have ledger entries of
+	// the parts.
 	HasLedger bool
 }
 
@@ -67,8 +68,8 @@ const (
 // Ask asks another indexer which of the wanted sections of publishers' chains it stores. base is the URL of that
 // indexer's find API.
 //
-// The timeout applies to the time without progress, because a busy indexer needs several milliseconds for each publisher. Giving up on
-// it could mean fetching a whole index from the publishers.
+// The timeout limits the time without progress, not the whole call, because a busy indexer needs several milliseconds for each publisher.
+// Giving up on an indexer that is merely slow could mean fetching a whole index from the publishers.
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, timeout time.Duration) (a Answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxAskTimeouts*timeout)
 	defer cancel()
@@ -256,7 +257,8 @@ func (in *incoming) updateParts(a Answer) error {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
 			startsElsewhere := has.From.Defined() && has.From != p.From
-			// A source that has fallen behind this indexer was restored from a snapshot, and may have removed content again.
+			// A source that has fallen behind this indexer during the copy was restored from a snapshot, and may again have content that
+			// the publisher has removed.
 			wasRestored := has.Behind && !p.Behind
 			return !ok || has.Life != p.Life || startsElsewhere || wasRestored
 		})
@@ -284,10 +286,10 @@ func (in *incoming) updateParts(a Answer) error {
 }
 
 // removalsAppliedBySource returns the position in this store up to which the source of a part is known to have applied the removals. It
-// returns 0 for a part without off-chain content, whose position orders it correctly.
+// returns 0 for a part without off-chain content, because the position of such a part already orders it correctly among the removals.
 //
-// Off-chain content is loaded at a position below all ads of the chain. Without this bound, a removal from before the fork would seem to be
-// newer than the abandoned branch, and would suppress what that branch has added to the same context.
+// Off-chain content is loaded at a position below all ads of the chain. Without the returned bound, a removal from before the fork would
+// seem to be newer than the abandoned branch, and would suppress what that branch has added to the same context.
 func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	if p.Left == 0 {
 		return 0, nil
@@ -304,9 +306,9 @@ func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	return uint64(p.Since.Pos), nil
 }
 
-// records stores a frame's providers and records, regardless of the policy, which was checked when this indexer took over the chain.
-// Lookups hide the records of providers that have been blocked since. If the copy omitted them, this indexer would claim a range
-// without its content, and an unblocked provider would be "not found".
+// records stores a frame's providers and records. It ignores the policy, which was checked when this indexer took over the chain, and
+// lookups hide the records of providers that have been blocked since. If the copy omitted those records, this indexer would claim a range
+// without its content, and lookups would return "not found" once such a provider is unblocked.
 func (in *incoming) records(f frame) error {
 	for _, p := range f.Providers {
 		removed, err := in.load.Removed(p.ID)

@@ -5,16 +5,17 @@ import (
 	"math/bits"
 )
 
-// Each pass of a copy scans the source's whole index, so the target must map as many record IDs as possible in its memory. The IDs are
-// divided into blocks. A block with many selected IDs becomes an array with 4 bytes per ID, and the others share a Go map.
+// Each pass of a copy scans the source's whole index. To need few passes, the target must map as many record IDs as possible in its
+// memory. The IDs are divided into blocks. A block with many selected IDs becomes an array with 4 bytes per ID, and all other blocks share
+// a Go map.
 const (
 	blockIDs   = 256
 	blockBytes = 4 * blockIDs
 	// idBytes is the memory for one entry of the Go map.
 	idBytes = 40
-	// denseIDs is the number of IDs from which an array is smaller.
+	// denseIDs is the number of selected IDs in a block from which an array needs less memory than their entries in the Go map.
 	denseIDs = blockBytes/idBytes + 1
-	// maxBlocks limits the directory of the blocks. Higher IDs stay in the Go map.
+	// maxBlocks limits the length of idMap.blocks. IDs beyond the last block stay in the Go map.
 	maxBlocks = 1 << 24
 )
 
@@ -25,7 +26,7 @@ type idMap struct {
 	counts []uint8 // the number of IDs in each block that has no array
 }
 
-// set adds an ID. The local ID 0 means that there is none.
+// set maps one of the source's IDs to a local ID. A local ID of 0 means that the record has none.
 func (m *idMap) set(id, local uint64) {
 	if array := m.arrayFor(id); array != nil && local <= math.MaxUint32 {
 		array[id%blockIDs] = uint32(local)

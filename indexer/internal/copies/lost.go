@@ -14,7 +14,8 @@ import (
 
 // This file transfers the postings that a damaged store has lost. The response has frames with Hashes, and a last one with End.
 
-// maxSpans limits Lost.Spans. A store tracks its losses in this many pieces of the hash space.
+// maxSpans limits the length of Lost.Spans. A store tracks its losses in this many pieces of the hash space, so a valid request never has
+// more.
 const maxSpans = 2048
 
 // Lost describes the postings that the target indexer needs.
@@ -23,7 +24,8 @@ type Lost struct {
 	Publishers []peer.ID
 }
 
-// sendLost sends the requested postings. It works for at most half of the time, so that lookups stay fast.
+// sendLost sends the requested postings. After each page, it pauses for as long as it has worked (at most a second), so that lookups stay
+// fast.
 func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) error) error {
 	if len(lost.Spans) > maxSpans {
 		return fmt.Errorf("the request has %d ranges of hashes, want at most %d", len(lost.Spans), maxSpans)
@@ -41,10 +43,13 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 	return send(frame{End: true})
 }
 
-// FetchLost passes another indexer's postings to restore, in pages. base is the URL of that indexer's find API.
+// FetchLost fetches lost postings from another indexer, and passes them to the function restore in pages. base is the URL of that
+// indexer's find API.
 func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]storeapi.RecordHashes) error) error {
 	return c.open(ctx, base, Request{Lost: &lost}, func(f frame) (bool, error) {
-		if f.Has != nil { // gob has ignored the unknown field
+		// An older release does not know Request.Lost. Its gob decoder ignores the field, so it answers as if this were a request for a
+		// copy.
+		if f.Has != nil {
 			return true, errors.New("the indexer runs an older release, which cannot send lost postings")
 		}
 		return f.End, restore(f.Hashes)

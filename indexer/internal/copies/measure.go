@@ -12,10 +12,12 @@ import (
 )
 
 // This file selects the content that fits into the target. The source assumes that a posting needs as much space in the target as the
-// average posting does in its own store. That errs on the large side, because the average includes the ledger of the whole chain.
+// average posting does in the source's store. That overestimates the size, because the average includes the space of the ledger of the
+// whole chain.
 
 // Fit asks the source which of the parts fit into the given number of bytes. Answer.Parts has those that fit, and Answer.TooLarge the
-// others. The source may shorten the last part by adding a stop. It scans its records, which can take minutes.
+// others. The source may shorten the last part by adding an ad to Part.Stops. The call can take minutes, because the source scans its
+// records.
 func (c *Client) Fit(ctx context.Context, base string, parts []Part, bytes int64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: parts, Room: max(bytes, 1)}, func(f frame) (bool, error) {
 		if f.Has != nil {
@@ -55,7 +57,8 @@ func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 		}
 	}
 	has.Parts = fitting
-	// A cut costs two more scans, so only one part is tried.
+	// Try to shorten one of the parts that are too large, so that it fits into the remaining room. That costs two more scans, so only one
+	// part is tried.
 	i := slices.IndexFunc(others, func(p Part) bool { return p.Divisible && !p.OnlyLeft })
 	if i < 0 {
 		return nil

@@ -33,14 +33,16 @@ type MergeRequest struct {
 
 // mergeFrame is a part of the response.
 type mergeFrame struct {
-	// Process identifies the source's process. A restart can lose content without changing the summaries.
+	// Process identifies the source's process, so that the target detects a restart during the merge. The summaries would not show one,
+	// although a restart can lose content.
 	Process   string
 	Summaries []storeapi.ChainSummary
 	// StoreBytes is the size of the source's store. It is 0 if the source runs a release that cannot measure selections.
 	StoreBytes int64
 	// SelectedBytes answers MergeRequest.Measure. It omits the publishers without selected postings.
 	SelectedBytes map[peer.ID]int64
-	// Withheld lists the selected chains that have no summary because the source is damaged, and the target needs their postings.
+	// Withheld lists the selected chains whose postings the target needs, but which the source cannot supply because it is damaged.
+	// Summaries omits those chains.
 	Withheld []peer.ID
 	// Chain starts the description of a chain, whose lists follow in the fields below.
 	Chain        *storeapi.Chain
@@ -54,7 +56,7 @@ const (
 	// adsAtOnce and keysAtOnce are the numbers of items per frame.
 	adsAtOnce  = 1 << 12
 	keysAtOnce = 1 << 18
-	// After each page of a scan, a merge pauses for scanRest times as long as it has worked, so that lookups stay fast.
+	// After each page of a scan, a merge pauses for scanRest times as long as the page took, so that lookups stay fast.
 	scanRest     = 3
 	maxScanPause = time.Second
 )
@@ -64,7 +66,7 @@ const damagedSource = "the other replica is damaged, and may have lost some of t
 
 var errOlderRelease = errors.New("the indexer runs an older release, which cannot merge replicas")
 
-// pacer returns a function that is called after each page of a scan.
+// pacer returns a function that the caller calls after each page of a scan, and that pauses as scanRest requires.
 func pacer(ctx context.Context) func() error {
 	resumed := time.Now()
 	return func() error {
@@ -86,8 +88,9 @@ func (h *Handler) processID() string {
 
 // sendMerge answers a MergeRequest.
 //
-// A store that has lost postings still has its records, so it can supply removals and updates. Its own repair needs a replica that has
-// applied them. It cannot supply content, so it withholds the final summary of a chain with new content, which abandons that merge.
+// A source that has lost postings still has its records, so it can supply removals and updates. It has to supply them, because its own
+// repair needs a replica that has applied them. It cannot supply content, however. If the target selects new content of a chain, the
+// source therefore withholds the final summary of that chain, which makes the target abandon the chain's merge.
 func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
 	publishers, damaged := q.Merge.Summarize, h.isDamaged()
 	last := &mergeFrame{Process: h.processID(), StoreBytes: h.storeBytes()}
@@ -127,7 +130,9 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 			return err
 		}
 		if damaged {
-			summary.Other++ // the summary changes with the repair, so the target then merges again
+			// Make the summary differ from the one that this store will send once it is repaired. The target repeats a merge only if a
+			// summary has changed, and it must do so after the repair.
+			summary.Other++
 		}
 		if keeps {
 			last.Summaries = append(last.Summaries, summary)
@@ -198,7 +203,9 @@ func (h *Handler) sendSelected(
 func (c *Client) request(ctx context.Context, base string, q MergeRequest, handle func(frame) error) (last mergeFrame, err error) {
 	err = c.open(ctx, base, Request{Merge: &q}, func(f frame) (bool, error) {
 		switch {
-		case f.Has != nil: // gob has ignored the unknown field
+		// An older release does not know Request.Merge. Its gob decoder ignores the field, so it answers as if this were a request for a
+		// copy.
+		case f.Has != nil:
 			return true, errOlderRelease
 		case f.End && f.Merge != nil:
 			last = *f.Merge
@@ -211,8 +218,8 @@ func (c *Client) request(ctx context.Context, base string, q MergeRequest, handl
 	return last, err
 }
 
-// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. An older release
-// has none.
+// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. If that indexer runs an
+// older release that cannot merge, the result is empty.
 func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]storeapi.ChainSummary, error) {
 	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
 	if errors.Is(err, errOlderRelease) {
@@ -221,9 +228,9 @@ func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.I
 	return last.Summaries, err
 }
 
-// Merge adds what another indexer has of the chains that own summarizes, and returns the results of those that it got to. It calls
-// stopSync for each publisher before it records the progress. It loads at most about maxBytes, unless that is negative.
-// Merge must not run concurrently with Run.
+// Merge merges another indexer's replicas into this store. own has this store's summaries of the chains to merge. Merge returns a result
+// for each chain that it has attempted, and calls stopSync for each publisher before it records that chain's progress. It loads at most
+// about maxBytes, unless maxBytes is negative. Merge must not run concurrently with Run.
 func (c *Client) Merge(
 	ctx context.Context, base string, own []storeapi.ChainSummary, maxBytes int64, p *Progress, stopSync func(peer.ID),
 ) ([]storeapi.MergeResult, error) {
@@ -264,7 +271,7 @@ func (c *Client) Merge(
 	results := merge.Results()
 	for i, r := range results {
 		if slices.Contains(after.Withheld, r.Publisher) {
-			results[i].Obstacle, results[i].Err = damagedSource, nil // a retry would fail in the same way
+			results[i].Obstacle, results[i].Err = damagedSource, nil // Err would cause a retry, which would fail in the same way
 		}
 	}
 	return results, nil
@@ -283,7 +290,7 @@ func (d *describedChains) add(f frame) error {
 	case part == nil:
 		return nil
 	case part.Chain != nil && d.asked[part.Chain.Publisher] != nil:
-		part.Chain.Target = *d.asked[part.Chain.Publisher] // an older release does not send it
+		part.Chain.Target = *d.asked[part.Chain.Publisher] // an older release does not send Target
 		delete(d.asked, part.Chain.Publisher)
 		d.chains = append(d.chains, *part.Chain)
 	case part.Chain != nil || len(d.chains) == 0:
@@ -295,7 +302,7 @@ func (d *describedChains) add(f frame) error {
 	chain.Applied = append(chain.Applied, part.Applied...)
 	d.ads += len(part.Tail) + len(part.Passed)
 	d.compared += len(part.Applied)
-	// The source only estimates the sizes when it chooses the chains.
+	// The source keeps to these limits only by estimates when it chooses the chains, so allow four times as much.
 	if d.ads > 4*storeapi.MaxMergedAds || d.compared > 4*storeapi.MaxComparedAds {
 		return fmt.Errorf("%w: it describes too many advertisements", errFrame)
 	}
@@ -311,7 +318,7 @@ func (c *Client) loadSelected(
 		return last, err
 	}
 	end := sync.OnceValue(load.End)
-	defer end() // after an error, the next load ends this one if it is still open
+	defer end() // if End fails after an error, the next load ends this one
 	ids := make(map[uint64]uint64)
 	var received []postings.Posting
 	last, err = c.request(ctx, base, MergeRequest{Selections: selections}, func(f frame) (err error) {

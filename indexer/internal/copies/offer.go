@@ -15,14 +15,15 @@ import (
 
 // This file determines which of the requested parts the source can provide.
 
-// isDamaged reports whether the store may have lost content. It then offers no content, because the target could not tell which.
+// isDamaged reports whether the store may have lost content. The source then offers no content at all, because the target could not tell
+// what is missing from a copy.
 func (h *Handler) isDamaged() bool {
 	isIncomplete := h.Incomplete != nil && h.Incomplete()
 	return isIncomplete || h.Store.Condition().LostShare > 0
 }
 
-// isRestoring reports whether an operator has deleted content of a publisher, and a resync has yet to restore it. The store then offers
-// nothing of that publisher, because the target would claim the ranges without that content.
+// isRestoring reports whether an operator has deleted content of a publisher, and a resync has yet to restore it. The source then offers
+// nothing of that publisher, because the target would claim the ranges without having the deleted content.
 func (h *Handler) isRestoring(publisher peer.ID) (bool, error) {
 	request, _, err := h.Store.Revisit(publisher)
 	if err != nil || !request.All || request.Lost {
@@ -116,7 +117,9 @@ func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) 
 	bulk := storeapi.Of(h.Store).Bulk
 	if !p.OneRange && len(p.Stops) == 0 {
 		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
-		acceptsSections := !p.OnlyLeft && p.Pos != 0 // a target without Pos is an older release, or has no backfill yet
+		// A target that sends no Pos runs an older release, or has not stored a backfill request yet. Neither can use a section of the
+		// chain.
+		acceptsSections := !p.OnlyLeft && p.Pos != 0
 		if ok && !part.Branched || err != nil || !acceptsSections {
 			return part, ok, err
 		}
@@ -149,9 +152,12 @@ func (h *Handler) addReadPoint(a *Answer, p Part) error {
 
 // mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
 //
-// That applies to advertisements that the target could not fetch. Their copy includes all records of the publisher, so it would restore
-// any record whose removal the source has missed. If the publisher is dead, neither store could then get that removal again. Other
-// off-chain content cannot wait, because the source catches up by a merge, which requires that such content has been copied.
+// That applies if the off-chain content consists only of advertisements that the target could not fetch. A copy of those includes all
+// records of the publisher, so it would restore any record whose removal the source has missed. If the publisher is dead, neither store
+// could then get that removal again.
+//
+// Other off-chain content is not withheld, because that would be a deadlock: the source catches up by a merge, and a merge requires that
+// such content has been copied first.
 func mustCatchUpFirst(p Part) bool {
 	isOther := func(name [16]byte) bool { return !offchain.IsUnserved(name) }
 	hasOnlyUnserved := len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
@@ -162,7 +168,8 @@ func mustCatchUpFirst(p Part) bool {
 const maxUnfetched = 1024
 
 // hasAllRemovalsUpTo reports whether the source has missed no removal up to the given advertisement, although its checkpoint is lower.
-// That is the case if the checkpoint is stuck only at entries that it cannot fetch. Such a source may never reach the target's checkpoint.
+// That is the case if the source has read the whole chain up to there, and lacks only entries that it cannot fetch. Such a source may
+// never reach the target's checkpoint, so the copy must not wait for that.
 func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error) {
 	state, known, err := h.Store.AdState(ad)
 	if err != nil || !known || state.Publisher != publisher {

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// stalledAfter is how long a copy may make no progress before it has no estimate of the remaining time.
+// stalledAfter is how long a copy may make no progress before Progress.Now stops estimating the remaining time.
 const stalledAfter = 10 * time.Second
 
 // Progress tracks the progress of a copy. It is safe for concurrent use.
@@ -32,7 +32,8 @@ func NewProgress(from, to peer.ID, publishers int) *Progress {
 	return &Progress{began: -1, passEnd: 1, now: admin.Copy{From: from, To: to, Publishers: publishers, Since: time.Now().UTC()}}
 }
 
-// setPass records that the current pass covers the record IDs [first, until) of those below end. end is 0 if it is unknown.
+// setPass records that the current pass covers the record IDs [first, until). The argument end is an upper bound of all of the source's
+// record IDs, or 0 if that is unknown.
 func (p *Progress) setPass(first, until, end uint64) {
 	if end == 0 {
 		return

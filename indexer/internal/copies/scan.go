@@ -13,13 +13,15 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// This file scans the source's postings. A large index is divided into equal ranges of hashes, which several workers take in rotation.
-// Their frames are sent in hash order, so that the target can resume at one hash. The store throttles the workers while lookups arrive.
+// This file scans the source's postings. A large index is divided into equal ranges of hashes, which several workers take in rotation. The
+// frames of all workers are sent in hash order, so that a single hash tells the target where to resume. The store throttles the workers
+// while lookups arrive.
 
 const (
 	// minParallelPostings is the size of the smallest index that is scanned by several workers.
 	minParallelPostings = 1 << 28
-	// A range has between half of rangePostings and all of them. A worker can buffer about one range.
+	// A range of hashes has between rangePostings/2 and rangePostings postings. A worker buffers rangeFrames frames, which is about one
+	// range.
 	rangePostings = 1 << 19
 	rangeFrames   = rangePostings/postingsAtOnce + 1
 	// maxScanWorkers limits the memory of the buffers to about 80 MiB.
@@ -31,7 +33,8 @@ const (
 // sendPostings sends the postings of the records in ids, in hash order from the given hash onward. It uses up to maxWorkers CPUs.
 func (h *Handler) sendPostings(from postings.Hash, ids *idSet, maxWorkers int, p *Progress, send func(frame) error) error {
 	s := scanner{bulk: storeapi.Of(h.Store).Bulk, ids: ids}
-	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash.
+	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash. A resumed scan starts
+	// elsewhere, so first make one call at the zero hash, and discard its result.
 	if _, _, err := s.read(nil, postings.Hash{}, 0); err != nil {
 		return err
 	}
@@ -129,7 +132,8 @@ func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit
 	return nil
 }
 
-// scanRange sends the frames of the hashes [from, end) to out. In the last one, Next equals end. The zero hash is the end of the index.
+// scanRange sends the frames of the hashes [from, end) to out. In the last frame, Next equals the argument end. If end is the zero hash,
+// the range extends to the end of the index.
 func (s scanner) scanRange(ctx context.Context, from, end postings.Hash, out chan<- frame) (err error) {
 	isBeyond := func(h postings.Hash) bool { return end != postings.Hash{} && bytes.Compare(h[:], end[:]) >= 0 }
 	var ps []postings.Posting

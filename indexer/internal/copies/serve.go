@@ -102,7 +102,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if err := enc.Encode(f); err != nil || !q.Ask || f.Has != nil {
 			return err
 		}
-		return control.Flush() // an empty frame is useless in a buffer
+		// This is a keep-alive frame. Flush it, because it would not reach the target while it stays in the buffer.
+		return control.Flush()
 	})
 	if err != nil && begun { // the client detects the failure from the missing final frame
 		h.Log.Info("copy to another indexer interrupted", "to", q.From, "err", err)
