@@ -33,8 +33,6 @@ type modelAd struct {
 	mhs   []int
 	addrs []string
 	xp    *ExtendedSet
-	// loaded is true if the content came from a Loader instead of an ad.
-	loaded bool
 }
 
 func (a *modelAd) record() recordKey { return recordKey{a.Provider, string(a.ContextID)} }
@@ -248,9 +246,7 @@ func replay(list []applied) recordState {
 			for _, i := range a.mhs {
 				st.mhs[i] = append(st.mhs[i], a.modelAd)
 			}
-			if !a.loaded || st.metadata == nil || string(st.metadata.Metadata) != string(a.Metadata) {
-				st.metadata = a.modelAd
-			}
+			st.metadata = a.modelAd
 		case EffectMetadata:
 			st.metadata = a.modelAd
 		}

@@ -242,7 +242,7 @@ func (r *runner) load(pub int) error {
 	if mark == 0 {
 		return nil
 	}
-	a := &modelAd{loaded: true, kind: EffectContent}
+	a := &modelAd{kind: EffectContent}
 	a.Publisher, a.Provider, a.Pos = publisherID(pub), providerID(pub), r.chains[pub][mark-1].Pos
 	a.ContextID, a.Metadata = []byte{byte('a' + r.rng.IntN(4))}, fmt.Appendf(nil, "load %d", len(r.loads))
 	if now := replay(m.records[a.record()]).metadata; now != nil {

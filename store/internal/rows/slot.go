@@ -6,7 +6,7 @@ import "slices"
 // half of the positions that a takeover leaves free. Each new slot is below the earlier ones, whatever their order in the chain.
 
 const (
-	// firstSlot is the distance of the first slot from Progress.Epoch. All slots are odd, unlike the positions that a backfill chooses.
+	// firstSlot is the distance of the first slot from Progress.Epoch. That distance is odd, unlike those that a backfill chooses.
 	firstSlot Position = 1<<31 - 1
 	// minSlotStride and maxSlotStride bound the distance between two slots. The maximum leaves room for the longest reprocessing walk.
 	minSlotStride Position = 1 << 8
