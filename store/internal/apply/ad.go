@@ -231,9 +231,12 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	recordDone := chains.Done
 	if e.Kind == records.EffectRemove {
 		recordDone = chains.RemovalDone
-		if c.Spared, err = chains.SpansReflecting(t, ad.Publisher, ad.Pos, nil); err != nil {
+		spans, spansErr := chains.SpansReflecting(t, ad.Publisher, ad.Pos, nil)
+		ranges, rangesErr := chains.RangesReflecting(t, ad.Publisher, ad.Pos)
+		if err := errors.Join(spansErr, rangesErr); err != nil {
 			return err
 		}
+		c.Spared = append(spans, ranges...)
 	}
 	known, err := recordDone(t, ad.Publisher, ad.AdRef, now)
 	if err != nil {

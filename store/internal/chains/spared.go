@@ -43,6 +43,59 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 	return spans, nil
 }
 
+// RangesReflecting is like SpansReflecting for the ranges of earlier epochs. Their positions are not recorded, so the result has all
+// positions of those epochs, except those of copies. The source of a copy may have missed the removal.
+func RangesReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows.Span, _ error) {
+	a, epoch := t.Publisher(pub).Assignment, t.Progress(pub).Epoch
+	if epoch == 0 || !a.InPlace {
+		return nil, nil
+	}
+	if reflected, err := isReflectedByRange(t, a, pos); err != nil || !reflected {
+		return nil, err
+	}
+	excluded := []rows.Position{epoch + 1}
+	for _, s := range a.Spans {
+		if s.Copied && s.Last <= epoch {
+			excluded = append(excluded, s.Last)
+		}
+	}
+	slices.Sort(excluded)
+	first := rows.Position(1)
+	for _, next := range excluded {
+		spans = append(spans, rows.Span{First: first, Last: next - 1})
+		first = next + 1
+	}
+	return spans, nil
+}
+
+// isReflectedByRange reports whether the content of earlier epochs reflects the removal at pos. That is the case if a closed range includes
+// the removal, because the store has then applied it before. A removal that precedes all ranges cannot concern their content either.
+func isReflectedByRange(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
+	epoch := t.Progress(a.Publisher).Epoch
+	isOldestOfThisEpoch := len(a.Run()) == len(a.Ranges) && a.Tail > epoch
+	for i, r := range a.Ranges {
+		if !r.To.Defined() || a.IsRewind(i) {
+			continue
+		}
+		end, known, err := LedgerEntry(t, a.Publisher, r.To)
+		if err != nil {
+			return false, err
+		}
+		isInChainOrder := known && rows.IsAboveSlots(end.Pos, epoch) && a.MergedUpTo(end.Pos) == 0
+		if !isInChainOrder || pos > end.Pos {
+			continue
+		}
+		start, hasReadStart, err := LedgerEntry(t, a.Publisher, r.From)
+		if err != nil {
+			return false, err
+		}
+		if !hasReadStart || start.Pos < pos || i == 0 && !isOldestOfThisEpoch {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // bordersUnreadLoan reports whether a span has the same start or the same end as a loan that the store has not read.
 func bordersUnreadLoan(t *state.Tx, a rows.Assignment, s rows.Span) bool {
 	sameAd := t.State.KeySecret.SameAd
