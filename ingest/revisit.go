@@ -224,6 +224,9 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if err := rv.trackRange(s); err != nil {
 		return false, err
 	}
+	if err := rv.endFollowAtFork(s); err != nil {
+		return false, err
+	}
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}

@@ -39,6 +39,17 @@ func (rv *revisit) maySelectOlder() bool {
 	return selectsRange(*w) || len(rv.wanted) > 0 || rv.readmit > 0
 }
 
+// endFollowAtFork clears the flag Follow if the walk has passed its lower bound on another branch. The older removals would otherwise get
+// positions above all content from before the last reset of the progress, and delete content that is newer than they are.
+func (rv *revisit) endFollowAtFork(s *session) error {
+	if !rv.request.Follow {
+		return nil
+	}
+	passed, err := s.i.reprocessing().PrecededBeforeReset(s.publisher, rv.next, rv.request.Until.Ad)
+	rv.request.Follow = !passed
+	return err
+}
+
 // selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
 // requested by CID are handled separately, through rv.wanted.
 //
@@ -97,6 +108,8 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	}
 	// The ledger must not keep the ad as skipped, because other members would conclude that this indexer is missing its content.
 	skipped := at.has(store.SkippedFrozen, s.publisher) && rv.selects(at, s.publisher)
+	// A range that ends at an unrecorded ad would be placed below the older removals that this walk applies, and lose content to them.
+	needsPosition := !at.known && rv.request.Follow && at.pos <= rv.request.Since.Pos
 	isLiveUpdate := at.bare && !ad.IsRm && !superseded
 	opened := false
 	if rv.wanted[ref.Ad] && rv.gap == nil {
@@ -110,7 +123,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 		if !superseded {
 			rv.gap.add(ref, s.i.maxHiddenAds)
 		}
-	case rv.wanted[ref.Ad], superseded && (readmitted || skipped):
+	case rv.wanted[ref.Ad], superseded && (readmitted || skipped || needsPosition):
 		if err := rv.requeue(s, ref, ad, superseded); err != nil {
 			return err
 		}

@@ -24,6 +24,10 @@ type Reprocessing interface {
 	// The store then has no state for the advertisement, even if it has also processed it in this publisher's chain.
 	IsOrphaned(publisher peer.ID, ad cid.Cid) (bool, error)
 
+	// PrecededBeforeReset reports whether the store had found an advertisement to precede a later one, before it reset the publisher's
+	// progress. The result is false if it has processed either of them since.
+	PrecededBeforeReset(publisher peer.ID, ad, later cid.Cid) (bool, error)
+
 	// SetGap records why a publisher's walk cannot continue. The zero value means that it can.
 	SetGap(publisher peer.ID, gap ReprocessingGap)
 	// Gap returns the last argument of SetGap. It returns the zero value if that walk's request has since ended or changed.

@@ -91,6 +91,38 @@ func (r *reprocessing) IsOrphaned(publisher peer.ID, ad cid.Cid) (orphaned bool,
 	return orphaned, err
 }
 
+// PrecededBeforeReset implements storeapi.Reprocessing.
+func (r *reprocessing) PrecededBeforeReset(publisher peer.ID, ad, later cid.Cid) (preceded bool, err error) {
+	known := r.s.Known(publisher)
+	if known.Progress.Epoch == 0 || rows.CheckCID("ad", ad) != nil || rows.CheckCID("ad", later) != nil {
+		return false, nil
+	}
+	err = r.s.ReadSnapshot("read state of ad", ad, func(snapshot engine.Reader) error {
+		end, err := r.positionBeforeReset(snapshot, publisher, later)
+		if err != nil || end == 0 {
+			return err
+		}
+		pos, err := r.positionBeforeReset(snapshot, publisher, ad)
+		// Positions alone do not show the order of two slots, or of two epochs.
+		preceded = pos != 0 && pos < end && known.Runs.At(pos).Height < known.Runs.At(end).Height
+		return err
+	})
+	return preceded, err
+}
+
+// positionBeforeReset returns the position that an ad had in an earlier epoch. It returns 0 if the ledger has no such entry.
+func (r *reprocessing) positionBeforeReset(snapshot engine.Reader, publisher peer.ID, ad cid.Cid) (rows.Position, error) {
+	entry, found, err := engine.GetRow(snapshot, r.s.KeySecret.LedgerKey(ad), rows.Decode[rows.Ledger])
+	if err != nil || !found || entry.Pos > r.s.Known(publisher).Progress.Epoch {
+		return 0, err
+	}
+	by, err := r.s.Peers.Name(snapshot, entry.Publisher)
+	if err != nil || by != publisher {
+		return 0, err
+	}
+	return entry.Pos, nil
+}
+
 // DropPassedRemovals deletes the rows that interrupted reprocessing walks have left behind. No walk may be running.
 func DropPassedRemovals(s *state.State) error {
 	prefix := []byte{rows.PrefixPassedRemoval}

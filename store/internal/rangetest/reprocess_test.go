@@ -3,6 +3,8 @@ package rangetest
 import (
 	"slices"
 
+	"github.com/ipfs/go-cid"
+
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
@@ -39,7 +41,7 @@ func (m member) reprocess() bool {
 		if w.Skipped != nil && above <= w.Skipped.Floor.Pos+1 {
 			w.Skipped = nil
 		}
-		if w.Follow != nil && name == w.Follow.Until.Ad {
+		if w.Follow != nil && m.hasReached(name, w.Follow.Until.Ad) {
 			w.Follow = nil
 		}
 		if n == 0 || w.IsEmpty() {
@@ -68,7 +70,7 @@ func (m member) reprocess() bool {
 		if !removed[ad.context] {
 			queued := []storeapi.QueuedAd{{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}}
 			m.must(chains.ReprocessingOn(m.s).Queue(m.c.id, w.Number, queued, true))
-		} else if isSkipped {
+		} else if isSkipped || !known && w.Follow != nil {
 			writer := must(apply.Begin(m.s, m.c.record(ref)))
 			must(writer.Commit(records.Effect{Verdict: rows.Superseded}))
 		}
@@ -77,6 +79,11 @@ func (m member) reprocess() bool {
 	}
 	m.must(chains.On(m.s).RevisitWalked(m.c.id, w.Number))
 	return true
+}
+
+// hasReached reports whether a walk that is at an ad has reached the lower bound of a request for removals.
+func (m member) hasReached(ad, until cid.Cid) bool {
+	return ad == until || must(chains.ReprocessingOn(m.s).PrecededBeforeReset(m.c.id, ad, until))
 }
 
 // walkPosition returns the position that a reprocessing walk gives an ad. stored.Pos is 0 if the ledger does not have the ad, and above is
