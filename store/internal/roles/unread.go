@@ -20,7 +20,7 @@ import (
 // range. Their answers show which unread section contains the range. The store then records an unfinished walk at the end of the
 // range, so that any later walk stops at that ad and keeps its position:
 //
-//	before   ✓ ✓ ? ? ? ? ? ? ? ✓ ✓        The landmarks are the checkpoint, the end of each unread section, and the newest ad.
+//	before   ✓ ✓ ? ? ? ? ? ? ? ✓ ✓        The landmarks are the checkpoint, both ends of each unread section, and the newest ad.
 //	           ▲             ▲   ▲
 //	after    ✓ ✓ ? ? ?|? ? ? ? ✓ ✓        The unread section is divided at the end of the range.
 
@@ -40,10 +40,20 @@ func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
 		}
 		newest, err := newestReadBelow(r, publisher, w, rows.MaxPosition)
 		ads = []cid.Cid{w.Mark.Ad, newest.Ad}
-		for _, scan := range scans[:min(len(scans), rows.MaxStops-len(ads))] {
-			ads = append(ads, scan.Next)
+		if err != nil {
+			return err
 		}
-		return err
+		for _, scan := range scans[:min(len(scans), (rows.MaxStops-len(ads))/2)] {
+			before, err := newestReadBelow(r, publisher, w, scan.Pos)
+			if err != nil {
+				return err
+			}
+			ads = append(ads, scan.Next)
+			if before.Pos > w.Mark.Pos {
+				ads = append(ads, before.Ad)
+			}
+		}
+		return nil
 	})
 	return ads, err
 }
@@ -166,7 +176,8 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 		return placeCut(t, pub, ad)
 	}
 	followsLow := !low.Ad.Defined() || slices.Contains(order.Older, low.Ad)
-	if !followsLow || pos-floor < minUnreadPositions {
+	isOnOtherBranch := slices.Contains(order.Newer, read.Ad) // a checkpoint at the ad would pass ads that do not precede it
+	if !followsLow || isOnOtherBranch || pos-floor < minUnreadPositions {
 		return 0, storeapi.ErrUnplaced
 	}
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
