@@ -37,8 +37,8 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	p.Progress.Height++
 	pos, last, err := from.Pos, from.Pos, error(nil)
 	// Check whether ads of an abandoned branch lie between the progress mark and the new ad. That is possible only if
-	// there are ads queued for reprocessing or unfinished chain walks.
-	if to.Pos > from.Pos+1 && p.Progress.Again+p.Progress.Scans > 0 {
+	// there are completed ads above the mark, ads queued for reprocessing, or unfinished chain walks.
+	if to.Pos > from.Pos+1 && p.Progress.Above+p.Progress.Again+p.Progress.Scans > 0 {
 		last, err = lastBetween(t, pub, to)
 	}
 	switch {

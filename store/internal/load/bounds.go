@@ -88,6 +88,40 @@ func possibleCopyEnds(t *state.Tx, pub peer.ID, pos rows.Position) (ends []rows.
 	return positions[next:end], nil
 }
 
+// backfillEndsWithin returns the positions at which a backfill may have loaded content whose ledger entries are among those of a span.
+// Such entries share a position, which therefore does not show whether an ad belongs to the span.
+func backfillEndsWithin(t *state.Tx, pub peer.ID, span rows.Span) (ends []rows.Position, _ error) {
+	known := t.Publisher(pub)
+	a := known.Assignment
+	if a.InPlace {
+		return nil, nil
+	}
+	for i, r := range a.Ranges {
+		if !r.To.Defined() || a.IsRewind(i) {
+			continue
+		}
+		end, isKnown, err := chains.LedgerEntry(t, pub, r.To)
+		if err != nil {
+			return nil, err
+		}
+		overlaps := isKnown && (span.Has(end.Pos-1) || span.Has(end.Pos))
+		if overlaps && known.Runs.At(end.Pos-1).Height == 0 {
+			ends = append(ends, end.Pos)
+		}
+	}
+	return ends, nil
+}
+
+// copyEndsWithin is like backfillEndsWithin for the copies of other spans, whose ledger entries share a slot.
+func copyEndsWithin(a rows.Assignment, span rows.Span) (ends []rows.Position) {
+	for _, other := range a.Spans {
+		if other.Copied && other.Slot != span.Slot && span.Has(other.Slot) {
+			ends = append(ends, other.Last)
+		}
+	}
+	return ends
+}
+
 // abandonedSlots returns the positions at which the store has only copies of abandoned ranges.
 func abandonedSlots(known *state.Publisher) (positions []rows.Position) {
 	a := known.Assignment

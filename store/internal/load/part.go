@@ -71,7 +71,7 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		}
 	}
 	n := slices.IndexFunc(a.Ranges, func(r rows.Range) bool { return r.To.Defined() && r.To.Equals(top) })
-	if n < 0 && inLedger {
+	if n < 0 && inLedger && !known.Runs.WasBypassed(entry.Pos) {
 		n, err = rangesIncluding(t, a, top, entry.Pos)
 	}
 	if n < 0 || err != nil {

@@ -29,6 +29,8 @@ type section struct {
 	unplaced bool
 	// abandoned is true if the section is an off-chain part.
 	abandoned bool
+	// otherCopies lists the content positions of other copies whose ledger entries are among those of a span.
+	otherCopies []rows.Position
 }
 
 // SectionTo implements storeapi.Bulk.
@@ -115,8 +117,18 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		i = slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Includes(entry) })
 	}
 	if i >= 0 {
-		_, isAbandoned := abandoned[a.Spans[i].Range]
-		return section{Span: a.Spans[i], abandoned: isAbandoned}, true, nil
+		s := section{Span: a.Spans[i]}
+		_, s.abandoned = abandoned[s.Range]
+		backfillEnds, err := backfillEndsWithin(t, pub, s.Span)
+		if err != nil {
+			return section{}, false, err
+		}
+		s.otherCopies = append(copyEndsWithin(a, s.Span), backfillEnds...)
+		s.unplaced = len(s.otherCopies) > 0
+		mayBeBackfilled := slices.Contains(backfillEnds, entry.Pos) || slices.Contains(backfillEnds, entry.Pos+1)
+		if !mayBeBackfilled || t.State.KeySecret.SameAd(s.To, ad) {
+			return s, true, nil
+		}
 	}
 	// A range that ends at the ad also takes precedence over one that only includes it. Ranges can overlap, because an empty range can
 	// have been extended over another.
@@ -130,18 +142,18 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		if slices.ContainsFunc(a.Ranges[first:last+1], func(r rows.Range) bool { return t.State.KeySecret.SameAd(r.To, ad) }) {
 			return s, true, nil
 		}
-		if !found && known && !s.unplaced && s.Has(entry.Pos) && !isSkippedOffChain(t.Publisher(pub), entry) {
+		if !found && known && !s.unplaced && s.Has(entry.Pos) && !mayBeIncomplete(t.Publisher(pub), entry) {
 			including, found = s, true
 		}
 	}
 	return including, found, nil
 }
 
-// isSkippedOffChain reports whether the store has skipped an ad that has since left the chain. An unfreeze does not fetch such an ad,
-// although its position is then within a range.
-func isSkippedOffChain(known *state.Publisher, entry rows.Ledger) bool {
+// mayBeIncomplete reports whether the store may lack content up to an ad that has left the chain, although its position is within a range.
+// An unfreeze does not fetch the skipped ads of an abandoned branch, and a checkpoint does not wait for its unfinished ones.
+func mayBeIncomplete(known *state.Publisher, entry rows.Ledger) bool {
 	isProcessed := entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded || entry.Verdict == rows.Rejected
-	return !isProcessed && known.Runs.HasLeft(entry.Pos, known.Progress.Mark.Pos)
+	return !isProcessed && known.Runs.HasLeft(entry.Pos, known.Progress.Mark.Pos) || known.Runs.WasBypassed(entry.Pos)
 }
 
 // sectionOfRanges returns the section that consists of the adjoining ranges in run. The section's positions start just above the
@@ -202,9 +214,10 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 			p.From = stop
 		}
 	}
-	content := contentBounds{first: first, last: last}
+	content := contentBounds{first: first, last: last, rangeEnds: s.otherCopies}
 	if s.Copied {
-		content = contentBounds{first: s.First, last: s.Last}
+		// The store's other content in the span may still be waiting for a removal, which the copy already reflects.
+		content = contentBounds{first: s.Last, last: s.Last}
 	} else if s.inRanges {
 		if content, err = contentInRanges(t, pub, first, last); err != nil {
 			return p, err

@@ -227,6 +227,14 @@ func (rs Runs) isAbandoned(r Run) bool {
 	return last.Height > 0 && r.Chain != last.Chain
 }
 
+// WasBypassed reports whether pos is on a branch that was abandoned before the checkpoint had reached its end. The ancestors of that ad
+// may be unread, or have higher positions. Such a branch takes all positions up to the new one, except that its name may take the last.
+func (rs Runs) WasBypassed(pos Position) bool {
+	return slices.ContainsFunc(rs, func(r Run) bool {
+		return rs.isAbandoned(r) && r.Pos <= pos && pos <= r.lastPos && rs.NextOnChain(pos) <= r.lastPos+2
+	})
+}
+
 // LeftAmong reports whether an abandoned branch overlaps the range of positions [first, last]. A branch whose positions
 // are unknown is assumed to overlap. The position after a branch counts too, because Named may have taken it from the
 // branch.
