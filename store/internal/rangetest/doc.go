@@ -6,20 +6,16 @@
 //  2. A store that has read the chain and has no work left returns no removed content.
 //  3. No transaction violates an invariant, and the rows pass the integrity check.
 //
-// The store has four known exceptions, which the test leaves out:
+// The store has two known exceptions, which the test leaves out:
 //
 //   - No walk can reach an abandoned branch. A store that has skipped, borrowed or is backfilling ads at a fork may claim it regardless.
-//   - An owner that skips ahead to a checkpoint on an abandoned branch can drop pending ads of the current one.
-//   - A fill assumes that both stores have applied the removals up to its end. Otherwise it can pass removed content on.
-//   - A reprocessing walk records no superseded ads. A range that ends at one gets a slot, below the older removals that the walk has
-//     applied. They can then keep out newer content of the same context.
+//   - A transfer assumes that neither store is still waiting for requested removals up to its end. Otherwise removed content can remain.
 //
-// About one sequence in a thousand still violates the first property:
+// About one sequence in 3,000 still fails:
 //
-//   - Seed 2338: an abandoned branch that is read last has lower positions than its ancestors, so a copy up to it omits them.
-//   - Seed 2369: a backfill by copy puts its ledger entries at one position. A span at that position then offers all of those ads.
-//   - Seed 2611: a request for removals never reaches its lower bound if that is abandoned. Older removals then delete newer content
-//     from the ranges of an earlier epoch.
+//   - Seed 3171: a copied span of an earlier epoch also spares the store's own content at its positions, although that has been removed.
+//   - Seed 4809: a store that has not seen an abandoned branch calls it newer than the current one. A copy is then placed below that
+//     branch, whose removals keep out current content.
 //
 // A failure prints its seed and its steps. The flags -first and -sequences select the seeds:
 //

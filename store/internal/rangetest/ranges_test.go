@@ -43,6 +43,24 @@ func TestRangesMatchTheModel(t *testing.T) {
 	}
 }
 
+// TestSequencesThatHaveFailed runs seeds that have found a fault. They lose their meaning if the steps or their weights change.
+func TestSequencesThatHaveFailed(t *testing.T) {
+	stores := []*state.State{openStore(t), openStore(t), openStore(t)}
+	for _, c := range []struct {
+		name string
+		seed uint64
+	}{
+		{"an owner skips ahead to an abandoned checkpoint", 1198},
+		{"a new epoch repeats the removals of an older range", 2242},
+		{"an abandoned branch is read after its ancestors", 2338},
+		{"a span shares a position with a backfill", 2369},
+		{"the lower bound of the requested removals is abandoned", 2611},
+		{"a span includes the slot of another", 5014},
+	} {
+		t.Run(c.name, func(t *testing.T) { runSequence(t, c.seed, stores) })
+	}
+}
+
 func openStore(t *testing.T) *state.State {
 	cfg := storetest.Config(vfs.NewMem())
 	cfg.Secret = []byte("the secret that the members share")

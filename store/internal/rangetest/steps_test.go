@@ -158,7 +158,7 @@ func (q *sequence) skipAhead(m, other member) string {
 		return ""
 	}
 	to := other.role().Stand
-	if to.Height <= m.role().Height || q.c.isAbandoned(q.c.numbers[to.Ad]) {
+	if to.Height <= m.role().Height {
 		return ""
 	}
 	place := other.known().Runs.At(to.Pos)
@@ -179,7 +179,7 @@ func (q *sequence) fill(m, source member) string {
 	}
 	top := pick(q, claimed)
 	ancestors := q.c.ancestors(top)
-	if q.isExceptionalFill(m, source, ancestors) {
+	if m.awaitsRemoval(ancestors) || source.awaitsRemoval(ancestors) { // see the package documentation
 		return ""
 	}
 	request := storeapi.FillRequest{Top: q.c.cids[top], Height: uint64(len(ancestors))}
@@ -212,17 +212,12 @@ func (q *sequence) fill(m, source member) string {
 	return text + q.transfer(m, source, stored)
 }
 
-// isExceptionalFill reports whether one of the known exceptions applies to a fill. ancestors starts with the end of its range.
-func (q *sequence) isExceptionalFill(m, source member, ancestors []int) bool {
+// awaitsRemoval reports whether a member has requested a removal that is among some ads, and still has the content that it removes.
+func (m member) awaitsRemoval(ads []int) bool {
 	isStale := func(n int) bool {
-		isRemoved := slices.ContainsFunc(ancestors, func(newer int) bool { return q.c.removes(newer, n) })
-		return isRemoved && (m.finds(n) || source.finds(n))
+		return slices.ContainsFunc(ads, func(newer int) bool { return m.c.removes(newer, n) }) && m.finds(n)
 	}
-	top := ancestors[0]
-	isPassed := slices.Contains(q.c.ancestors(q.c.numbers[m.known().Progress.Mark.Ad]), top)
-	isRecordedRemoval := func(n int) bool { return q.c.ads[n].isRemoval && m.hasRead(q.c.cids[n]) }
-	isUnrecorded := isPassed && !m.hasRead(q.c.cids[top]) && !q.c.isLive(top) && slices.ContainsFunc(ancestors, isRecordedRemoval)
-	return isUnrecorded || slices.ContainsFunc(ancestors, isStale)
+	return m.known().Requests.Follow != nil && slices.ContainsFunc(ads, isStale)
 }
 
 // transfer copies the range that a member has requested, or lets it fetch the range from the publisher.
@@ -240,6 +235,9 @@ func (q *sequence) transfer(m, source member, request storeapi.Transfer) string 
 // backfill makes an owner copy or fetch the ads before its newest ranges.
 func (q *sequence) backfill(m, source member) string {
 	if !m.isOwner() || m.known().Assignment.Whole() || m.known().Assignment.Fill != nil || m.s.Frozen.Load() {
+		return ""
+	}
+	if source.awaitsRemoval(q.c.ancestors(q.c.numbers[m.known().Assignment.Run()[0].From])) { // see the package documentation
 		return ""
 	}
 	err := load.On(m.s).BackfillByCopy([]peer.ID{q.c.id})[0]
