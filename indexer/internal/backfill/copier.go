@@ -5,6 +5,7 @@
 //
 //	requests.go, fill.go, adopt.go   accept a request
 //	plan.go, sources.go              choose between a copy from a member and a fetch from the publisher
+//	lagging.go                       wait for a source that has yet to apply removals
 //	room.go                          limit a copy to what fits, and decline the rest
 //	transfer.go                      run the copy, and resume it after errors and restarts
 //	unobtainable.go                  give up what neither source has, and retry it later
@@ -102,6 +103,7 @@ type Copier struct {
 	forkFailures   sync.Map                // by URL, when a member last failed to answer FindFork
 	unavailable    *changetrack.Subset     // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
+	sourceWaits    map[peer.ID]sourceWait  // only Run uses it
 	unfilled       unfilledRanges
 	unobtainable   unobtainableRanges
 	merger         merger

@@ -102,6 +102,10 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 		s.offered, s.memberSilent, s.fetchLoses = offered[w.Publisher], memberSilent, findable[w.Publisher]
 		errs = append(errs, c.perform(s.next(), w))
 	}
+	if c.withholdLaggingParts(sources) {
+		c.sortSources(sources)
+		c.Wake() // ask again after batchDelay
+	}
 	if len(sources) > 0 && len(sources[0].Parts) > 0 {
 		best := sources[0]
 		cp.From, cp.Find, cp.Parts = best.ID, c.cfg.PoolMap.Members()[best.ID], best.Parts

@@ -80,6 +80,8 @@ type Part struct {
 	storeapi.ChainPart
 	Multihashes uint64
 	Read        uint64 // the number of the chain's ads that the source has read
+	// CatchingUp is true if the source is Behind, but is reading the chain. Older releases omit it.
+	CatchingUp bool
 }
 
 // Request asks the source indexer for the content of some parts of publishers' chains.

@@ -107,9 +107,18 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 			return a, err
 		}
 		p.Multihashes, p.Read = role.Multihashes, role.Height+max(role.AppliedAbove, role.Ahead)
+		p.CatchingUp = p.Behind && h.isReading(role)
 		a.Parts = append(a.Parts, p)
 	}
 	return a, nil
+}
+
+// isReading reports whether the store has yet to read some advertisements of a chain, and no failure prevents that.
+func (h *Handler) isReading(role store.RoleState) bool {
+	handle := storeapi.Of(h.Store)
+	isWalking := role.Walks > role.Gaps && !handle.Skimmed.Progress(role.Publisher).Complete
+	isFollowing := role.Following && !handle.Reprocessing.Gap(role.Publisher).Ad.Defined()
+	return (isWalking || isFollowing) && role.LastError == ""
 }
 
 // selectPart returns the content that the store has of a requested part.

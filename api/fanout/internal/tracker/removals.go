@@ -44,10 +44,10 @@ func (c *Coverage) ReplacementFor(backend string, publisher peer.ID, height uint
 }
 
 // Awaits reports whether a writable backend stores content that the publisher's advertisement at the given height may remove. A height of 0
-// means unknown.
+// means unknown. The checkpoint of a backend that is reapplying older removals does not show which of them it has applied.
 func (c *Coverage) Awaits(backend string, publisher peer.ID, height uint64) bool {
 	shard := c.shards[shardOf(publisher)]
 	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
-		return h.backend == backend && holdings.MustProcess(h.Ranges, h.Height, height)
+		return h.backend == backend && (h.Following || holdings.MustProcess(h.Ranges, h.Height, height))
 	})
 }
