@@ -112,7 +112,7 @@ func (c *comparison) hasRanges(ranges []admin.Range, wanted int) bool {
 // hasAllPieces reports whether needed has listed all of its content, and the others have it the wanted number of times.
 func (c *comparison) hasAllPieces(wanted int) bool {
 	n := &c.needed
-	awaitsOnlyRemovals := c.scope == AllContent && slices.ContainsFunc(c.others, c.hasMergedAtHandoff)
+	awaitsOnlyRemovals := c.scope == AllContent && (n.isHeldWithoutPieces() || slices.ContainsFunc(c.others, c.hasMergedAtHandoff))
 	switch {
 	case !n.layout.Complete, !c.isDivided() && !awaitsOnlyRemovals:
 		return false
@@ -123,6 +123,9 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 	}
 	return c.hasRanges(slices.Concat(n.piecesOnChain(), n.body.borrowed), wanted)
 }
+
+// isHeldWithoutPieces reports whether the indexer follows the chain, but lists no content of it.
+func (e *extent) isHeldWithoutPieces() bool { return e.state == held && len(e.pieces()) == 0 }
 
 // isDivided reports whether some replica of the chain spans several indexers. If none does, replicas are compared by their tails instead
 // of their pieces, because a run (admin.Layout.Runs) does not show whether it includes an abandoned branch.
@@ -148,7 +151,7 @@ func (c *comparison) countGrowing() (n int) {
 func (c *comparison) countInformedChains(limit int) int {
 	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
 	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
-	isUnreachable := hasSpans || c.needed.state == held && len(c.needed.pieces()) == 0
+	isUnreachable := hasSpans || c.needed.isHeldWithoutPieces()
 	parts := c.parts()
 	for i := range c.others {
 		r := &c.others[i]
