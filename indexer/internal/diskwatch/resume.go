@@ -39,6 +39,28 @@ func (w *Watch) trackRoom() {
 	}
 }
 
+// blameQuota makes the quota the reason for a freeze by a full disk, if only the quota still lacks ample room. Health then suggests a
+// larger quota instead of more disk space, and a restart with one ends the freeze. The caller holds mu.
+func (w *Watch) blameQuota() error {
+	if by := w.storedReason().by; by != admin.FrozenByPercent && by != admin.FrozenByFree {
+		return nil
+	}
+	var why reason
+	for _, v := range w.volumes {
+		switch {
+		case v.mirror || v.hasAmpleRoom(w.limit):
+		case v.quota && v.known:
+			why.by, why.description = v.describe(w.limit)
+		default:
+			return nil
+		}
+	}
+	if why.by == "" {
+		return nil
+	}
+	return w.replaceReason(why)
+}
+
 // freezeIsOver reports whether the cause of the freeze has ended. The caller holds mu.
 func (w *Watch) freezeIsOver() bool {
 	by := w.storedReason().by

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/shirou/gopsutil/v4/disk"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 // resumesWithin checks the disk and calls Resume every second, as an indexer does. It reports whether that ended a freeze.
@@ -95,6 +97,9 @@ func TestFreezeEndsOnlyWhenAllVolumesHaveRoom(t *testing.T) {
 		used = 50
 		if resumesWithin(t, w, time.Minute) {
 			t.Error("resumed with a nearly full quota")
+		}
+		if by := w.Frozen().By; by != admin.FrozenByQuota {
+			t.Errorf("frozen by %q while only the quota lacks room, want %q", by, admin.FrozenByQuota)
 		}
 		store.stored = 8 * gib
 		if !resumesWithin(t, w, time.Minute) {

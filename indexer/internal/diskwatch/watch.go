@@ -170,6 +170,9 @@ func (w *Watch) check() {
 			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
 		}
 	}
+	if rerr := w.blameQuota(); rerr != nil {
+		err = errors.Join(err, fmt.Errorf("record the reason for the freeze (will retry): %w", rerr))
+	}
 	w.trackRoom()
 	w.publish(err)
 }
