@@ -109,7 +109,7 @@ func (f *Facts) Same(g *Facts) bool {
 		})
 }
 
-// dateEmptyRoles sets f.emptySince. It finds the publishers that the indexer owns but has no ads or content for, and
+// dateEmptyRoles sets f.emptySince. It finds the publishers that the indexer keeps but has no ads or content for, and
 // records when the indexer got each of them. previous is the result of the last poll, or nil.
 //
 // The indexer's clock may be wrong. The time that the indexer reports is therefore used only if there is no previous
@@ -122,7 +122,7 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 	f.emptySince = make(map[peer.ID]time.Time)
 	for id := range f.unmarked {
 		r := f.Role(id)
-		if f.Plain || r.Role != admin.RoleOwner || r.Mark != "" || r.Pending > 0 || r.Multihashes > 0 || r.Since.IsZero() {
+		if f.Plain || !hasNoAds(r) || r.Since.IsZero() {
 			continue
 		}
 		since, ok := dated[r.Publisher]
@@ -135,6 +135,14 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 		}
 		f.emptySince[r.Publisher] = since
 	}
+}
+
+// hasNoAds reports whether an indexer has neither advertisements nor content for a role. The other members may rely on a holder's ranges,
+// so it must also list none.
+func hasNoAds(r *admin.PublisherRole) bool {
+	listsContent := len(r.Ranges)+len(r.Spans) > 0 || r.Above > 0 || r.OffChain || r.Filling
+	isEmptyHolder := r.Role == admin.RoleHolder && !listsContent
+	return (r.Role == admin.RoleOwner || isEmptyHolder) && r.Mark == "" && r.Pending == 0 && r.Multihashes == 0
 }
 
 // Held converts the indexer's roles to the planner's representation.

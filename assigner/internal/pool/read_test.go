@@ -120,10 +120,12 @@ func TestStaleExcludesPublisherWithContent(t *testing.T) {
 	f.SetRoles([]admin.PublisherRole{
 		{Publisher: "never fetched", Role: admin.RoleOwner, Since: long},
 		{Publisher: "without a beginning", Role: admin.RoleOwner, Since: long, Gaps: 1, Multihashes: 7},
+		{Publisher: "never fetched, handed off", Role: admin.RoleHolder, Since: long},
+		{Publisher: "with a span", Role: admin.RoleHolder, Since: long, Spans: []admin.Range{{From: "a", To: "b"}}},
 	})
 	f.dateEmptyRoles(nil, time.Now())
 	for _, h := range f.Held(time.Now()) {
-		if h.Stale != (h.Publisher == "never fetched") {
+		if h.Stale != (h.Publisher == "never fetched" || h.Publisher == "never fetched, handed off") {
 			t.Errorf("%s: stale is %v", string(h.Publisher), h.Stale)
 		}
 	}

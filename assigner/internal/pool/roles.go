@@ -30,7 +30,7 @@ type roleSet struct {
 
 	owned        int
 	neverFetched int
-	unmarked     map[peer.ID]bool // includes every owned publisher without a checkpoint
+	unmarked     map[peer.ID]bool // includes every publisher without a checkpoint
 }
 
 // SetRoles sorts the roles, removes duplicate publishers, clamps the values, and stores the result.
@@ -51,10 +51,9 @@ func (s *roleSet) count(r *admin.PublisherRole, delta int) {
 	if r.NeverFetched {
 		s.neverFetched += delta
 	}
-	if r.Role != admin.RoleOwner {
-		return
+	if r.Role == admin.RoleOwner {
+		s.owned += delta
 	}
-	s.owned += delta
 	if delta > 0 && r.Mark == "" {
 		s.unmarked[r.Publisher] = true
 	} else {

@@ -61,7 +61,8 @@ func (rt *Router) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 		}
 		for id := range n.facts.unmarked {
 			r := n.facts.Role(id)
-			if !n.facts.Frozen && r.Mark == "" && !r.Unsure && r.Pending == 0 && r.Gaps == 0 && !r.NeverFetched {
+			ingests := r.Role == admin.RoleOwner && !n.facts.Frozen
+			if ingests && r.Mark == "" && !r.Unsure && r.Pending == 0 && r.Gaps == 0 && !r.NeverFetched {
 				publishers[r.Publisher] = nil
 			}
 		}
