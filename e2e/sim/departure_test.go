@@ -30,6 +30,10 @@ func (e expiry) String() string { return [...]string{"not expired", "hidden", "f
 // expiryCheckInterval is the time between two checks of a step that waits for a publisher to expire.
 const expiryCheckInterval = 5 * time.Second
 
+// unassignedWithin is how long the pool may keep a publisher of which it has no advertisement. Its members may know no address at which to
+// measure the silence, so the assigner ends such roles after an hour instead.
+const unassignedWithin = 70 * time.Minute
+
 // expiresWithin returns how long a pool without faults may take to expire a dead publisher. An indexer counts silence only at its failed
 // attempts, and a backoff can delay those.
 func (w *world) expiresWithin(e expiry) time.Duration {
@@ -50,14 +54,20 @@ func (w *world) leave(p *publisher, goal expiry) {
 	for start := time.Now(); ; time.Sleep(expiryCheckInterval) {
 		var mustExpire bool
 		var remnant string
-		w.locked(func() { mustExpire, remnant = p.mustExpire(), p.remnant(goal) })
+		limit := w.expiresWithin(goal)
+		w.locked(func() {
+			mustExpire, remnant = p.mustExpire(), p.remnant(goal)
+			if p.hasOnlyEmptyRoles() {
+				limit = max(limit, unassignedWithin)
+			}
+		})
 		if _, failed := w.newBug(); failed || !mustExpire {
 			return
 		}
 		if remnant == "" {
 			break
 		}
-		if time.Since(start) > w.expiresWithin(goal) {
+		if time.Since(start) > limit {
 			text := fmt.Sprintf("%s is not %v after %v: %s", p.name, goal, time.Since(p.died), remnant)
 			w.locked(func() { w.report(violation{property: expiredIsGone, text: text}) })
 			return
@@ -99,6 +109,17 @@ func (p *publisher) remnant(goal expiry) string {
 		}
 	}
 	return ""
+}
+
+// hasOnlyEmptyRoles reports whether no running member has an advertisement of the publisher. The caller must hold world.mu.
+func (p *publisher) hasOnlyEmptyRoles() bool {
+	return !slices.ContainsFunc(p.w.members(), func(m *machine) bool {
+		if !m.hasOpenStore() {
+			return false
+		}
+		role, _ := m.roleOf(p)
+		return role.Mark != "" || role.Pending > 0 || role.Multihashes > 0
+	})
 }
 
 // roleOf returns the role of a running indexer for a publisher. It bypasses the network. The caller must hold world.mu.
