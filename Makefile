@@ -289,7 +289,7 @@ scale: ## model a very large index with a dense slice, sparse page files, and a 
 define build-older
 @git cat-file -e '$(1)^{commit}' || { echo 'this clone lacks commit $(1): run git fetch --unshallow'; exit 1; }
 rm -rf bin/older && mkdir -p bin/older && git archive $(1) | tar -x -C bin/older
-cd bin/older && $(GO) build -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
+cd bin/older && GOWORK=off $(GO) build -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
 rm -rf bin/older
 endef
 
