@@ -71,7 +71,7 @@ func (t *tally) needsStep(s *shortage) bool {
 	case t.lacksReplicas(p, s.desired), t.lacksOffChainReplicas(p), t.findUnreached(p) != nil:
 		return true // some content must be copied
 	case t.mergeSource(p) != nil, t.strandedOwner(p) != nil:
-		return true // an owner cannot catch up by itself
+		return true // an owner cannot catch up without a repair
 	}
 	return s.stale || t.isOnDrainingIndexer(s.publisher)
 }

@@ -133,8 +133,8 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
 		return err
 	}
-	// The store cannot place the range by itself, so repeat the request with the order that other members have reported. Stop the
-	// publisher's sync meanwhile, because a running walk has chosen positions that the store does not know yet.
+	// The store cannot place the range alone, so repeat the request with the order that other members have reported. Stop the
+	// publisher's sync first, because a running walk has chosen positions that the store does not know yet.
 	c.cfg.Liveness.Forget(r.Publisher)
 	defer c.cfg.Liveness.Sync(peer.AddrInfo{ID: r.Publisher})
 	request.Order = &from.Order

@@ -21,7 +21,7 @@ import (
 // assigner, which chooses another indexer for it.
 
 const (
-	// A copy leaves 1/marginDivisor of the room unused, because its size is an estimate and ingest continues meanwhile.
+	// A copy leaves 1/marginDivisor of the room unused, because its size is an estimate and ingest continues during the copy.
 	marginDivisor = 8
 	// A copy also leaves 1/slackDivisor of the capacity, because the copied content needs extra space until the store has compacted it.
 	slackDivisor = 32

@@ -69,7 +69,7 @@ func (c *Store) RetirePublisher(
 		if !done {
 			return engine.ErrStop
 		}
-		// In these two phases, the call only completes a removal that an older release has begun and already counted.
+		// In these two phases, the call only completes a removal that an older release has started and already counted.
 		if st.Phase != rows.PhaseRemoved && st.Phase != rows.PhaseReturning {
 			st.Removals++
 		}
