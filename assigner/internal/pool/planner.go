@@ -2,7 +2,6 @@ package pool
 
 import (
 	"sync/atomic"
-	"testing"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/base/invariants"
 )
 
 // Planner connects the pure functions of package plan to the pool. It builds their input from the members (view.go), passes the
@@ -44,7 +44,7 @@ func (p *Planner) Plan(now time.Time) {
 	d := plan.Decide(v)
 	p.advanceCleanup(v, d.Steps, now)
 	d.Steps = p.withCleanup(v, d.Steps)
-	if testing.Testing() {
+	if invariants.Fatal() {
 		if err := plan.Check(v, d.Steps); err != nil {
 			panic(err)
 		}

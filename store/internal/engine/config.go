@@ -38,7 +38,7 @@ type Tuning struct {
 	MaxRegistered    int    // maximum number of providers known only through Register
 	MinReclaim       uint64 // minimum number of removed postings that triggers reclaiming their space
 	MoveRows         int    // maximum number of ads by which one transaction advances a publisher's checkpoint
-	// SurviveViolations makes a test binary handle a violated invariant as a release does, instead of panicking.
+	// SurviveViolations makes a test handle a violated invariant as a release does, instead of panicking.
 	SurviveViolations bool
 }
 

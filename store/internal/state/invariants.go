@@ -3,18 +3,18 @@ package state
 import (
 	"errors"
 	"fmt"
-	"testing"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/invariants"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
 // Each transaction checks the invariants of the publishers that it has changed; see rows/check.go. A new violation is a bug:
 //
-//   - A test binary panics.
+//   - In the tests of this repository, the store panics.
 //   - Otherwise the store reports it in health. A transaction that only claims ranges also fails, because the pool can do without
 //     it. All others proceed, so that no bug keeps the store from opening, freezing, applying a removal or starting a repair.
 //
@@ -36,7 +36,7 @@ func (t *Tx) checkChange(id peer.ID, before, after *Publisher) error {
 		return nil
 	}
 	err = fmt.Errorf("a change of publisher %s violates an invariant: %w", id, err)
-	if testing.Testing() && !t.State.Config.SurviveViolations {
+	if invariants.Fatal() && !t.State.Config.SurviveViolations {
 		panic(err)
 	}
 	last := t.State.lastViolation.Swap(&storeapi.Violation{Err: err, Time: time.Now()})
