@@ -151,6 +151,9 @@ func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
 		if r.To == "" && !withOpen {
 			continue
 		}
+		if c.isFolded(r.From) && p.IsRewind(r) {
+			continue // indexers can disagree about the fork point, so a folded rewind could seem to have content
+		}
 		l := link{interval: c.intervalOf(r), part: i, keeper: keeper, isAbandoned: p.IsAbandoned(r)}
 		if l.to == growingEnd {
 			for _, borrowed := range p.Borrowed {

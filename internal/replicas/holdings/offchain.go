@@ -83,23 +83,37 @@ func forkPoints(parts []Part) map[string]string {
 			}
 		}
 	}
+	var rewinds []admin.Range
 	for _, p := range parts {
-		for _, r := range p.rewinds() {
+		rewinds = append(rewinds, p.rewinds()...)
+	}
+	// An indexer that could not learn the fork point has rewound to an older advertisement. A rewind is therefore ignored if the branch
+	// is already known to start where some indexer has rewound to.
+	for _, r := range rewinds {
+		root := rootOf(parents, r.From)
+		if root == r.From || !slices.ContainsFunc(rewinds, func(other admin.Range) bool { return other.To == root }) {
 			parents[r.From] = r.To
 		}
 	}
 	points := make(map[string]string)
-	for ad, root := range parents {
-		for range parents { // the loop is bounded, because a publisher that returns to an old branch can cause a cycle
-			if parent, ok := parents[root]; ok {
-				root = parent
-			}
-		}
+	for ad := range parents {
+		root := rootOf(parents, ad)
 		if _, isCycle := parents[root]; !isCycle && ad != "" {
 			points[ad] = root
 		}
 	}
 	return points
+}
+
+// rootOf returns the oldest ancestor of an advertisement. A publisher that returns to an old branch can cause a cycle of parents, in which
+// case the result is part of that cycle.
+func rootOf(parents map[string]string, ad string) string {
+	for range parents {
+		if parent, ok := parents[ad]; ok {
+			ad = parent
+		}
+	}
+	return ad
 }
 
 // foldBranches makes each abandoned end another name of its fork point.

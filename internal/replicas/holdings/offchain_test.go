@@ -35,6 +35,8 @@ func TestBranchesAreCountedSeparately(t *testing.T) {
 		{"holders have yet to follow", "x1-L L-L L-F F-, -1, x2-L L-L L-F F-, -2", 2, 2},
 		{"holders of spans have yet to follow", "x1-2 x3-L L-L L-F F-, -1 2-3, -F xF-L L-L L-F F-", 2, 1},
 		{"owner has continued from the branch", "-F xF-L, L-, -", 2, 1},
+		{"one has rewound too far", "-1 1-F, xF-L L-L L-F F-, xF-L L-L L-1 1-", 1, 2},
+		{"a rewind has no content", "-1, -1, x2-L L-L L-F F-, x2-L L-L L-1 1-", 1, 2},
 		{"a holder is lost", "-F xF-1, x1-L L-L L-F F-, x2-L L-L L-F F-", 1, 1},
 	} {
 		parts, abandoned := forkedParts(c.parts), 2
@@ -52,5 +54,15 @@ func TestOffChainHoleOmitsWhatHasBeenCopied(t *testing.T) {
 	h, isShort := FindOffChainHole(forkedParts("-F xF-L L-L L-F F-, -, x1-L"), 0, "xF-L", 2)
 	if !isShort || h.Top != "1" || !slices.Equal(h.Stops, []string{"F", "L"}) || !slices.Equal(h.Keepers, []int{0}) {
 		t.Errorf("got %+v, %t, want the range from F to 1, which only the first part has", h, isShort)
+	}
+}
+
+func TestHoleIsFoundIfAnOwnerHasRewoundTooFar(t *testing.T) {
+	parts := forkedParts("-1 1-F, xF-L L-L L-F F-, xF-L L-L L-1 1-")
+	for range 2 {
+		if holes := NewChain(parts, 0).Holes(2); len(holes) != 1 || holes[0].Top != "1" {
+			t.Errorf("got the holes %+v, want one that ends at 1", holes)
+		}
+		slices.Reverse(parts)
 	}
 }
