@@ -46,11 +46,18 @@ func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) 
 			continue
 		}
 		place := p.Runs.At(entry.Pos)
-		if place.Height > 0 || isCopiedFromChain(p, entry.Pos, abandoned) {
+		if place.Height > 0 || isOnChainWithoutHeights(p, entry.Pos) || isCopiedFromChain(p, entry.Pos, abandoned) {
 			return storeapi.ReadPoint{Ad: ad, Chain: place.Chain, ChainHeight: place.Height}, nil
 		}
 	}
 	return storeapi.ReadPoint{}, nil
+}
+
+// isOnChainWithoutHeights reports whether the store knows no heights, as after a skipped gap, and has read the ad at pos on the current
+// branch.
+func isOnChainWithoutHeights(p *state.Publisher, pos rows.Position) bool {
+	hasHeights := p.Runs.At(p.Progress.Mark.Pos).Height > 0
+	return !hasHeights && pos >= p.Progress.Epoch+resetStride && !p.Runs.LeftAmong(pos, pos)
 }
 
 // isCopiedFromChain reports whether the ad at pos is older than all ads that the store has read, and is not known to be abandoned.
