@@ -98,7 +98,8 @@ func differing(replicas []replica, wanted int) []replica {
 	var holders []replica
 	for _, r := range replicas {
 		blocksDrain := r.isDraining() && len(owners) >= wanted
-		if !r.isOwner() && (blocksDrain || r.read() < owners[0].read() || r.hasOnlyReplicaBeyondRanges(replicas)) {
+		missesRemovals := r.read() < owners[0].read() && !r.awaitsRoomToRead(owners[0])
+		if !r.isOwner() && (blocksDrain || missesRemovals || r.hasOnlyReplicaBeyondRanges(replicas)) {
 			holders = append(holders, r)
 		}
 	}
@@ -106,6 +107,13 @@ func differing(replicas []replica, wanted int) []replica {
 		return nil
 	}
 	return append(owners, holders...)
+}
+
+// awaitsRoomToRead reports whether a holder has stopped reading the chain because it is full, and not because the publisher has failed.
+// It continues once it has room, so it need not be discarded.
+func (r replica) awaitsRoomToRead(owner replica) bool {
+	isPaused := r.member.Facts.Frozen && r.Obstacles.Walking && r.Gaps == 0
+	return isPaused && owner.Obstacles.Responds
 }
 
 // hasOnlyReplicaBeyondRanges reports whether a holder has applied advertisements out of order, and the others cannot replace it.

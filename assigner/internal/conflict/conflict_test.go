@@ -46,6 +46,8 @@ func imported(_ *pool.Seen, r *admin.PublisherRole) { r.OffChain = true }
 func rebuilt(_ *pool.Seen, r *admin.PublisherRole)  { r.Since = start.Add(time.Second) }
 func closed(_ *pool.Seen, r *admin.PublisherRole)   { r.Role, r.Ranges[0].To = admin.RoleHolder, "2" }
 func skipped(_ *pool.Seen, r *admin.PublisherRole)  { r.Unsure, r.Above = true, 3 }
+func walking(_ *pool.Seen, r *admin.PublisherRole)  { r.Obstacles.Walking = true }
+func responds(_ *pool.Seen, r *admin.PublisherRole) { r.Obstacles.Responds = true }
 
 func borrows(_ *pool.Seen, r *admin.PublisherRole) { r.Borrowed = []admin.Range{{From: "5", To: "9"}} }
 
@@ -63,6 +65,8 @@ func TestWatchChoosesAReplica(t *testing.T) {
 		"equal replicas":         {[]pool.Seen{owner("a", 5), owner("b", 5), owner("c", 5, closed)}, ""},
 		"an owner is behind":     {[]pool.Seen{owner("a", 5), owner("b", 4)}, "b"},
 		"a holder is behind":     {[]pool.Seen{owner("a", 5), owner("b", 5), owner("c", 4, closed)}, "c"},
+		"a holder is full":       {[]pool.Seen{owner("a", 5, responds), owner("c", 4, closed, frozen, walking)}, ""},
+		"a full holder is late":  {[]pool.Seen{owner("a", 5), owner("c", 4, closed, frozen, walking)}, "c"},
 		"a drain is stuck":       {[]pool.Seen{owner("a", 5), owner("b", 5), owner("c", 5, closed, draining)}, "c"},
 		"a drain lacks a target": {[]pool.Seen{owner("a", 5), owner("c", 5, closed, draining)}, ""},
 		"a rebuild did not help": {[]pool.Seen{owner("a", 5), owner("b", 4, rebuilt), owner("c", 4)}, "a"},
