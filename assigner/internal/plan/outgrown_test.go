@@ -14,6 +14,9 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 	// One replica spans z1 and z2. The owner of the other, in z3, is full.
 	older, full := member("A", "z1", 0, "..x"), member("C", "z3", 0, "..")
 	ingesting, spare := member("B", "z2", 100, "x.."), member("N", "z1", 1000, "")
+	// The successor of lender would borrow all that the zone z1 has.
+	lender, within, borrower := member("C", "z3", 0, ".. +a..c"), member("A", "z1", 0, "+b..c"), member("B", "z2", 100, "..a a..b c..")
+	borrower.Held[0].Continued = "A"
 	lost := full
 	lost.Lost, lost.Reachable = true, false
 	for _, test := range []struct {
@@ -25,6 +28,7 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 		{"it continues in its own zone", []Indexer{older, ingesting, full, spare, member("O", "z3", 50, "")}, "[handoff C>O]"},
 		{"or in an unused one", []Indexer{older, ingesting, full, spare, member("O", "z4", 50, "")}, "[handoff C>O]"},
 		{"the only indexer with room continues its zone's replica", []Indexer{older, member("D", "z2", 0, "x.."), full, spare}, "[handoff D>N]"},
+		{"borrowed content does not take a zone", []Indexer{within, borrower, lender, spare}, "[handoff C>N]"},
 		{"a lost zone is not waited for", []Indexer{older, ingesting, lost, spare}, "[assign >N]"},
 	} {
 		var steps []string
