@@ -10,6 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 )
 
@@ -186,5 +187,18 @@ func TestSuccessiveReplacementsCopyEachRangeOnce(t *testing.T) {
 	t.Logf("%d of %d replacements cost more than the minimum", len(wasteful), replacements)
 	if limit := 1 + replacements/400; len(wasteful) > limit {
 		t.Errorf("got %d such replacements, want at most %d; for example:\n%s", len(wasteful), limit, wasteful[0])
+	}
+}
+
+// A replica has passed from A to the lost owner, to B, and back to the lost owner. B froze during a backlog, so its checkpoint is lower
+// than that of A, although it has the newer content.
+func TestSuccessorOfALostOwnerContinuesFromTheNewestContent(t *testing.T) {
+	older, newer, lost := filler("A", 0, "+..x"), filler("B", 0, "+y..z"), filler("L", 50, "x..y z..")
+	older.Held[0].Height, older.Held[0].layout = 120, &admin.Layout{Heights: map[string]uint64{"x": 40}}
+	newer.Held[0].Height, newer.Held[0].Above, newer.Held[0].layout = 40, 60, &admin.Layout{}
+	lost.Lost, lost.Reachable = true, false
+	steps := Plan(View{Indexers: []Indexer{older, newer, lost, filler("N", 100, "")}, Replication: 1})
+	if len(steps) != 1 || steps[0].Kind != Handoff || steps[0].From != "B" {
+		t.Errorf("got the steps %+v, want one handoff from B", steps)
 	}
 }

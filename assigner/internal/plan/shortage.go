@@ -111,6 +111,9 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		}
 	}
 	s.surplus -= s.desired
+	if s.owned == 0 && len(s.sources) == 0 && s.waiting == "" {
+		s.sources = t.substituteSource(p)
+	}
 	slices.SortFunc(s.sources, newestContentFirst)
 	// Only the last owner knows all ranges that its successor can borrow, so prefer current owners to holders as sources.
 	if hasSpans(copies) {
@@ -184,7 +187,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		}
 		from := sources[n]
 		sources = slices.Delete(sources, n, n+1)
-		why := t.handoffReason(from)
+		why := cmp.Or(t.handoffReason(from), ReasonCopies) // a substituteSource has no reason of its own
 		// Assign instead of handing off in two cases:
 		//   - The new owner is the previous owner, which resumes where it stopped.
 		//   - The new owner could not backfill the older ads later, so it must start at the beginning of the chain.

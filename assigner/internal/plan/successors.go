@@ -143,10 +143,37 @@ func newestContentFirst(a, b placement) int {
 // contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that height is unknown, or if h is an
 // owner. Held.Height cannot be used instead, because a holder's checkpoint keeps advancing without content.
 func (h Held) contentHeight() uint64 {
-	if h.Role != admin.RoleHolder || h.layout == nil || len(h.layout.Heights) == 0 {
+	if h.Role != admin.RoleHolder || h.layout == nil {
+		return 0
+	}
+	// A holder learns the heights of its spans only when its checkpoint reaches them. Until then, estimate them from what it has read.
+	hasNoHeight := func(span admin.Range) bool { return h.heightOf(span.To) == 0 }
+	if h.canLend() && h.Above > 0 && slices.ContainsFunc(h.spans, hasNoHeight) {
+		return h.Height + h.Above
+	}
+	if len(h.layout.Heights) == 0 {
 		return 0
 	}
 	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
+}
+
+// substituteSource returns a holder from which a lost owner's publisher can be handed off, although the holder has only filled ranges of
+// the chain. The new owner then starts at the advertisement from which that holder follows the chain, and fills restore what is missing
+// before it. Without a source or another owner, the new owner would instead store the whole chain again. The result has at most one
+// element.
+func (t *tally) substituteSource(p peer.ID) []placement {
+	cs := t.placements[p]
+	isLost := func(c placement) bool { return c.on.Lost }
+	if !slices.ContainsFunc(cs, isLost) || !t.fillsRanges(p) {
+		return nil
+	}
+	for _, c := range cs {
+		hasOnlyFilled := c.Role == admin.RoleHolder && c.filled && len(c.Ranges) == 0
+		if hasOnlyFilled && c.acceptsSteps() && !c.on.spent[p] {
+			return []placement{c}
+		}
+	}
+	return nil
 }
 
 // replaceOutdatedSources replaces each holder among the sources by a holder that has stopped later in the chain, even if the later one
