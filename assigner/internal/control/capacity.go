@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/capacity"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
@@ -28,7 +30,8 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 	p := capacity.Pool{Replicas: ctl.Replication, WantedReplicas: ctl.WantedReplicas}
 	for _, c := range requests.Copies {
 		isPreset := func(m pool.Seen) bool { return slices.Contains(m.Preset, c.Publisher) }
-		if len(requests.PinnedTo(c.Publisher)) == 0 && !slices.ContainsFunc(members, isPreset) { // a new machine would not get it
+		isPinned := len(requests.PinnedTo(c.Publisher)) > 0 || slices.ContainsFunc(members, isPreset)
+		if !isPinned && hasActivePublisher(members, c.Publisher) { // otherwise a new machine would not get it
 			p.Replicas = max(p.Replicas, c.Copies)
 		}
 	}
@@ -55,6 +58,17 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 	unfilled.Bytes = int64(float64(unfilled.Bytes) * usagePerByte(members))
 	p.Unplaced = unplacedRanges(unfilled, p.Indexers)
 	return p
+}
+
+// hasActivePublisher reports whether some member has a role for a publisher, and does not hide it because it is unresponsive.
+func hasActivePublisher(members []pool.Seen, publisher peer.ID) bool {
+	return slices.ContainsFunc(members, func(m pool.Seen) bool {
+		if m.Facts == nil {
+			return false
+		}
+		role := m.Facts.Role(publisher)
+		return role != nil && !role.Obstacles.Inactive
+	})
 }
 
 // usagePerByte returns by how much a stored byte reduces the room of the members. That is more than one under a quota, which includes a
