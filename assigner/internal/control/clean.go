@@ -30,8 +30,7 @@ func (ctl *Controller) clean(r *request) (Done, error) {
 			fitting = append(fitting, relocation)
 			continue
 		}
-		notes = append(notes, fmt.Sprintf("to free %s, add or unfreeze an indexer with room for %d entries, and repeat the command",
-			ctl.describeDuplicates(relocation), relocation.Needed))
+		notes = append(notes, ctl.roomAdvice(relocation))
 	}
 	var names []string
 	var freed []peer.ID
@@ -60,6 +59,19 @@ func (ctl *Controller) clean(r *request) (Done, error) {
 func (ctl *Controller) describeDuplicates(r plan.Relocation) string {
 	m, _ := ctl.Pool.Registry.Find("", r.Indexer)
 	return fmt.Sprintf("%d duplicate entries on %s", r.Duplicates, m.Host())
+}
+
+// roomAdvice says which indexer the pool lacks for a relocation that does not fit.
+func (ctl *Controller) roomAdvice(r plan.Relocation) string {
+	wanted := "an indexer"
+	// Another zone may already have a replica of the content, but the zone that gives it up can always accept it.
+	if m, _ := ctl.Pool.Registry.Find("", r.Indexer); m.Facts != nil && m.Facts.Node.Zone != "" {
+		wanted += " in zone " + m.Facts.Node.Zone
+	}
+	if r.Needed > 0 { // otherwise the publishers only need another owner
+		wanted += fmt.Sprintf(" with room for %d entries", r.Needed)
+	}
+	return fmt.Sprintf("to free %s, add or unfreeze %s, and repeat the command", ctl.describeDuplicates(r), wanted)
 }
 
 // findDuplicates returns the relocations of a new cleanup, and starts them unless dry is true. The note says why the list is incomplete.
