@@ -148,16 +148,26 @@ func (r *record) mayBeHidden() bool {
 	return r.removal == nil && (p.blocked || p.isInactive() && p.expiry != forgotten)
 }
 
+// storedRecords returns the records that some indexer has, or may hide. The caller must hold world.mu.
+func (w *world) storedRecords() []*record {
+	return slices.DeleteFunc(slices.Clone(w.records), func(r *record) bool { return len(w.holders(r)) == 0 && !r.mayBeHidden() })
+}
+
+// surplusDefects returns a violation if the stores have too many entries. The caller must hold world.mu.
+func (w *world) surplusDefects() []violation {
+	stored, needed := w.storedEntries(), w.entriesWithReplicas(w.storedRecords())
+	if float64(stored) <= maxStoredRatio*float64(needed) {
+		return nil
+	}
+	text := fmt.Sprintf("the stores have %d entries, want at most %g times the %d of all replicas", stored, maxStoredRatio, needed)
+	return []violation{{property: spaceIsCapacity, text: text}}
+}
+
 // capacityDefects returns the ways in which the use of the disks differs from that in a settled pool.
-func (w *world) capacityDefects() (defects []violation) {
+func (w *world) capacityDefects() []violation {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	indexed := slices.DeleteFunc(slices.Clone(w.records), func(r *record) bool { return len(w.holders(r)) == 0 && !r.mayBeHidden() })
-	stored, needed := w.storedEntries(), w.entriesWithReplicas(indexed)
-	if float64(stored) > maxStoredRatio*float64(needed) {
-		text := fmt.Sprintf("the stores have %d entries, want at most %g times the %d of all replicas", stored, maxStoredRatio, needed)
-		defects = append(defects, violation{property: spaceIsCapacity, text: text})
-	}
+	defects := w.surplusDefects()
 	removed := 0
 	for _, r := range w.records {
 		if r.removal != nil || r.publisher.wasDeleted || r.publisher.isInactive() {
@@ -173,7 +183,7 @@ func (w *world) capacityDefects() (defects []violation) {
 			defects = append(defects, violation{property: copiesFit, machine: u.machine, text: text})
 		}
 	}
-	for _, r := range indexed {
+	for _, r := range w.storedRecords() {
 		if m, n := w.incompleteHolder(r); m != nil && r.visible() {
 			defects = append(defects, violation{property: spaceIsCapacity, machine: m, record: r, text: fmt.Sprint("lacks its multihash ", n)})
 		}

@@ -185,7 +185,7 @@
 //
 //	add [SIZE [Z]]         add an empty indexer or machine of signpost serve, with the next unused name
 //	grow                   add machines whenever health asks for them, until the pool has settled (property 9)
-//	grow clean             the same, and delete surplus replicas
+//	grow clean             the same, delete surplus replicas, and add a machine if that command needs one
 //	retire I               drain and remove I; add a machine first unless the others have ample room
 //	replace I WAY          replace I with one machine of its size and zone, settle, and check properties 10 and 11
 //	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too

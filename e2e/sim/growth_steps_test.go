@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -19,6 +20,8 @@ const (
 	maxCopiedRatio = 1.2
 	// growthInterval is the shortest time between two health checks of an operator who adds machines.
 	growthInterval = 20 * time.Second
+	// cleanupPatience is how long an operator lets a cleanup try without another machine.
+	cleanupPatience = 2 * time.Minute
 	// maxIndexers ends a history in which health keeps asking for machines.
 	maxIndexers = 30
 	// ingestWithin is how long a new advertisement may wait during a drain.
@@ -62,9 +65,11 @@ func (w *world) addMachine(sizeKiB int, zone string) *machine {
 }
 
 // grow adds the machines that health asks for, until it asks for none and the pool has settled. The machines have the pool's sizes
-// in turn, which may be less than health assumes. If cleans is true, the operator also deletes surplus replicas.
+// in turn, which may be less than health assumes. If cleans is true, the operator also deletes surplus replicas, and makes room for that
+// if the pool still stores too much after cleanupPatience.
 func (w *world) grow(cleans bool) {
 	start, lastAddition := time.Now(), time.Now()
+	relieved := make(map[string]bool)
 	for {
 		time.Sleep(growthInterval + time.Since(lastAddition)/5)
 		if _, failed := w.newBug(); failed {
@@ -73,7 +78,11 @@ func (w *world) grow(cleans bool) {
 		w.attendToDamage(start)
 		w.undoRestrictions()
 		if cleans {
-			w.logResult(w.primary().operator().Clean(w.ctx, false, assigner.Wish{}))
+			done, err := w.primary().operator().Clean(w.ctx, false, assigner.Wish{})
+			w.logResult(done, err)
+			if time.Since(lastAddition) > cleanupPatience && w.addMachineForCleanup(done.Note, relieved) {
+				lastAddition = time.Now()
+			}
 		}
 		report, err := w.primary().askHealth(membership.Pool)
 		w.logResult(report.Needed, err) // an assigner may still be starting, and defects finds one that fails
@@ -118,17 +127,55 @@ func (w *world) grow(cleans bool) {
 	}
 }
 
+// cleanupAdvice matches the note of a cleanup that lacks room. Its groups are the indexer with the duplicates, a zone and a number of
+// entries.
+var cleanupAdvice = regexp.MustCompile(`entries on (\S+), add or unfreeze an indexer(?: in zone (\w+))?(?: with room for (\d+))?`)
+
+// addMachineForCleanup adds the machine that the note of a cleanup asks for, if the pool stores too much. One machine must suffice to free
+// the duplicates on an indexer, so relieved records the indexers for which it has added one. It reports whether it has added a machine.
+func (w *world) addMachineForCleanup(note string, relieved map[string]bool) bool {
+	var defects []violation
+	w.locked(func() { defects = w.surplusDefects() })
+	if len(defects) == 0 {
+		return false
+	}
+	for _, match := range cleanupAdvice.FindAllStringSubmatch(note, -1) {
+		indexer, zone := match[1], match[2]
+		if relieved[indexer] {
+			continue
+		}
+		relieved[indexer] = true
+		entries, _ := strconv.Atoi(match[3]) // 0 if the note has no number
+		sizeKiB := slices.Min(w.shape.sizesKiB)
+		for entriesThatFit(sizeKiB) < entries*5/4 { // a cleanup leaves room for new advertisements
+			sizeKiB += 256
+		}
+		w.addMachine(sizeKiB, zone)
+		w.wakeClients()
+		return true
+	}
+	return false
+}
+
 // whyNotAdd returns the reason why another machine cannot be what the pool needs, or "". The caller must hold world.mu.
 func (w *world) whyNotAdd() string {
 	var empty []*machine
 	for _, u := range w.usages() {
-		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !u.machine.draining {
+		// The rows of a backlog can fill a machine that has no entries.
+		isFull := u.node.FrozenBy == admin.FrozenByQuota
+		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !isFull && !u.machine.draining {
 			empty = append(empty, u.machine)
 		}
 	}
 	stored, published := w.storedEntries(), w.entriesWithReplicas(w.keptRecords())
+	replicas := w.shape.replicas
+	for _, p := range w.publishers {
+		if p.expiry != forgotten {
+			replicas = max(replicas, p.replicas)
+		}
+	}
 	switch {
-	case len(empty) >= w.shape.replicas && zonesOf(empty) >= min(w.shape.replicas, w.shape.zones):
+	case len(empty) >= replicas && zonesOf(empty) >= min(replicas, w.shape.zones):
 		return fmt.Sprint(empty, " are almost empty")
 	case stored > 2*published:
 		return fmt.Sprintf("the stores have %d entries, and all replicas need %d", stored, published)
