@@ -54,7 +54,9 @@ var incidents = []event{
 	{1, "cut I publishers ... wait {20s,2m}"},
 	{4, "... fill I {10s,1m} {,full} ..."},
 	{1, "disk I {read-only,stalled} ... wait 20s"},
-	{1, "turnover p-small 2000"}, // the rows of that many removed contexts would fill a sixth of a machine
+	// The rows of 2,000 removed contexts would fill a sixth of a machine. They arrive in rounds, because a single backlog of that length
+	// needs more than the smaller quotas, whatever its content; see doc/manual/sizing.md.
+	{1, strings.Repeat("turnover p-small 500; grow; ", 3) + "turnover p-small 500"},
 
 	{2, "at primary freeze I ... wait {5s,1m}; at primary unfreeze I"},
 	{1, "freeze I ... wait {5s,1m}; unfreeze I"},
