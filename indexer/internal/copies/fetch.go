@@ -252,6 +252,11 @@ func (in *incoming) take(f frame) (last bool, err error) {
 // plan of the copy. If an entry is missing or has changed in a later list, it is dropped from the plan.
 func (in *incoming) updateParts(a Answer) error {
 	cp, before := in.cp, len(in.cp.Parts)
+	for i := range a.Parts {
+		if err := in.c.replaceUnknownMark(&a.Parts[i]); err != nil {
+			return err
+		}
+	}
 	now := byPublisher(a.Parts)
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
@@ -285,6 +290,30 @@ func (in *incoming) updateParts(a Answer) error {
 	return in.c.Save(cp)
 }
 
+// replaceUnknownMark handles off-chain content whose source has missed a later fork, so that this store has never read the source's
+// checkpoint. It sets p.Mark to the start of the part, if the store knows that ad. Otherwise the store would apply all removals of the
+// chain to the copy, including those that are older than its content.
+func (c *Client) replaceUnknownMark(p *Part) error {
+	if p.Left == 0 || !p.Behind || !p.From.Defined() {
+		return nil
+	}
+	_, knowsMark, err := c.positionOf(p.Publisher, p.Mark)
+	if err != nil || knowsMark {
+		return err
+	}
+	_, knowsStart, err := c.positionOf(p.Publisher, p.From)
+	if knowsStart {
+		p.Mark = p.From
+	}
+	return err
+}
+
+// positionOf returns the position of an ad in this store's chain of the publisher.
+func (c *Client) positionOf(publisher peer.ID, ad cid.Cid) (pos uint64, known bool, err error) {
+	state, known, err := c.Store.AdState(ad)
+	return uint64(state.Pos), err == nil && known && state.Publisher == publisher, err
+}
+
 // removalsAppliedBySource returns the position in this store up to which the source of a part is known to have applied the removals. It
 // returns 0 for a part without off-chain content, because the position of such a part already orders it correctly among the removals.
 //
@@ -294,12 +323,12 @@ func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	if p.Left == 0 {
 		return 0, nil
 	}
-	mark, known, err := c.Store.AdState(p.Mark)
+	mark, known, err := c.positionOf(p.Publisher, p.Mark)
 	switch {
 	case err != nil:
 		return 0, err
-	case known && mark.Publisher == p.Publisher:
-		return uint64(mark.Pos), nil
+	case known:
+		return mark, nil
 	case p.Behind:
 		return 0, nil
 	}
