@@ -2,6 +2,7 @@ package backfill
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"math"
@@ -33,6 +34,8 @@ const (
 	maxUnobtainableBackoff = 6 * time.Hour
 	// maxUnobtainable limits the number of listed ranges of one publisher. Beyond that number, the oldest entry is forgotten.
 	maxUnobtainable = 64
+	// maxUnobtainableBytes limits the size of the file, which is rewritten for each change. It holds about 2,000 typical entries.
+	maxUnobtainableBytes = 1 << 20
 )
 
 // unobtainableRange is an entry of unobtainableFile.
@@ -67,6 +70,35 @@ func (u *unobtainableRanges) load(path string) error {
 	return nil
 }
 
+// saveUnobtainable writes as many of the ranges as fit in the file. The others are merely tried again after a restart. Skipped ranges come
+// first, because an operator would otherwise have to skip them again.
+func saveUnobtainable(path string, byPublisher map[peer.ID][]unobtainableRange) error {
+	var skipped, others []unobtainableRange
+	for _, ranges := range byPublisher {
+		for _, r := range ranges {
+			if r.Skipped {
+				skipped = append(skipped, r)
+			} else {
+				others = append(others, r)
+			}
+		}
+	}
+	var entries []json.RawMessage
+	size := len("[]\n")
+	for _, r := range slices.Concat(skipped, others) {
+		entry, err := json.Marshal(r)
+		if err != nil {
+			return err
+		}
+		size += len(entry) + len(",")
+		if size > maxUnobtainableBytes {
+			break
+		}
+		entries = append(entries, entry)
+	}
+	return durable.ReplaceJSON(path, entries)
+}
+
 // all returns the ranges of all publishers. The caller must not modify the result.
 func (u *unobtainableRanges) all() map[peer.ID][]unobtainableRange {
 	u.mu.Lock()
@@ -89,7 +121,7 @@ func (c *Copier) changeUnobtainable(publisher peer.ID, change func([]unobtainabl
 	u.byPublisher = all
 	u.mu.Unlock()
 	storeapi.Of(c.cfg.Store).Changes.Note(publisher)
-	if err := durable.ReplaceJSON(u.path, slices.Concat(slices.Collect(maps.Values(all))...)); err != nil {
+	if err := saveUnobtainable(u.path, all); err != nil {
 		c.cfg.Log.Warn("cannot record which ranges are unobtainable; they will be tried again after a restart", "err", err)
 	}
 }
