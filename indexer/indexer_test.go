@@ -55,7 +55,8 @@ type node struct {
 	stop                func()
 }
 
-func startNode(t *testing.T, change func(*Config)) *node {
+// startNode opens and runs an indexer. It calls the functions beforeRun between these two steps.
+func startNode(t *testing.T, change func(*Config), beforeRun ...func(*Indexer)) *node {
 	t.Helper()
 	cfg := Config{
 		DataDir: t.TempDir(), Key: newKey(t), AllowPrivate: true, StoreMemory: 64 << 20, FreezePercent: -1,
@@ -67,6 +68,9 @@ func startNode(t *testing.T, change func(*Config)) *node {
 	ix, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
+	}
+	for _, prepare := range beforeRun {
+		prepare(ix)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
