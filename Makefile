@@ -301,7 +301,7 @@ upgrade: ## test upgrading pools of the commit FROM whose replicas differ, and t
 	$(call build-older,$(FROM))
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgradeRepairsReplicas$$'
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older SIGNPOST_OLDER_COMMIT=$$(git rev-parse '$(FROM)^{commit}') \
-	  $(GO) test -C e2e -count 1 -timeout 30m -parallel 5 -run '^TestUpgradeRecoversOutgrownPools$$'
+	  $(GO) test -C e2e -count 1 -timeout 30m -parallel 5 -run '^TestUpgradeRecovers'
 
 operations: ## test a year of operations on pools of signpost serve behind HAProxy; needs root and make tools
 	$(call build-older,$(FIRST_SERVE))
@@ -323,6 +323,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	@$(MAKE) rollback
 	@$(MAKE) upgrade
 	@$(MAKE) upgrade FROM=ccc7b2d7
+	@$(MAKE) upgrade FROM=79d0f24d
 	@$(MAKE) operations
 	@$(MAKE) debian
 	@$(MAKE) kubernetes

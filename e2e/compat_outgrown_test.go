@@ -44,19 +44,13 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 			p := startOutgrownPool(t, older, state.replicas)
 			state.create(p)
 			load, stopLookups := p.startLookups()
-			endPhase := func(name string) {
-				load.lookUpDead()
-				load.endPhase(name)
-				p.reportFound(load)
-				t.Log(p.describe())
-			}
-			endPhase("before the upgrade")
+			p.endPhase(load, "before the upgrade")
 			p.upgradeAll(load)
-			endPhase("during the upgrade")
+			p.endPhase(load, "during the upgrade")
 			p.followHealth()
-			endPhase("during the recovery")
+			p.endPhase(load, "during the recovery")
 			p.clean()
-			endPhase("during the cleanup")
+			p.endPhase(load, "during the cleanup")
 			p.checkReplicas()
 			load.endPhase("at the end")
 			stopLookups()
@@ -242,7 +236,7 @@ func (p *outgrownPool) checkReplicas() {
 	p.await("all entries are found", func() error { return p.chain.Want.CheckBatches(p.machines[0].HTTP) })
 	for _, ad := range p.chain.Ads {
 		lacking := slices.DeleteFunc(slices.Clone(p.machines), func(m *smallMachine) bool { return m.stores(ad) })
-		if got := len(p.machines) - len(lacking); !ad.Gone && got < p.replicas {
+		if got := len(p.machines) - len(lacking); !ad.Gone && len(ad.Multihashes) > 0 && got < p.replicas {
 			p.t.Errorf("%s has %d replicas, want %d", ad.Name, got, p.replicas)
 		}
 	}

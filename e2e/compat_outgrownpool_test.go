@@ -33,12 +33,13 @@ const (
 	maxStoredRatio = 1.15
 )
 
-// outgrownPool is a pool of signpost serve with small machines and one publisher.
+// outgrownPool is a pool of signpost serve with small machines and one main publisher.
 type outgrownPool struct {
 	t        *testing.T
 	dir      string
 	replicas int
-	older    string // the binary of new machines; empty after the upgrade
+	older    string   // the binary of new machines; empty after the upgrade
+	flags    []string // additional flags of all machines
 	machines []*smallMachine
 	started  int
 
@@ -54,8 +55,8 @@ type smallMachine struct {
 }
 
 // startOutgrownPool starts one machine for each replica, with the older binary.
-func startOutgrownPool(t *testing.T, older string, replicas int) *outgrownPool {
-	p := &outgrownPool{t: t, dir: harness.WorkDir(t), replicas: replicas, older: older, chain: harness.NewLedger(t, t.Name())}
+func startOutgrownPool(t *testing.T, older string, replicas int, flags ...string) *outgrownPool {
+	p := &outgrownPool{t: t, dir: harness.WorkDir(t), replicas: replicas, older: older, flags: flags, chain: harness.NewLedger(t, t.Name())}
 	p.source = &withholder{Source: p.chain.Mem}
 	handler := ipnisync.NewHandler(p.source)
 	p.chain.Addr = p.chain.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -76,6 +77,7 @@ func (p *outgrownPool) add(n int) (added []*smallMachine) {
 		args := harness.ServeArgs(p.t, m.Dir, "--allow-private", "--cache-for", "0", "--away-for", "0", "--disk-quota", machineQuota,
 			"--store-memory", "64MiB", "--ingest-memory", "32MiB", "--freeze-at", "95", "--grace", "30s",
 			"--replication", fmt.Sprint(p.replicas))
+		args = append(args, p.flags...)
 		if len(p.machines) > 0 {
 			args = append(args, p.machines[0].JoinFlags()...)
 		}
@@ -220,6 +222,14 @@ func (p *outgrownPool) startLookups() (l *auditedLoad, stop func()) {
 	return l, callEvery(p.t, auditEvery, func(context.Context) { l.lookUp(l.pick()) })
 }
 
+// endPhase fails the test for each wrong answer since the previous call, and logs what each machine stores.
+func (p *outgrownPool) endPhase(l *auditedLoad, name string) {
+	l.lookUpDead()
+	l.endPhase(name)
+	p.reportFound(l)
+	p.t.Log(p.describe())
+}
+
 // reportFound makes a 404 a wrong answer for each advertisement whose content is completely findable now.
 func (p *outgrownPool) reportFound(l *auditedLoad) {
 	for _, ad := range p.chain.Ads {
@@ -275,8 +285,8 @@ func (p *outgrownPool) describe() string {
 		fmt.Fprintf(&b, "\n%s: %d entries, %d deleted, %.0f %% full, frozen %t", m.Name, live, all-live, node.Usage, node.Frozen)
 		roles, _ := m.api.Roles(p.t.Context(), "")
 		for _, r := range roles.Publishers {
-			fmt.Fprintf(&b, "; %s of %v, spans %v, borrowed %v, height %d, top %d, above %d, pending %d",
-				r.Role, r.Ranges, r.Spans, r.Borrowed, r.Height, r.Top, r.Above, r.Pending)
+			fmt.Fprintf(&b, "; %s of %v, spans %v, borrowed %v, checkpoint %s, height %d, top %d, above %d, pending %d",
+				r.Role, r.Ranges, r.Spans, r.Borrowed, r.Mark, r.Height, r.Top, r.Above, r.Pending)
 		}
 	}
 	var heights []string
