@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"log"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,10 +194,32 @@ func (c *clients) check(ctx context.Context, key mix.Key, filter mix.Filter) (fo
 	if err := m.checker.CompareProviders(body, allowed); err != nil {
 		c.note(func(s *sample) { s.Wrong++ })
 		c.wrongLogs.Do(func() {
-			log.Printf("wrong answer of machine %d for %s (key %#x): %v", m.number, m.checker.CIDOf(key), key, err)
+			log.Printf("wrong answer of machine %d for %s (key %#x): %v%s", m.number, m.checker.CIDOf(key), key, err, c.describeAds(key))
 		})
 	}
 	return len(body) > 0, latency
+}
+
+// describeAds returns one line for each of the first advertisements that add a key, and for those that change them. A line says when
+// the pool reported the advertisement as indexed.
+func (c *clients) describeAds(key mix.Key) string {
+	const maxAds = 4
+	var b strings.Builder
+	describe := func(verb string, n int) {
+		ad, reported := &c.workload.Ads[n], "not reported"
+		if at := c.reportedAt[n].Load(); at != 0 {
+			reported = fmt.Sprintf("reported %v ago", time.Since(time.Unix(0, at)).Round(time.Millisecond))
+		}
+		fmt.Fprintf(&b, "\n\t%s by %s of %s, %s", verb, ad.CID, c.workload.Publishers[ad.Publisher].ID, reported)
+	}
+	ads := c.workload.AdsOf(key)
+	for _, n := range ads[:min(len(ads), maxAds)] {
+		describe("added", n)
+		if change := c.workload.Ads[n].ChangedBy; change != 0 {
+			describe("changed", change)
+		}
+	}
+	return b.String()
 }
 
 // fail counts a failed request, unless the rehearsal has destroyed the machine in the meantime.
