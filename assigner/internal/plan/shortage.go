@@ -111,8 +111,8 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		}
 	}
 	s.surplus -= s.desired
-	if s.owned == 0 && len(s.sources) == 0 && s.waiting == "" {
-		s.sources = t.substituteSource(p)
+	if s.missing > len(s.sources) && s.waiting == "" {
+		s.sources = append(s.sources, t.substituteSource(&s)...)
 	}
 	slices.SortFunc(s.sources, newestContentFirst)
 	// Only the last owner knows all ranges that its successor can borrow, so prefer current owners to holders as sources.

@@ -157,23 +157,36 @@ func (h Held) contentHeight() uint64 {
 	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
 }
 
-// substituteSource returns a holder from which a lost owner's publisher can be handed off, although the holder has only filled ranges of
-// the chain. The new owner then starts at the advertisement from which that holder follows the chain, and fills restore what is missing
-// before it. Without a source or another owner, the new owner would instead store the whole chain again. The result has at most one
-// element.
-func (t *tally) substituteSource(p peer.ID) []placement {
-	cs := t.placements[p]
+// substituteSource returns a holder from which a lost owner's publisher can be handed off, although the holder is not among the regular
+// sources. Without a source, the new owner continues from the checkpoint of another owner. If there is no such checkpoint either, it
+// would store the whole chain again, including what the holders have. The result has at most one element:
+//
+//   - The holder from which the lost owner took over. It is no regular source if it seems to have another successor, because the
+//     publisher has passed through it before.
+//   - Otherwise, a holder that has only filled ranges. The new owner starts where that holder began to follow the chain, and fills
+//     restore what is missing before that point.
+func (t *tally) substituteSource(s *shortage) []placement {
+	p, cs := s.publisher, t.placements[s.publisher]
 	isLost := func(c placement) bool { return c.on.Lost }
-	if !slices.ContainsFunc(cs, isLost) || !t.fillsRanges(p) {
+	offersCheckpoint := func(c placement) bool { return c.Role == admin.RoleOwner && !c.on.Lost && c.Mark != "" }
+	if !slices.ContainsFunc(cs, isLost) || slices.ContainsFunc(cs, offersCheckpoint) || !t.fillsRanges(p) {
 		return nil
 	}
+	var fallback []placement
 	for _, c := range cs {
-		hasOnlyFilled := c.Role == admin.RoleHolder && c.filled && len(c.Ranges) == 0
-		if hasOnlyFilled && c.acceptsSteps() && !c.on.spent[p] {
+		isSource := slices.ContainsFunc(s.sources, func(source placement) bool { return source.on == c.on })
+		if c.Role != admin.RoleHolder || !c.acceptsSteps() || c.on.spent[p] || isSource {
+			continue
+		}
+		isLostSuccessor := func(next placement) bool { return next.on.Lost && next.Role == admin.RoleOwner && next.Continued == c.on.ID }
+		if slices.ContainsFunc(cs, isLostSuccessor) && t.handoffReason(c) != "" {
 			return []placement{c}
 		}
+		if c.filled && len(c.Ranges) == 0 && s.owned+len(s.sources) == 0 {
+			fallback = []placement{c}
+		}
 	}
-	return nil
+	return fallback
 }
 
 // replaceOutdatedSources replaces each holder among the sources by a holder that has stopped later in the chain, even if the later one
