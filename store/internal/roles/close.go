@@ -61,6 +61,9 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 		for _, pub := range lenders {
 			closed[slices.Index(publishers, pub)].Spans = lendable(c.s.Known(pub).Assignment)
 		}
+		for n := 0; n < len(closed) && err == nil; n++ {
+			err = c.s.Read(closed[n].divideAtForks)
+		}
 		return err
 	})
 	if err != nil {

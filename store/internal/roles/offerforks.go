@@ -1,0 +1,41 @@
+package roles
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// divideAtForks divides each of c.Spans at the ads from which a newer branch continues. The next owner recognizes a borrowed range only
+// when it reads the range's newest ad, and it never reads an abandoned ad. Without the division, it would store the part before the
+// fork again.
+//
+// The ranges beyond the checkpoint do not record forks. A fork shows as a span whose previous ad is in the middle of an older range.
+func (c *Closed) divideAtForks(t *state.Tx) error {
+	a := t.Publisher(c.Publisher).Assignment
+	older := slices.Clone(a.Spans)
+	for _, l := range a.Loans {
+		older = append(older, rows.Span{Range: l.Range, First: l.First, Last: l.Last})
+	}
+	for _, branch := range a.Spans {
+		if branch.Filled || !branch.From.Defined() {
+			continue
+		}
+		fork, known, err := chains.LedgerEntry(t, c.Publisher, branch.From)
+		if err != nil {
+			return err
+		}
+		for _, r := range older {
+			hasFork := known && !r.Filled && r.First <= fork.Pos && fork.Pos < r.Last && r.Last < branch.First
+			i := slices.Index(c.Spans, r.Range)
+			if hasFork && i >= 0 && len(c.Spans) < storeapi.MaxBorrowed {
+				c.Spans[i].From = branch.From
+				c.Spans = append(c.Spans, rows.Range{From: r.From, To: branch.From})
+			}
+		}
+	}
+	return nil
+}
