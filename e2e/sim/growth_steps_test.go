@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -161,9 +160,7 @@ func (w *world) addMachineForCleanup(note string, relieved map[string]bool) bool
 func (w *world) whyNotAdd() string {
 	var empty []*machine
 	for _, u := range w.usages() {
-		// The rows of a backlog can fill a machine that has no entries.
-		isFull := u.node.FrozenBy == admin.FrozenByQuota
-		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !isFull && !u.machine.draining {
+		if int(u.store.Postings) <= entriesThatFit(u.machine.sizeKiB)/10 && !u.machine.draining {
 			empty = append(empty, u.machine)
 		}
 	}
