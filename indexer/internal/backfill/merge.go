@@ -254,6 +254,9 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 	if len(own) == 0 {
 		return false, nil
 	}
+	if err := c.inheritSilence(ctx, url, slices.Collect(maps.Keys(theirs))); err != nil {
+		return false, err
+	}
 	progress := copies.NewProgress(member, c.cfg.Self, len(own))
 	c.progress.Store(progress)
 	defer c.progress.Store(nil)

@@ -59,6 +59,25 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 	return all, anyFailed
 }
 
+// inheritSilence asks the member with the given find URL how long those of the publishers have been silent that do not respond to this
+// indexer; see liveness.Tracker.Inherit. It must be called before that member's content is loaded.
+func (c *Copier) inheritSilence(ctx context.Context, url string, publishers []peer.ID) error {
+	var questions []copies.Part
+	for _, id := range publishers {
+		if c.cfg.Liveness.IsFailing(id) {
+			questions = append(questions, copies.Part{Publisher: id, WantsReadPoint: true})
+		}
+	}
+	if len(questions) == 0 {
+		return nil
+	}
+	answer, err := c.client.Ask(ctx, url, questions, AskTimeout)
+	for _, p := range answer.ReadPoints {
+		c.cfg.Liveness.Inherit(p.Publisher, p.Silent)
+	}
+	return err
+}
+
 // sortSources puts the source with the most parts first, with two exceptions:
 //
 //   - The source of the last abandoned copy comes last, because it may keep responding although its store has failed.

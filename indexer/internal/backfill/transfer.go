@@ -49,10 +49,7 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 		if len(cp.Parts) == 0 {
 			break
 		}
-		err := c.client.Run(ctx, cp, p)
-		if err == nil {
-			err = c.Finish(ctx, cp)
-		}
+		err := c.attemptCopy(ctx, cp, p)
 		if ctx.Err() != nil {
 			return // the copy resumes after the next start
 		}
@@ -76,6 +73,21 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 		log.Error("cannot record the end of a copy", "err", err)
 	}
 	wait.Wake(c.wake) // plan further transfers, or choose another source
+}
+
+// attemptCopy starts or resumes a copy, and ends its transfers if it completes.
+func (c *Copier) attemptCopy(ctx context.Context, cp *copies.Copy, progress *copies.Progress) error {
+	publishers := make([]peer.ID, len(cp.Parts))
+	for i, p := range cp.Parts {
+		publishers[i] = p.Publisher
+	}
+	if err := c.inheritSilence(ctx, cp.Find, publishers); err != nil {
+		return err
+	}
+	if err := c.client.Run(ctx, cp, progress); err != nil {
+		return err
+	}
+	return c.Finish(ctx, cp)
 }
 
 // hasOtherSource reports whether another pool member could replace the source indexer of cp, because it stores all the

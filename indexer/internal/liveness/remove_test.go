@@ -203,3 +203,18 @@ func TestDepartedPublisherIsPurgedAfterItsLastPoll(t *testing.T) {
 	}
 	w.expect(1, store.PhaseActive)
 }
+
+func TestMemberInheritsOnlyPlausibleSilence(t *testing.T) {
+	t.Parallel()
+	w, dead := openMember(t, hourly)
+	w.pass(2 * time.Hour)
+	w.tracker.Inherit(dead, 100*time.Hour)
+	if w.tracker.IsInactive(dead) {
+		t.Fatalf("a publisher that responded two hours ago is hidden: %+v", w.state(dead))
+	}
+	w.clock = w.clock.Add(2 * time.Hour) // without polls, as if the indexer were down
+	w.tracker.Inherit(dead, 100*time.Hour)
+	if vote, _ := w.vote(dead); vote == expiry.Due || !w.tracker.IsInactive(dead) {
+		t.Errorf("after four hours, the vote is %q and the state %+v, want it hidden but not expired", vote, w.state(dead))
+	}
+}

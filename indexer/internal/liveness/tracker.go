@@ -316,6 +316,43 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 	t.wakeUp()
 }
 
+// Inherit raises the silence of a publisher that does not respond to the silence that another member has measured. The indexer calls it
+// before it copies that member's content, so that hidden content does not return to lookups.
+//
+// The last contacts of two members with a dead publisher are at most one polling interval apart. Any further silence at the other member
+// is that member's own fault, and is not inherited.
+func (t *Tracker) Inherit(id peer.ID, silent time.Duration) {
+	t.mu.Lock()
+	raised := t.raiseSilence(id, silent)
+	t.mu.Unlock()
+	if raised {
+		// The state must precede the content in the store's log.
+		_ = t.saveOne(id) // the next pass retries, and reports the error
+		t.wakeUp()
+	}
+}
+
+// raiseSilence implements Inherit, and reports whether it has changed the publisher's state. The caller holds mu.
+func (t *Tracker) raiseSilence(id peer.ID, silent time.Duration) bool {
+	e := t.entries[id]
+	if e == nil || isGone(e.st.Phase) || !Unanswered(e.st) || e.hasUntriedAnnounce() {
+		return false
+	}
+	c := t.cfg.withOverrides(e.st)
+	silent = min(silent, t.now().Sub(e.st.Contact)+c.Interval)
+	if silent <= e.st.Silent {
+		return false
+	}
+	// The inherited silence includes the time that is still unconfirmed here, and the time since the last attempt.
+	e.st.Silent, e.st.Tried, e.unconfirmed = silent, t.now(), 0
+	t.changed[id] = true
+	t.publish(id, e)
+	if e.st.Phase == store.PhaseActive && c.hides(e.st) {
+		t.deactivate(id, e)
+	}
+	return true
+}
+
 // SetSilence sets how long a publisher is considered to have been unresponsive. Later failures add only time that
 // passes after this call.
 func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
