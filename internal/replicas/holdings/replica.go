@@ -62,6 +62,14 @@ func Without(replicas []Replica, omit func(Replica) bool) []Replica {
 	return replicas
 }
 
+// IsEmptyOwner reports whether the indexer owns the publisher, but has not stored any of its advertisements yet.
+func (r *Replica) IsEmptyOwner() bool {
+	isAtStart := len(r.Ranges) == 1 && r.Ranges[0] == admin.Range{From: r.Mark}
+	omitsCheckpoint := r.Mark == "" && r.Height > 0
+	hasOtherContent := r.OffChain || len(r.Spans) > 0 || r.Above > 0 || r.Top > 0
+	return r.Role == admin.RoleOwner && isAtStart && !omitsCheckpoint && !hasOtherContent
+}
+
 // part returns what the indexer contributes to a replica of the given height.
 func (r *Replica) part(height uint64) Part {
 	hasSkippedNothing := !r.TookOver && !r.Frozen

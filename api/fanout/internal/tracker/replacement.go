@@ -41,7 +41,8 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 	for _, h := range all {
 		for _, needed := range h.baselineContent() {
 			key := replicaKey{h.Backend, needed.Publisher}
-			if !lags[key].stale {
+			// An empty replica has no removed content. Its results are newer than its report, so no other replica may have them yet.
+			if !lags[key].stale || needed.IsEmptyOwner() {
 				continue
 			}
 			// The baseline can be older than the report. Two equal replicas would each be ahead of the other's baseline.
