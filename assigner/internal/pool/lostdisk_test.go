@@ -27,3 +27,18 @@ func TestEmptyRoleOfLostIndexerIgnoresItsClock(t *testing.T) {
 		}
 	}
 }
+
+// The lost owner had applied an abandoned branch too, and had not finished its merges. Neither is a reason to wait for the lost entries.
+func TestOwnerThatIsStuckAtTheSameAdHasCaughtUp(t *testing.T) {
+	stuck := func(applied uint64, merged bool) *admin.PublisherRole {
+		return &admin.PublisherRole{
+			Publisher: "publisher", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "58", Height: 58,
+			Above: applied, Pending: 1, LastError: "entries: status 404", Layout: &admin.Layout{Complete: true, Merged: merged},
+		}
+	}
+	owner := &Facts{ID: "owner"}
+	owner.SetRoles([]admin.PublisherRole{*stuck(15, true)})
+	if !hasCaughtUp([]Seen{{Facts: owner, Up: true}}, &Facts{ID: "lost"}, stuck(17, false)) {
+		t.Error("the new owner has not caught up, want it to replace the lost one")
+	}
+}

@@ -83,14 +83,15 @@ func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool
 	return judge.Coverage(readings, Unread(others)).State.Found()
 }
 
-// isStuckLike reports whether an owner fails at the same advertisements as a departed one did, and has applied all others. It may never
-// catch up, because the publisher has lost their entries.
+// isStuckLike reports whether an owner fails at the same advertisements as a departed one did. It may never catch up, because the
+// publisher has lost their entries. The numbers of applied advertisements may differ, because they include abandoned branches; replaces
+// compares that content.
 func isStuckLike(owner, departed *admin.PublisherRole) bool {
-	isStuck := func(r *admin.PublisherRole) bool {
-		return r != nil && r.Role == admin.RoleOwner && r.LastError != "" && r.Layout != nil && r.Layout.Merged
+	isFailing := func(r *admin.PublisherRole) bool {
+		return r != nil && r.Role == admin.RoleOwner && r.LastError != "" && r.Layout != nil
 	}
-	if !isStuck(owner) || !isStuck(departed) || owner.Mark != departed.Mark || owner.Above < departed.Above {
+	if !isFailing(owner) || !isFailing(departed) || owner.Mark != departed.Mark {
 		return false
 	}
-	return owner.Pending <= departed.Pending && owner.Gaps <= departed.Gaps
+	return owner.Layout.Merged && owner.Pending <= departed.Pending && owner.Gaps <= departed.Gaps
 }
