@@ -86,8 +86,10 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	}
 	if len(wanted) == 0 {
 		c.failedSource.Store(nil)
+		c.sourceWaits = nil
 		return cp
 	}
+	c.keepAwaitedCheckpoints(wanted)
 	sources, memberSilent := c.AskMembers(ctx, AskTimeout, wanted)
 	if ctx.Err() != nil {
 		return cp
