@@ -162,6 +162,8 @@ type PublisherRole struct {
 	LeansOn []peer.ID `json:",omitempty"`
 	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
 	Filling bool `json:",omitzero"`
+	// Following is the same as in CoveredPublisher.
+	Following bool `json:",omitzero"`
 	// MultihashesPerSecond is the ingest rate, as an exponentially decaying average over twelve hours. It covers only
 	// the time during which the indexer was ingesting the publisher's new ads.
 	//

@@ -212,6 +212,7 @@ type Held struct {
 	spans, borrowed []admin.Range
 	layout          *admin.Layout
 	filled          bool
+	following       bool
 	unfilledTo      string
 	unfilledBytes   int64
 	multihashes     uint64

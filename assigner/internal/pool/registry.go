@@ -183,7 +183,8 @@ func (reg *Registry) Find(adminURL string, id peer.ID) (Seen, bool) {
 }
 
 // Awaits reports whether the member with this find URL keeps a publisher, and must process an advertisement at that height; see
-// holdings.MustProcess. It is the argument of adstatus.Pool.Awaiting.
+// holdings.MustProcess. The checkpoint of a member that is reapplying older removals does not show which of them it has applied. Awaits
+// is the argument of adstatus.Pool.Awaiting.
 func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64) bool {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
@@ -192,7 +193,7 @@ func (reg *Registry) Awaits(find string, publisher peer.ID, height uint64) bool 
 			return false
 		}
 		role := n.facts.Role(publisher)
-		return role != nil && holdings.MustProcess(role.Ranges, role.Height, height)
+		return role != nil && (role.Following || holdings.MustProcess(role.Ranges, role.Height, height))
 	})
 }
 

@@ -90,7 +90,7 @@ func (k *Keeper) updateRoles() error {
 // roleOf sets all fields of a role except Compared.
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
-	role.Expiry = k.cfg.Liveness.Vote(st)
+	role.Expiry, role.Following = k.cfg.Liveness.Vote(st), st.Following
 	role.Layout = k.dividedLayout(st, role.Layout)
 	if top, bytes := k.cfg.Copier.Unfilled(st.Publisher); bytes > 0 {
 		role.UnfilledTo, role.UnfilledBytes = apiform.CID(top), bytes

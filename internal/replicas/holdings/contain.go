@@ -128,6 +128,8 @@ func (c *comparison) objection(r *extent) Cause {
 		return Unknown
 	case c.hasUnexaminedFailures(r):
 		return Uncompared
+	case r.following && !n.following:
+		return Behind // if the publisher failed now, r could get the removals only from needed
 	}
 	return None
 }

@@ -24,6 +24,7 @@ func TestCompareNamesTheCause(t *testing.T) {
 		"higher on a fork":      {func(_, o *Replica) { o.Mark, o.Height, o.Known = "x", 6, branch.Known{} }, OtherBranch, OtherBranch},
 		"off-chain":             {func(n, _ *Replica) { n.OffChain, n.OffChainParts = true, []string{"x"} }, OffChain, OffChain},
 		"given up":              {func(_, o *Replica) { o.GivenUp = "x" }, None, Uncompared},
+		"missing removals":      {func(_, o *Replica) { o.Following = true }, None, Behind},
 		"damaged":               {func(_, o *Replica) { o.Damaged = true }, Damaged, Damaged},
 		"unavailable":           {func(_, o *Replica) { o.Unavailable = true }, Unavailable, Unavailable},
 		"no progress reported":  {func(_, o *Replica) { o.Plain, o.Current, o.Ranges = true, false, nil }, Unknown, Unknown},

@@ -31,6 +31,8 @@ type extent struct {
 	layout   admin.Layout // zero if the indexer has reported none
 
 	filled bool // see Replica.Filled
+	// following is true if the indexer has yet to apply removals that are older than its checkpoint, and can still get them.
+	following bool
 
 	end     branch.End
 	answers branch.Known // what the indexer has said about the advertisements of others
@@ -108,6 +110,7 @@ func extentOf(r *Replica) extent {
 	if r.Layout != nil {
 		e.layout = *r.Layout
 	}
+	e.following = r.Following && !r.Frozen && !e.layout.Merged
 	switch {
 	case r.Unavailable:
 		e.unusable = Unavailable
