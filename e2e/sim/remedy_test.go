@@ -43,9 +43,20 @@ var knownRemedies = []remedy{
 }
 
 // mayNeedOperator reports whether the pool may need the remedy of a condition. After a single fault, an operator may only have to
-// acknowledge that a destroyed disk had content that nobody else has.
+// acknowledge that a destroyed disk had the only replica of something that the publisher no longer serves.
 func (w *world) mayNeedOperator(code health.Code) bool {
-	return w.shape.overlapping || code == health.PoolNodeSilent && w.hasDestroyedContent()
+	return w.shape.overlapping || code == health.PoolNodeSilent && (w.hasDestroyedContent() || w.hasDestroyedSkip())
+}
+
+// hasDestroyedSkip reports whether an unreplicated pool has lost a disk on which an operator had skipped an advertisement that the
+// publisher does not serve. The ranges of that indexer included the advertisement, so the pool must assume that they had its content.
+func (w *world) hasDestroyedSkip() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	hasLostDisk := func(m *machine) bool { return !m.diskLostAfter(time.Time{}).IsZero() }
+	return w.shape.replicas == 1 && slices.ContainsFunc(w.records, func(r *record) bool {
+		return !r.publisher.serves(r.added) && slices.ContainsFunc(r.added.skippedAt, hasLostDisk)
+	})
 }
 
 // followRemedy reads the pool's health, and follows the remedy that gives up the least. It returns false if there is none.
