@@ -68,3 +68,47 @@ func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	}
 	return len(pending) <= limit, err
 }
+
+// pendingForkPoint returns the position of the oldest fork point that the progress mark has yet to move to, or rows.MaxPosition if there is
+// none. It reads all rows above the mark.
+func pendingForkPoint(t *state.Tx, pub peer.ID) (rows.Position, error) {
+	w, oldest := t.Progress(pub), rows.MaxPosition
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+		if *w.Count(prefix) == 0 {
+			continue
+		}
+		previous := w.Mark.Pos
+		start, end := rows.PeerPosKey(prefix, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(prefix, pub))
+		err := engine.Scan(t.Batch, start, end, func(k, v []byte) error {
+			ad, err := decodeRef(k, v)
+			isConsecutive := ad.Pos == previous+1 // such ads were read by one walk, and so are on one branch
+			previous = ad.Pos
+			if err != nil || isConsecutive {
+				return err
+			}
+			point, err := forkPointOf(t, pub, ad)
+			oldest = min(oldest, point)
+			return err
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	return oldest, nil
+}
+
+// forkPointOf returns the position of an ad's predecessor if the store has read other ads in between, and otherwise rows.MaxPosition.
+func forkPointOf(t *state.Tx, pub peer.ID, ad rows.AdRef) (rows.Position, error) {
+	below, err := NewestReadBelow(t.Batch, pub, t.Progress(pub), ad.Pos)
+	if err != nil || below.Ad == ad.Prev || afterGap(ad) {
+		return rows.MaxPosition, err
+	}
+	if !ad.Prev.Defined() {
+		return 0, nil
+	}
+	prev, known, err := LedgerEntry(t, pub, ad.Prev)
+	if !known || prev.Pos >= below.Pos {
+		return rows.MaxPosition, err
+	}
+	return prev.Pos, err
+}

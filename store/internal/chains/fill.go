@@ -2,6 +2,7 @@ package chains
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -28,6 +29,28 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	}
 	a.Fill = nil
 	return t.Assign(a)
+}
+
+// cancelMisplacedFill cancels the fill of a range if a walk has given the range's last ad a higher position than the fill uses. That can
+// happen after a fork. Older removals would then be above the filled content, and delete it. The assigner requests the range again.
+func cancelMisplacedFill(t *state.Tx, pub peer.ID, walked []rows.AdRef) error {
+	w := t.Requests(pub)
+	isMoved := func(ad rows.AdRef) bool { return ad.Ad == w.Fill.Top.Ad && ad.Pos > w.Fill.Top.Pos }
+	if w.Fill == nil || t.Publisher(pub).Assignment.Fill == nil || !slices.ContainsFunc(walked, isMoved) {
+		return nil
+	}
+	w.Fill = nil
+	return errors.Join(EndFill(t, pub), t.SetRequests(pub, w.Restarted()))
+}
+
+// Narrowed returns a span whose First is above the ad that precedes it. If the store had not read that ad when it recorded the span, First
+// was only a lower bound, and a later walk may have given older ads positions above it.
+func Narrowed(t *state.Tx, pub peer.ID, s rows.Span) (rows.Span, error) {
+	before, known, err := LedgerEntry(t, pub, s.From)
+	if known && s.First <= before.Pos && before.Pos < s.Last && before.Pos != s.Slot && s.Copied {
+		s.First = before.Pos + 1
+	}
+	return s, err
 }
 
 // endFetchedFill ends a fill from the publisher once all of its queued ads are applied. It returns a request for the removals and

@@ -37,7 +37,11 @@ func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	}
 	runs := leaveAsOnePart(t, pub, f)
 	if a := p.Assignment; len(a.Loans) > 0 {
-		a.Loans = loansAfterFork(a.Loans, f, f.mark.Pos)
+		contentEnd := t.Stand(pub).Pos
+		if !t.Takes(pub) {
+			contentEnd = min(contentEnd, t.StoppedAt(pub))
+		}
+		a.Loans = loansAfterFork(a.Loans, f, max(contentEnd, f.point.Pos))
 		return runs, t.Assign(a)
 	}
 	return runs, nil
@@ -82,9 +86,8 @@ func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	return p.Runs.Leave(f.point.Pos, f.last, f.next, name)
 }
 
-// loansAfterFork returns the loans, except those on the old branch that start after the given position. The checkpoint jumps over
-// those loans. If they were kept, SettleLoans would end a range where each loan starts, and that range would include ads that the
-// store has not applied.
+// loansAfterFork returns the loans, except those on the old branch that start after the given position. If those were kept,
+// SettleLoans would end a range where each loan starts, and that range would include ads that the store has not applied.
 func loansAfterFork(loans []rows.Loan, f fork, after rows.Position) []rows.Loan {
 	return slices.DeleteFunc(slices.Clone(loans), func(l rows.Loan) bool { return l.First > after && l.Last < f.next })
 }
@@ -177,9 +180,13 @@ func (d *divider) divideSpans() error {
 	}
 	var divided []rows.Span
 	for _, s := range d.Spans {
+		if s, err = Narrowed(d.t, d.Publisher, s); err != nil {
+			return err
+		}
 		_, isAbandoned := d.earlier[s.Range]
 		isOnNewBranch := s.Last >= d.next
 		includesPoint := d.point.Ad.Defined() && s.Includes(point) && point.Verdict != rows.MarkedDone && !d.isPoint(s.From)
+		includesPoint = includesPoint && point.Pos != s.Last // the order of ads that share a position is unknown
 		switch {
 		case isAbandoned, isOnNewBranch, d.isPoint(s.To):
 		case includesPoint:

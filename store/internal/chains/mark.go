@@ -97,7 +97,7 @@ func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (be
 // transaction, the background task continues the move.
 func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	w, moved := t.ChangeProgress(pub), 0
-	from := w.Mark.Pos
+	from, crossedFork := w.Mark.Pos, ad.Prev != w.Mark.Ad
 	w.Mark, w.MarkTime = ad, now
 	err := dropRows(t, rows.PrefixAbove, pub, from, func(k, v []byte) (bool, error) {
 		row, err := rows.DecodeAd(k, v)
@@ -113,6 +113,7 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			return false, nil
 		}
 		err = advanceHeight(t, pub, row.AdRef)
+		crossedFork = crossedFork || row.Prev != w.Mark.Ad
 		w.Mark = row.AdRef
 		return true, err
 	})
@@ -121,6 +122,9 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			_, pos, err := rows.ParsePeerPosKey(prefix, k)
 			return pos <= w.Mark.Pos, err
 		}))
+	}
+	if err == nil && crossedFork && w.Again == 0 && t.Requests(pub).ChangesRanges() {
+		err = completeRevisit(t, pub) // see unreachedRequests
 	}
 	return errors.Join(err, SettleLoans(t, pub))
 }

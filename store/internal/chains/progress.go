@@ -193,6 +193,21 @@ func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Po
 	return ad, err
 }
 
+// NewestReadBelow returns the newest ad below a position that the store has read. That is the mark if there is no other.
+func NewestReadBelow(r engine.Reader, pub peer.ID, w rows.Progress, below rows.Position) (rows.AdRef, error) {
+	newest := w.Mark
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
+		ad, err := NewestAd(r, prefix, pub, newest.Pos, below)
+		if err != nil {
+			return newest, err
+		}
+		if ad.Pos > newest.Pos {
+			newest = ad
+		}
+	}
+	return newest, nil
+}
+
 // IsStuck reports whether an attempt to apply a publisher's oldest pending ad has failed.
 func IsStuck(r engine.Reader, pub peer.ID, w rows.Progress) (bool, error) {
 	start, end := rows.PeerPosKey(rows.PrefixPending, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixPending, pub))

@@ -1,6 +1,7 @@
 package chains
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -155,8 +156,8 @@ func advanceRevisit(t *state.Tx, pub peer.ID) error {
 }
 
 // completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
-// the store now has the chain from its first ad. Three kinds of work may remain, and are stored as a new request: a backfill that is
-// being copied from another indexer, the updates that follow a fetched range, and ads that could not be reprocessed.
+// the store now has the chain from its first ad. Some work may remain, and is stored as a new request: a backfill that is being
+// copied from another indexer, the updates that follow a fetched range, and ads that could not be reprocessed or reached.
 //
 // completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
@@ -165,10 +166,13 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 	if w.Phase == rows.Walking {
 		return nil
 	}
+	unreached, err := unreachedRequests(t, pub)
+	if err != nil {
+		return err
+	}
 	var left rows.Requests
-	var err error
 	switch a := t.Publisher(pub).Assignment; {
-	case w.Fill == nil:
+	case w.Fill == nil, unreached.Fill != nil:
 	case w.IsCopying():
 		left.Fill = w.Fill
 	case a.Fill != nil:
@@ -186,7 +190,35 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 	case w.HasLostAds() && t.State.Index.LostShare() > 0:
 		left.All, left.Phase = w.All, rows.Applying
 	}
+	if !unreached.IsEmpty() {
+		left.Skipped, left.Fill = unreached.Skipped, cmp.Or(left.Fill, unreached.Fill)
+		if left.All == nil && left.Follow == nil {
+			left.Phase = rows.Applying
+		}
+	}
 	return t.SetRequests(pub, left)
+}
+
+// unreachedRequests returns the requests for content that may be on a branch that the walk has not followed. They must stay until the mark
+// has left that branch, so that the store never reports the branch as complete.
+func unreachedRequests(t *state.Tx, pub peer.ID) (unreached rows.Requests, _ error) {
+	w, progress := t.Requests(pub), t.Progress(pub)
+	isBackfill := w.IsFetching() && t.Publisher(pub).IsBackfilling()
+	if w.Skipped == nil && !isBackfill {
+		return unreached, nil
+	}
+	forkPoint, err := pendingForkPoint(t, pub)
+	if err != nil || forkPoint == rows.MaxPosition {
+		return unreached, err
+	}
+	if isBackfill && forkPoint < w.Fill.Top.Pos {
+		unreached.Fill = w.Fill
+	}
+	unreached.Skipped = w.Skipped
+	if w.Skipped != nil && forkPoint >= progress.Mark.Pos && w.Skipped.Floor.Pos < progress.Mark.Pos {
+		unreached.Skipped = &rows.SkippedRequest{Floor: rows.StandOf(progress, rows.Requests{})}
+	}
+	return unreached, nil
 }
 
 // completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that

@@ -30,6 +30,9 @@ func AddScanned(t *state.Tx, pub peer.ID, ads []rows.AdRef, from rows.Position, 
 	if err := PlaceLoans(t, pub, ads); err != nil {
 		return err
 	}
+	if err := cancelMisplacedFill(t, pub, ads); err != nil {
+		return err
+	}
 	if err := addVisited(t, pub, ads); err != nil {
 		return err
 	}

@@ -40,6 +40,14 @@ func raiseFloor(t *state.Tx, pub peer.ID) error {
 			return err
 		}
 		floor = rows.Stand{Ad: oldest[0].Prev, Pos: entry.Pos, Height: t.Publisher(pub).Runs.At(entry.Pos).Height}
+	} else {
+		// The mark may be on a branch that the walk has not followed. Finding that out is too expensive for a long tail.
+		if progress.Above+progress.Pending > maxExaminedAds {
+			return nil
+		}
+		if forkPoint, err := pendingForkPoint(t, pub); err != nil || forkPoint < floor.Pos {
+			return err
+		}
 	}
 	if floor.Height == 0 {
 		return nil // the ad is on an abandoned branch, or the heights are unknown

@@ -122,6 +122,16 @@ func copyEndsWithin(a rows.Assignment, span rows.Span) (ends []rows.Position) {
 	return ends
 }
 
+// mergeEndsOver returns the positions to which merges may have moved the content of a span.
+func mergeEndsOver(known *state.Publisher, span rows.Span) (ends []rows.Position) {
+	for _, m := range known.Assignment.Merges {
+		if span.Last < m.Last && (m.After < span.Last || span.Last <= known.Progress.Epoch) {
+			ends = append(ends, m.Last)
+		}
+	}
+	return ends
+}
+
 // abandonedSlots returns the positions at which the store has only copies of abandoned ranges.
 func abandonedSlots(known *state.Publisher) (positions []rows.Position) {
 	a := known.Assignment

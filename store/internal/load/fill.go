@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"slices"
@@ -112,8 +113,8 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 		if err != nil {
 			return err
 		}
-		if known && before.Pos < top.Pos {
-			span.First = max(span.First, before.Pos+1)
+		if known && before.Pos <= top.Pos {
+			span.First = max(span.First, min(before.Pos+1, top.Pos))
 		} else if span.First, err = firstAboveGaps(t, pub, span); err != nil {
 			return err
 		}
@@ -295,6 +296,8 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 				pos = w.Pos
 			case known:
 				continue
+			case requests.Follow != nil && endsOldSpan(t, e.Publisher, key):
+				continue // the walk must give this ad its own position, which shows the removals that the old span has yet to get
 			case fill == nil:
 			case top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
 				continue // the ad may be in a section that a walk has yet to read, and the entry would stop that walk
@@ -314,6 +317,13 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 		}
 		return nil
 	})
+}
+
+// endsOldSpan reports whether a ledger key is that of the last ad of a span of an earlier epoch, unless the running copy ends there too.
+func endsOldSpan(t *state.Tx, pub peer.ID, key []byte) bool {
+	isAd := func(ad cid.Cid) bool { return bytes.Equal(t.State.KeySecret.LedgerKey(ad), key) }
+	endsThere := func(s rows.Span) bool { return s.Last <= t.Progress(pub).Epoch && isAd(s.To) }
+	return slices.ContainsFunc(t.Publisher(pub).Assignment.Spans, endsThere) && !isAd(t.Requests(pub).Fill.Top.Ad)
 }
 
 // takeSlot returns the slot of a publisher's fill, or 0 if no slot is left. It allocates the slot on the first call, so a fill whose

@@ -111,13 +111,12 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		return section{}, false, err
 	}
 	abandoned := a.Abandoned(t.Publisher(pub).Runs)
-	// The two parts of a divided copy have the same positions, so a span that ends at the ad takes precedence.
-	i := slices.IndexFunc(a.Spans, func(s rows.Span) bool { return t.State.KeySecret.SameAd(s.To, ad) })
-	if i < 0 && known {
-		i = slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Includes(entry) })
+	span, inSpan, err := spanOf(t, pub, ad, entry, known)
+	if err != nil {
+		return section{}, false, err
 	}
-	if i >= 0 {
-		s := section{Span: a.Spans[i]}
+	if inSpan {
+		s := section{Span: span}
 		_, s.abandoned = abandoned[s.Range]
 		backfillEnds, err := backfillEndsWithin(t, pub, s.Span)
 		if err != nil {
@@ -147,6 +146,33 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 		}
 	}
 	return including, found, nil
+}
+
+// spanOf returns the span that includes an ad. If known is true, entry is the ad's ledger entry.
+func spanOf(t *state.Tx, pub peer.ID, ad cid.Cid, entry rows.Ledger, known bool) (_ rows.Span, found bool, _ error) {
+	spans := t.Publisher(pub).Assignment.Spans
+	// The two parts of a divided copy have the same positions, so a span that ends at the ad takes precedence.
+	if i := slices.IndexFunc(spans, func(s rows.Span) bool { return t.State.KeySecret.SameAd(s.To, ad) }); i >= 0 {
+		s, err := chains.Narrowed(t, pub, spans[i])
+		return s, true, err
+	}
+	for _, s := range spans {
+		if !known || !isKnownToInclude(t.Publisher(pub), s, entry) {
+			continue
+		}
+		if s, err := chains.Narrowed(t, pub, s); err != nil || s.Has(entry.Pos) {
+			return s, true, err
+		}
+	}
+	return rows.Span{}, false, nil
+}
+
+// isKnownToInclude reports whether a span includes the ad of a ledger entry. The position of the entry is no evidence if a merge has given
+// it to other ads too, or if the ad is on a branch that was abandoned before the span ends.
+func isKnownToInclude(known *state.Publisher, s rows.Span, entry rows.Ledger) bool {
+	isMerged := known.Assignment.MergedUpTo(entry.Pos) != 0
+	isOnOtherBranch := known.Runs.BranchEnd(entry.Pos) < s.Last
+	return s.Includes(entry) && (s.Copied && entry.Pos == s.Slot || !isMerged && !isOnOtherBranch)
 }
 
 // mayBeIncomplete reports whether the store may lack content up to an ad that has left the chain, although its position is within a range.
@@ -224,13 +250,16 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		}
 		content.omitted = abandonedSlots(known)
 	}
+	if !s.inRanges {
+		content.rangeEnds = append(slices.Clip(content.rangeEnds), mergeEndsOver(known, s.Span)...)
+	}
 	p.Has = content.has
 	p.HasAd = func(at uint64) bool {
 		pos := rows.Position(at)
 		if s.unplaced || s.inRanges && known.Assignment.InSpan(pos) {
 			return false
 		}
-		return s.Has(pos) && (first <= pos && pos <= last || pos == s.Slot)
+		return s.Has(pos) && (first <= pos && pos <= last || s.Copied && pos == s.Slot)
 	}
 	p.Divisible = placed && !s.Copied && !known.Assignment.HasPartsWithoutRange(known.Runs)
 	if s.abandoned {

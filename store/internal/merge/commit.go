@@ -73,7 +73,7 @@ func (m *merge) commit(p *plan) error {
 func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	publisher, to := p.source.Publisher, p.checkpoint
 	if p.loadsBody() {
-		if err := t.Assign(t.Publisher(publisher).Assignment.WithMerge(rows.Merge{After: p.floor, Last: to.pos})); err != nil {
+		if err := t.Assign(t.Publisher(publisher).Assignment.WithMerge(rows.Merge{After: p.loadsAfter, Last: to.pos})); err != nil {
 			return err
 		}
 	}
@@ -186,7 +186,7 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 		}
 	}
 	// As in a copy, the ledger entries are one position below the content.
-	if !s.Ad.Defined() && !p.hasContent {
+	if !s.Ad.Defined() && p.loadsBody() {
 		s.pos = max(s.pos, p.checkpoint.pos-1)
 	}
 	return p.setOutcome(t, s, verdict)

@@ -101,7 +101,7 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 				p.readded = append(p.readded, id)
 			}
 			mayStayUnloaded := r.Last > p.checkpoint.Pos || !p.expected.Takes
-			if mayStayUnloaded && p.before.Runs.LeftTo() > 0 {
+			if mayStayUnloaded && (p.before.Runs.LeftTo() > 0 || len(p.oldSpans) > 0) {
 				p.continued = append(p.continued, id)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -80,13 +81,13 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 		return nil
 	}
 	// The scan finds unconfirmed content by its ledger entries, but a copied span may have none, because a copy omits the entries of
-	// the ads that a walk has yet to read. If the source has skipped or rejected ads, it may never have had such a span. The span
-	// therefore counts as unconfirmed, unless the scan finds that the source has applied one of the span's ads.
+	// the ads that a walk has yet to read. The source may never have had such a span, if it has skipped or rejected ads, or if the
+	// span is on an abandoned branch. The span then counts as unconfirmed, unless the scan finds that the source has applied one of its ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {
 			mayHaveGivenUp := !p.source.Lossless && span.Last > p.before.Progress.Mark.Pos
-			sourceMayLack := p.source.Stand != p.checkpoint.Ad || mayHaveGivenUp
+			sourceMayLack := p.source.Stand != p.checkpoint.Ad || mayHaveGivenUp || !m.sourceHasApplied(p, span.To)
 			if span.Copied && sourceMayLack {
 				unproven[p] = append(unproven[p], span)
 			}
@@ -121,6 +122,12 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 		slices.Sort(p.unconfirmed)
 	}
 	return err
+}
+
+// sourceHasApplied reports whether the source has applied an ad. The source lists those ads only if it offers a checkpoint.
+func (m *merge) sourceHasApplied(p *plan, ad cid.Cid) bool {
+	_, found := slices.BinarySearch(p.source.Applied, keyPrefix(m.s.KeySecret.LedgerKey(ad)[1:]))
+	return found
 }
 
 // catchUpOf returns a publisher's plan if it is active and has a checkpoint, and nil otherwise.

@@ -39,8 +39,7 @@ func (m *merge) placeOldSpans(p *plan) error {
 		end := cmp.Or(recorded, m.plannedPosition(p, span.To))
 		p.oldSpans = append(p.oldSpans, oldSpan{span, end})
 
-		_, isAtSource := slices.BinarySearch(p.source.Applied, keyPrefix(m.s.KeySecret.LedgerKey(span.To)[1:]))
-		mayBeNewer := span.Filled && end == 0 && !isAtSource
+		mayBeNewer := span.Filled && end == 0 && !m.sourceHasApplied(p, span.To)
 		if p.checkpoint != nil && (mayBeNewer || end > p.checkpoint.pos) {
 			p.keepBelow = max(p.keepBelow, epoch)
 		}

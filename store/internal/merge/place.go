@@ -1,6 +1,7 @@
 package merge
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -71,6 +72,11 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 		}
 	}
 
+	endsCopy := func(s step) bool {
+		i, resumes := gaps[s.Ad.KeyString()]
+		return resumes && l.tail[i].endsCopy
+	}
+
 	complete = true
 	highest, previous := base, base // previous is 0 after a piece without positions
 	for len(steps) > 0 {
@@ -81,7 +87,7 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			continue
 		}
 		end := 1
-		for end < len(steps) && !steps[end].known && !steps[end].Gap {
+		for end < len(steps) && !steps[end].known && !steps[end].Gap && !endsCopy(steps[end-1]) {
 			end++
 		}
 		piece := steps[:end]
@@ -114,12 +120,33 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			complete, previous = false, 0
 			continue
 		}
+		if endsCopy(piece[end-1]) {
+			// The content of the copy is at the position of the gap. The ad takes that position, so that newer removals affect the content.
+			gap = before - after - rows.Position(len(piece)) - 1
+		}
 		for i := range piece {
 			piece[i].pos = after + gap + rows.Position(i) + 1
 		}
 		highest, previous = piece[end-1].pos, piece[end-1].pos
 	}
 	return complete
+}
+
+// placeSkipped gives positions to the passed ads that a target without content does not know. Like a walk, it numbers them downward from
+// the next newer ad, because a later takeover or fill relies on their order. Ads that share a position at the source share one here too.
+func (p *plan) placeSkipped() {
+	slices.SortFunc(p.passed, func(a, b step) int { return cmp.Compare(b.Pos, a.Pos) })
+	newer := *p.checkpoint
+	for i, s := range p.passed {
+		if !s.known {
+			s.pos = newer.pos
+			if s.Pos < newer.Pos {
+				s.pos--
+			}
+			s.pos = min(max(s.pos, p.layout.mark+1), p.checkpoint.pos)
+		}
+		p.passed[i], newer = s, s
+	}
 }
 
 // hasRoomAfter implements the cases 2 and 3 of place. shared has the positions of the ads that both stores know.

@@ -50,6 +50,8 @@ type plan struct {
 	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
 	checkpoint *step
 	passed     []step
+	// loadsAfter is the position above which the catch-up can replace the target's content. It is normally the floor.
+	loadsAfter rows.Position
 	// hasContent is true if the target has already applied or borrowed the ads up to the checkpoint. It then loads only the postings of
 	// the ads in unfetched, and its content keeps its positions.
 	hasContent bool
@@ -65,7 +67,7 @@ type plan struct {
 	// readded is the subset of remaining that the source has removed and added again, so that the target's older content is obsolete.
 	readded []uint64
 	// continued is the subset of remaining for which the source may have content that the target does not load. It is set only if the
-	// target has off-chain content.
+	// target has off-chain content or old spans.
 	continued []uint64
 	// providers has the providers that are in the source's registry.
 	providers map[peer.ID]bool
@@ -228,7 +230,7 @@ func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLed
 func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Requests
 	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
-	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere
+	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere || p.floor == 0
 	// After a catch-up, the target does not remember the removals that its mark has passed, so an ad that is queued for reprocessing
 	// could bring back removed content. A catch-up is therefore possible only if it drops the queue, which it does if the ads were
 	// queued because they had been skipped, or only for their removals.
@@ -263,22 +265,29 @@ func (m *merge) planCatchUp(p *plan) error {
 	if err != nil {
 		return err
 	}
+	p.loadsAfter = p.floor
 	newestKnown, rejections := p.layout.mark, 0
-	shared := make(map[rows.Position]bool)
+	shared, gaps := make(map[rows.Position]bool), m.gapsByKey(p)
 	for _, s := range passed {
+		if gap := gaps[string(s.Key)]; gap != 0 && s.Ad != p.source.Checkpoint.Ad && p.before.CopyEndsAt(gap) {
+			newestKnown = max(newestKnown, gap)
+		}
 		if s.known {
 			newestKnown = max(newestKnown, s.pos)
 			shared[s.pos] = true
+		}
+		if s.known && s.pos <= p.floor && s.Pos > p.source.Floor {
+			// The ad is older than the floor, but the source has read it later. Its content therefore seems new, and is loaded again.
+			p.source.FloorContent = max(p.source.FloorContent, s.Pos+1)
+			p.loadsAfter = min(p.loadsAfter, s.pos-1)
 		}
 		if rows.Verdict(s.Verdict) == rows.Rejected {
 			rejections++
 		}
 	}
 	checkpoint := passed[len(passed)-1:]
-	if !p.expected.Takes {
-		// The target skips the passed ads. The walk that later fetches them needs a position for each, above the current mark.
-		checkpoint[0].reserve = rows.Position(len(passed))
-	}
+	// A later walk, which fetches skipped content or repeats removals, needs a position above the current mark for each passed ad.
+	checkpoint[0].reserve = rows.Position(len(passed))
 	p.layout.place(checkpoint, newestKnown)
 	pos := checkpoint[0].pos
 	onlyHere := func(row tailRow) bool { return !row.gap && row.Pos <= pos && !shared[row.Pos] }
@@ -293,6 +302,9 @@ func (m *merge) planCatchUp(p *plan) error {
 	p.checkpoint, p.passed = &checkpoint[0], passed[:len(passed)-1]
 	if err := m.findUnfetched(p, passed); err != nil {
 		return err
+	}
+	if !p.expected.Takes {
+		p.placeSkipped()
 	}
 	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height) && m.placeAtGaps(p)
 	if p.hasContent {

@@ -69,10 +69,13 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// Off-chain content is stored at the lowest position, so it seems obsolete although it can be newer than the checkpoint. It is
-	// kept if the source may have content of the record that this merge does not load.
-	copied := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
-	if _, continued := slices.BinarySearch(p.continued, record); continued && copied {
+	// Off-chain content and old spans are stored at the lowest positions, so they seem obsolete although they can be newer than the
+	// floor. They are kept if the source may have content of the record that this merge does not load.
+	isOffChain := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
+	mayFollowFloor := slices.ContainsFunc(p.oldSpans, func(s oldSpan) bool {
+		return s.HasContentAt(gen.Last) && (s.end == 0 || s.end > p.floor)
+	})
+	if _, continued := slices.BinarySearch(p.continued, record); continued && (isOffChain || mayFollowFloor) {
 		return false
 	}
 	if p.expected.Takes {

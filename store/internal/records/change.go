@@ -130,7 +130,7 @@ func (c *Change) remove() error {
 
 	reused := false // a spared span has newer content of the record
 	err := Generations(c.Batch, c.ID, *rec, func(gen rows.Generation) error {
-		if gen.Publisher == c.pub && slices.ContainsFunc(c.Spared, func(s rows.Span) bool { return s.Has(gen.Last) }) {
+		if gen.Publisher == c.pub && slices.ContainsFunc(c.Spared, func(s rows.Span) bool { return s.HasContentAt(gen.Last) }) {
 			reused = true
 			return nil
 		}

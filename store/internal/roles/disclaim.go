@@ -7,6 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -30,7 +31,7 @@ func (c Fills) DisclaimRanges(publisher peer.ID, at time.Time) error {
 			}
 		}
 		a := t.Publisher(publisher).Assignment
-		newest, err := newestReadBelow(t.Batch, publisher, t.Progress(publisher), rows.MaxPosition)
+		newest, err := chains.NewestReadBelow(t.Batch, publisher, t.Progress(publisher), rows.MaxPosition)
 		if err != nil {
 			return err
 		}

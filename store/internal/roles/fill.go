@@ -30,7 +30,7 @@ func (c Fills) ReadPoint(publisher peer.ID) (point storeapi.ReadPoint, ok bool, 
 		if err != nil {
 			return err
 		}
-		newest, err := newestReadBelow(r, publisher, w, rows.MaxPosition)
+		newest, err := chains.NewestReadBelow(r, publisher, w, rows.MaxPosition)
 		point = storeapi.ReadPoint{Ad: newest.Ad, Height: w.Height + w.Above + w.Pending}
 		if newest == w.Mark {
 			place := c.s.Known(publisher).Runs.At(newest.Pos)

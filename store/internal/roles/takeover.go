@@ -124,10 +124,12 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if err != nil {
 			return at, err
 		}
-		if known && !precedesUnreadAds(t, pub, entry.Pos) {
+		if known && !precedesUnreadAds(t, pub, entry.Pos) && !isUnordered(t, pub, entry) {
 			return continueAtKnown(t, o, at, entry.Pos)
 		}
-		hasFilledBeyond := t.Publisher(pub).Assignment.HasFilledSpans() && t.Progress(pub).Height > at.Height
+		// A store that has read the whole chain knows every older ad, so an unknown one with a lower height is on another branch.
+		a := t.Publisher(pub).Assignment
+		hasFilledBeyond := a.HasFilledSpans() && t.Progress(pub).Height > at.Height && !a.Whole()
 		if known || hasFilledBeyond {
 			// The store's content already reflects the removals up to the handoff point, so the Follow request need not reach further
 			// back.
@@ -167,6 +169,14 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 func precedesUnreadAds(t *state.Tx, pub peer.ID, pos rows.Position) bool {
 	epoch := t.Progress(pub).Epoch
 	return pos < epoch+resetStride && t.Publisher(pub).Assignment.HasSpanInSlot(epoch)
+}
+
+// isUnordered reports whether the store cannot tell which of its skipped ads follow the one of a ledger entry. That is the case if the
+// checkpoint has jumped over the ad in a merge, which can give several ads one position.
+func isUnordered(t *state.Tx, pub peer.ID, entry rows.Ledger) bool {
+	p := t.Publisher(pub)
+	mark := p.Progress.Mark.Pos
+	return entry.Verdict == rows.SkippedFrozen && entry.Pos < mark && p.Runs.HasLeft(entry.Pos, mark)
 }
 
 // continueAtKnown implements continueAt when the store already knows the ad in o.Mark. pos is the position of that ad.

@@ -38,13 +38,13 @@ func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
 		if err != nil {
 			return err
 		}
-		newest, err := newestReadBelow(r, publisher, w, rows.MaxPosition)
+		newest, err := chains.NewestReadBelow(r, publisher, w, rows.MaxPosition)
 		ads = []cid.Cid{w.Mark.Ad, newest.Ad}
 		if err != nil {
 			return err
 		}
 		for _, scan := range scans[:min(len(scans), (rows.MaxStops-len(ads))/2)] {
-			before, err := newestReadBelow(r, publisher, w, scan.Pos)
+			before, err := chains.NewestReadBelow(r, publisher, w, scan.Pos)
 			if err != nil {
 				return err
 			}
@@ -56,21 +56,6 @@ func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
 		return nil
 	})
 	return ads, err
-}
-
-// newestReadBelow returns the newest ad below a position that the store has read. That is the mark if there is no other.
-func newestReadBelow(r engine.Reader, pub peer.ID, w rows.Progress, below rows.Position) (rows.AdRef, error) {
-	newest := w.Mark
-	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-		ad, err := chains.NewestAd(r, prefix, pub, newest.Pos, below)
-		if err != nil {
-			return newest, err
-		}
-		if ad.Pos > newest.Pos {
-			newest = ad
-		}
-	}
-	return newest, nil
 }
 
 // OrderOf implements storeapi.Spans.
@@ -91,28 +76,21 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 	if err != nil {
 		return order, err
 	}
-	at, _, err := orderedPosition(t, pub, ad, scans)
+	at, err := orderedPosition(t, pub, ad, scans)
 	if err != nil || at == 0 {
 		return order, err
 	}
-	// The first landmark is the requesting store's checkpoint. If this store has read everything from that checkpoint to the ad, then
-	// a landmark that this store has not seen must be newer than the ad.
-	places, hasReadCheckpoint := t.Publisher(pub).Runs, false
-	for i, landmark := range landmarks {
-		if !landmark.Defined() {
-			hasReadCheckpoint = len(places) > 0 && places[0].Height == 1
-			continue
-		}
-		pos, seen, err := orderedPosition(t, pub, landmark, scans)
-		hasReadUpToAd := hasReadCheckpoint && at <= t.Progress(pub).Mark.Pos
+	// A landmark that this store has not seen gets no order. It is probably newer than the ad, but it may be on an abandoned branch, whose
+	// removals must not affect the ad.
+	for _, landmark := range landmarks {
+		pos, err := orderedPosition(t, pub, landmark, scans)
 		switch {
 		case err != nil:
 			return order, err
-		case pos > at, !seen && hasReadUpToAd:
+		case pos > at:
 			order.Newer = append(order.Newer, landmark)
 		case pos != 0 && pos < at:
 			order.Older = append(order.Older, landmark)
-			hasReadCheckpoint = hasReadCheckpoint || i == 0
 		}
 	}
 	return order, nil
@@ -120,22 +98,22 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 
 // orderedPosition returns the position of an ad, or 0 if the store has not seen the ad, or may have got its ledger entry from a copy or a
 // merge. Such entries are not in the order of the chain.
-func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (pos rows.Position, seen bool, err error) {
+func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (rows.Position, error) {
 	if i := slices.IndexFunc(scans, func(scan rows.Scan) bool { return scan.Next == ad }); i >= 0 {
-		return scans[i].Pos, true, nil
+		return scans[i].Pos, nil
 	}
 	entry, seen, err := chains.LedgerEntry(t, pub, ad)
 	if err != nil || !seen {
-		return 0, false, err
+		return 0, err
 	}
 	p := t.Publisher(pub)
 	inSlot := slices.ContainsFunc(p.Assignment.Spans, func(s rows.Span) bool { return s.Slot == entry.Pos })
 	isIngested := p.Assignment.InPlace && entry.Verdict == rows.Applied || p.Runs.At(entry.Pos).Height > 0
 	mayBeMoved := !isIngested || p.Assignment.MergedUpTo(entry.Pos+1) != 0
 	if inSlot || entry.Pos < p.Progress.Mark.Pos && mayBeMoved {
-		return 0, true, nil
+		return 0, nil
 	}
-	return entry.Pos, true, nil
+	return entry.Pos, nil
 }
 
 // placeUnread returns the position of an ad beyond the checkpoint that the store has not read, and makes a walk resume there. It returns
@@ -158,26 +136,25 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 		}
 		low = rows.AdRef{Ad: scan.Next, Pos: scan.Pos}
 	}
-	read, err := newestReadBelow(t.Batch, pub, w, high)
+	read, err := chains.NewestReadBelow(t.Batch, pub, w, high)
 	if err != nil {
 		return 0, err
 	}
-	floor := max(read.Pos, low.Pos, w.Epoch)
+	if read.Pos > low.Pos {
+		low = read
+	}
+	floor := max(low.Pos, w.Epoch)
 	pos := floor + (high-floor)/2
 	if high == rows.MaxPosition {
 		// The ad is newer than all that the store has read. Leave many positions free below it, because each later fill of an older
 		// range halves this section again.
 		pos = floor + resetStride<<16
-		if read.Pos > low.Pos {
-			low = read
-		}
 	}
 	if _, isCut := storeapi.KeyOfAd(ad); isCut {
 		return placeCut(t, pub, ad)
 	}
 	followsLow := !low.Ad.Defined() || slices.Contains(order.Older, low.Ad)
-	isOnOtherBranch := slices.Contains(order.Newer, read.Ad) // a checkpoint at the ad would pass ads that do not precede it
-	if !followsLow || isOnOtherBranch || pos-floor < minUnreadPositions {
+	if !followsLow || pos-floor < minUnreadPositions {
 		return 0, storeapi.ErrUnplaced
 	}
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})

@@ -227,6 +227,16 @@ func (rs Runs) isAbandoned(r Run) bool {
 	return last.Height > 0 && r.Chain != last.Chain
 }
 
+// BranchEnd returns the last position of the abandoned branch that contains pos, or MaxPosition if there is none.
+func (rs Runs) BranchEnd(pos Position) Position {
+	for _, r := range rs {
+		if rs.isAbandoned(r) && r.Pos <= pos && pos <= r.lastPos {
+			return r.lastPos
+		}
+	}
+	return MaxPosition
+}
+
 // WasBypassed reports whether pos is on a branch that was abandoned before the checkpoint had reached its end. The ancestors of that ad
 // may be unread, or have higher positions. Such a branch takes all positions up to the new one, except that its name may take the last.
 func (rs Runs) WasBypassed(pos Position) bool {

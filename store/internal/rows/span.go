@@ -23,8 +23,12 @@ type Span struct {
 
 // Has reports whether the ledger entry at pos belongs to the span.
 func (s Span) Has(pos Position) bool {
-	return s.First <= pos && pos <= s.Last || s.Slot != 0 && pos == s.Slot
+	return s.First <= pos && pos <= s.Last || s.Copied && s.Slot != 0 && pos == s.Slot
 }
+
+// HasContentAt reports whether the content at pos belongs to the span. A copy has all of its content at Last. Other content between its
+// ends was stored independently, and need not reflect the same removals.
+func (s Span) HasContentAt(pos Position) bool { return pos == s.Last || !s.Copied && s.Has(pos) }
 
 // Includes reports whether the span includes the ad of a ledger entry. It reports false for a skipped ad, because a merge can record
 // such an ad at a position within a span to which the ad does not belong.
