@@ -27,8 +27,10 @@ type chain struct {
 	ads     []ad
 	cids    []cid.Cid
 	numbers map[cid.Cid]int
-	// mayLoseBranch is true if a member has had skipped, borrowed or backfilled ads outstanding after a fork; see the package documentation.
-	mayLoseBranch bool
+	// mayKeepRemoved is true if a merge has reported that it keeps content of which its source cannot tell whether it was removed.
+	mayKeepRemoved bool
+	// hasCaughtUpByMerge is true if a merge has been offered a checkpoint.
+	hasCaughtUpByMerge bool
 }
 
 func newChain(seed uint64) *chain {
@@ -57,8 +59,6 @@ func (c *chain) ancestors(n int) (ads []int) {
 
 func (c *chain) isAbandoned(n int) bool { return n != 0 && !slices.Contains(c.ancestors(c.head()), n) }
 
-func (c *chain) hasForked() bool { return len(c.ancestors(c.head())) < c.head() }
-
 // between returns the ads of a closed range, newest first.
 func (c *chain) between(r rows.Range) []int {
 	older := c.ancestors(c.numbers[r.From])
@@ -68,6 +68,18 @@ func (c *chain) between(r rows.Range) []int {
 // removes reports whether the ad m removes the content of the ad n.
 func (c *chain) removes(m, n int) bool {
 	return m > n && c.ads[m].isRemoval && c.ads[m].context == c.ads[n].context
+}
+
+// isReused reports whether the context of an ad has been removed, and has then got new content.
+func (c *chain) isReused(n int) bool {
+	isRemoved := false
+	for m := n + 1; m < len(c.ads); m++ {
+		isRemoved = isRemoved || c.removes(m, n)
+		if isRemoved && !c.ads[m].isRemoval && c.ads[m].context == c.ads[n].context {
+			return true
+		}
+	}
+	return false
 }
 
 // isLive reports whether an ad has content that no newer ad removes, on any branch. An ad on an abandoned branch also yields to the older

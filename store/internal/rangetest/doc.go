@@ -1,21 +1,23 @@
 // Package rangetest has a property-based test of the store's ranges. It runs random sequences of ingestion, forks, freezes, handoffs,
-// fills and drops on a few stores, without daemons. After each step, it compares the stores with a model in which a range is a set of
-// advertisement numbers:
+// fills, merges and drops on a few stores, without daemons. After each step, it compares the stores with a model in which a range is a
+// set of advertisement numbers:
 //
 //  1. A store has the live content of each range that it claims.
 //  2. A store that has read the chain and has no work left returns no removed content.
 //  3. No transaction violates an invariant, and the rows pass the integrity check.
 //
-// The store has two known exceptions, which the test leaves out:
+// The source of a merge has forgotten the removals below its checkpoint, so the target infers them from missing records. Property 2 is
+// therefore not checked in two cases:
 //
-//   - No walk can reach an abandoned branch. A store that has skipped, borrowed or is backfilling ads at a fork may claim it regardless.
-//   - A transfer assumes that neither store is still waiting for requested removals up to its end. Otherwise removed content can remain.
+//   - A merge has reported that it keeps content, because its source may never have had it.
+//   - A merge has moved a checkpoint, and the removed context has been used again, so that its record is not missing.
 //
-// About one sequence in 3,000 still fails:
+// A few sequences in 10,000 still fail:
 //
-//   - Seed 3171: a copied span of an earlier epoch also spares the store's own content at its positions, although that has been removed.
-//   - Seed 4809: a store that has not seen an abandoned branch calls it newer than the current one. A copy is then placed below that
-//     branch, whose removals keep out current content.
+//   - Seed 6885: a merge puts a new branch into an unread section of an abandoned one, whose removals then keep out current content.
+//   - Seed 8167: after a fork, an estimated height makes a new ad seem old, so its copy gets a slot.
+//   - Seed 8229: a range of the current epoch spares unclaimed content of an earlier one from a removal.
+//   - Seed 8726: a copy from a lagging source ends within another copy, and so shares its position with the removals that it has missed.
 //
 // A failure prints its seed and its steps. The flags -first and -sequences select the seeds:
 //

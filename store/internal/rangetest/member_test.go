@@ -125,6 +125,7 @@ func (m member) apply(ad rows.PendingAd) {
 	if plan.Effect.Kind == records.EffectContent {
 		m.must(w.Put(storetest.MHs(m.c.salt+uint64(n), 1)))
 	}
+	plan.Effect.Provider = &records.ProviderUpdate{Time: storetest.Time}
 	must(w.Commit(plan.Effect))
 }
 
@@ -160,6 +161,17 @@ func (m member) copyFrom(source member, top cid.Cid, part storeapi.ChainPart) {
 			ids[id] = local[0]
 		}
 	}
+	if len(stored) > 0 {
+		m.must(records.On(m.s).RegisterProvider(records.Provider{ID: m.c.id, Publisher: m.c.id}))
+	}
+	m.loadPostings(loader, source, ids)
+	hasAd := func(publisher peer.ID, pos uint64) bool { return publisher == m.c.id && part.HasAd(pos) }
+	ledger, _, err := from.LedgerOf(nil, hasAd, nil, 1000)
+	m.must(err, to.AddLedger(ledger), to.Filled(m.c.id, top, part, since.Ad, uint64(since.Pos)))
+}
+
+// loadPostings copies the postings of some generations, and ends the load. ids maps the source's IDs to those of this member.
+func (m member) loadPostings(loader storeapi.Loader, source member, ids map[uint64]uint64) {
 	var all []postings.Posting
 	for n := range m.c.ads { // this is much cheaper than a scan, which flushes the index
 		hash := loader.Hash(storetest.MH(m.c.salt + uint64(n)))
@@ -170,7 +182,4 @@ func (m member) copyFrom(source member, top cid.Cid, part storeapi.ChainPart) {
 		}
 	}
 	m.must(loader.Put(all, nil), loader.End())
-	hasAd := func(publisher peer.ID, pos uint64) bool { return publisher == m.c.id && part.HasAd(pos) }
-	ledger, _, err := from.LedgerOf(nil, hasAd, nil, 1000)
-	m.must(err, to.AddLedger(ledger), to.Filled(m.c.id, top, part, since.Ad, uint64(since.Pos)))
 }

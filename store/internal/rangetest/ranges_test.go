@@ -22,6 +22,7 @@ var (
 	sequences = flag.Uint64("sequences", 300, "the number of sequences")
 	length    = flag.Int("steps", 40, "the number of steps in a sequence")
 	forks     = flag.Bool("forks", true, "let the chains fork")
+	merges    = flag.Bool("merges", true, "let the members merge their replicas")
 )
 
 // sequencesPerPool is the number of sequences that share their stores, each with a publisher of its own. Opening the stores takes as long
@@ -29,12 +30,15 @@ var (
 const sequencesPerPool = 10
 
 func TestRangesMatchTheModel(t *testing.T) {
-	end := *first + *sequences
+	end, chosen := *first+*sequences, steps
+	if *merges {
+		chosen = stepsWithMerges
+	}
 	for start := *first; start < end; start += sequencesPerPool {
 		t.Run(fmt.Sprint("from ", start), func(t *testing.T) {
-			stores := []*state.State{openStore(t), openStore(t), openStore(t)}
+			stores := openStores(t)
 			for seed := start; seed < min(start+sequencesPerPool, end); seed++ {
-				t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runSequence(t, seed, stores) })
+				t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runSequence(t, seed, chosen, stores) })
 			}
 			for _, s := range stores {
 				storetest.Must(t, storetest.Sound(s))
@@ -45,20 +49,50 @@ func TestRangesMatchTheModel(t *testing.T) {
 
 // TestSequencesThatHaveFailed runs seeds that have found a fault. They lose their meaning if the steps or their weights change.
 func TestSequencesThatHaveFailed(t *testing.T) {
-	stores := []*state.State{openStore(t), openStore(t), openStore(t)}
 	for _, c := range []struct {
-		name string
-		seed uint64
+		name  string
+		steps []step
+		seed  uint64
 	}{
-		{"an owner skips ahead to an abandoned checkpoint", 1198},
-		{"a new epoch repeats the removals of an older range", 2242},
-		{"an abandoned branch is read after its ancestors", 2338},
-		{"a span shares a position with a backfill", 2369},
-		{"the lower bound of the requested removals is abandoned", 2611},
-		{"a span includes the slot of another", 5014},
+		{"skipped ads are abandoned before the checkpoint leaves them", steps, 422},
+		{"an owner skips ahead to an abandoned checkpoint", steps, 1198},
+		{"a new epoch repeats the removals of an older range", steps, 2242},
+		{"an abandoned branch is read after its ancestors", steps, 2338},
+		{"a span shares a position with a backfill", steps, 2369},
+		{"the lower bound of the requested removals is abandoned", steps, 2611},
+		{"a copy of an earlier epoch encloses removed content", steps, 3171},
+		{"the source has never seen the branch that the target has read", steps, 4809},
+		{"a span includes the slot of another", steps, 5014},
+		{"skipped ads are abandoned beyond the checkpoint", stepsWithMerges, 12},
+		{"a loan follows skipped ads on an abandoned branch", stepsWithMerges, 50},
+		{"the source of a merge lacks a copy of an abandoned branch", stepsWithMerges, 189},
+		{"a merge reaches the end of an unread copy", stepsWithMerges, 280},
+		{"a fork point shares its position with the end of a span", stepsWithMerges, 494},
+		{"a span of an earlier epoch follows the checkpoint of a merge", stepsWithMerges, 560},
+		{"a span shares a position with merged ads", stepsWithMerges, 700},
+		{"a copy includes a removal that an old span is waiting for", stepsWithMerges, 813},
+		{"a walk passes the ads of a merge", stepsWithMerges, 1128},
+		{"a fetched span has an ad at its slot", stepsWithMerges, 1202},
+		{"the end of a backfill is abandoned", stepsWithMerges, 1491},
+		{"a span encloses an abandoned branch", stepsWithMerges, 1680},
+		{"the source of a merge has read the ancestors of the floor last", stepsWithMerges, 1852},
+		{"a takeover is at an ad that a merge has skipped", stepsWithMerges, 2774},
+		{"a span of an earlier epoch follows the floor of a merge", stepsWithMerges, 3179},
+		{"a walk of a new branch reads the end of a fill", stepsWithMerges, 5508},
+		{"a merge loads content again that is older than its floor", stepsWithMerges, 7897},
+		{"only ads of the new branch are still to be fetched", stepsWithMerges, 7910},
+		{"a merge moves the content of a span", stepsWithMerges, 8074},
+		{"a walk numbers older ads within a copy", stepsWithMerges, 8332},
+		{"a store without a checkpoint merges a part of the chain", stepsWithMerges, 8500},
+		{"a takeover is on a shorter branch", stepsWithMerges, 8665},
+		{"a merge skips ads on both sides of a removal", stepsWithMerges, 8718},
 	} {
-		t.Run(c.name, func(t *testing.T) { runSequence(t, c.seed, stores) })
+		t.Run(c.name, func(t *testing.T) { runSequence(t, c.seed, c.steps, openStores(t)) })
 	}
+}
+
+func openStores(t *testing.T) []*state.State {
+	return []*state.State{openStore(t), openStore(t), openStore(t)}
 }
 
 func openStore(t *testing.T) *state.State {
@@ -67,7 +101,7 @@ func openStore(t *testing.T) *state.State {
 	return storetest.OpenWith(t, cfg)
 }
 
-func runSequence(t *testing.T, seed uint64, stores []*state.State) {
+func runSequence(t *testing.T, seed uint64, steps []step, stores []*state.State) {
 	q := &sequence{rand: rand.New(rand.NewPCG(seed, 1)), c: newChain(seed)}
 	for i, s := range stores {
 		storetest.Must(t, roles.On(s).Unfreeze())
@@ -96,9 +130,6 @@ func runSequence(t *testing.T, seed uint64, stores []*state.State) {
 		}
 		done++
 		q.log = append(q.log, s.name+": "+text)
-		if q.c.hasForked() && slices.ContainsFunc(q.members, member.hasOutstandingAds) {
-			q.c.mayLoseBranch = true
-		}
 		for i, changed := range []member{m, other} {
 			if changed.hasRole() && changed.known() != before[i] {
 				changed.must(chains.MoveMarks(t.Context(), changed.s))
@@ -107,12 +138,6 @@ func runSequence(t *testing.T, seed uint64, stores []*state.State) {
 			}
 		}
 	}
-}
-
-// hasOutstandingAds reports whether a member's checkpoint can pass ads whose content it has yet to get from a walk or another member.
-func (m member) hasOutstandingAds() bool {
-	p := m.known()
-	return p.Requests.Skipped != nil || p.IsBackfilling() || len(p.Assignment.Loans) > 0
 }
 
 // claims returns the ads of the ranges that a member reports.
@@ -143,19 +168,18 @@ func (m member) claims() []int {
 // check checks the first two properties of the package documentation.
 func (m member) check() {
 	for _, n := range m.claims() {
-		isExcused := m.c.mayLoseBranch && m.c.isAbandoned(n)
-		if m.c.isLive(n) && !isExcused && !m.finds(n) {
+		if m.c.isLive(n) && !m.finds(n) {
 			m.t.Fatalf("%s claims ad %d, but does not have its content", m.name, n)
 		}
 	}
 	p := m.known()
-	if p.Progress.Mark.Ad != m.c.cids[m.c.head()] || p.Unfinished() {
+	if p.Progress.Mark.Ad != m.c.cids[m.c.head()] || p.Unfinished() || m.c.mayKeepRemoved {
 		return
 	}
 	current := m.c.ancestors(m.c.head())
 	for _, n := range current {
 		isRemoved := slices.ContainsFunc(current, func(newer int) bool { return m.c.removes(newer, n) })
-		if isRemoved && m.finds(n) {
+		if isRemoved && m.finds(n) && !(m.c.hasCaughtUpByMerge && m.c.isReused(n)) {
 			m.t.Fatalf("%s has caught up, but returns the removed content of ad %d", m.name, n)
 		}
 	}

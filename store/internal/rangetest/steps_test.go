@@ -47,6 +47,8 @@ var steps = []step{
 	{"drop", 4, (*sequence).drop},
 }
 
+var stepsWithMerges = append(slices.Clip(steps), step{"merge", 6, (*sequence).merge})
+
 func pick[T any](q *sequence, from []T) T { return from[q.rand.IntN(len(from))] }
 
 func (q *sequence) publish(_, _ member) (text string) {
@@ -179,9 +181,6 @@ func (q *sequence) fill(m, source member) string {
 	}
 	top := pick(q, claimed)
 	ancestors := q.c.ancestors(top)
-	if m.awaitsRemoval(ancestors) || source.awaitsRemoval(ancestors) { // see the package documentation
-		return ""
-	}
 	request := storeapi.FillRequest{Top: q.c.cids[top], Height: uint64(len(ancestors))}
 	if stop := q.c.ads[pick(q, ancestors)].prev; stop != 0 {
 		request.Stops = []cid.Cid{q.c.cids[stop]}
@@ -212,14 +211,6 @@ func (q *sequence) fill(m, source member) string {
 	return text + q.transfer(m, source, stored)
 }
 
-// awaitsRemoval reports whether a member has requested a removal that is among some ads, and still has the content that it removes.
-func (m member) awaitsRemoval(ads []int) bool {
-	isStale := func(n int) bool {
-		return slices.ContainsFunc(ads, func(newer int) bool { return m.c.removes(newer, n) }) && m.finds(n)
-	}
-	return m.known().Requests.Follow != nil && slices.ContainsFunc(ads, isStale)
-}
-
 // transfer copies the range that a member has requested, or lets it fetch the range from the publisher.
 func (q *sequence) transfer(m, source member, request storeapi.Transfer) string {
 	part, ok, err := load.On(source.s).SectionTo(q.c.id, request.Top, m.known().Progress.Mark.Ad, request.Stops)
@@ -235,9 +226,6 @@ func (q *sequence) transfer(m, source member, request storeapi.Transfer) string 
 // backfill makes an owner copy or fetch the ads before its newest ranges.
 func (q *sequence) backfill(m, source member) string {
 	if !m.isOwner() || m.known().Assignment.Whole() || m.known().Assignment.Fill != nil || m.s.Frozen.Load() {
-		return ""
-	}
-	if source.awaitsRemoval(q.c.ancestors(q.c.numbers[m.known().Assignment.Run()[0].From])) { // see the package documentation
 		return ""
 	}
 	err := load.On(m.s).BackfillByCopy([]peer.ID{q.c.id})[0]
@@ -263,7 +251,9 @@ func (q *sequence) drop(m, _ member) string {
 			continue
 		}
 		if before := q.c.numbers[r.From]; before != 0 && !q.c.isLive(before) && q.rand.IntN(2) == 0 {
-			m.must(bulk.ExtendRange(q.c.id, storeapi.Section(r), q.c.cids[q.c.ads[before].prev]))
+			if err := bulk.ExtendRange(q.c.id, storeapi.Section(r), q.c.cids[q.c.ads[before].prev]); !isRefusal(err) {
+				m.must(err)
+			}
 			return fmt.Sprintf("%s extends %s", m.name, q.c.format(r))
 		}
 		m.must(bulk.DropRange(q.c.id, storeapi.Section(r)))
