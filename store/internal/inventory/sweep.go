@@ -61,35 +61,15 @@ func (c Store) SweepReleased(ctx context.Context, pooled bool) error {
 // findReleased scans records starting at the given ID. It returns the IDs of those that have postings from a publisher
 // for which isReleased is true. It also returns the ID at which to continue, or 0 after the last record.
 func (w sweep) findReleased(from uint64) (released []uint64, next uint64, err error) {
-	err = w.s.ReadSnapshot("find records of released publishers", nil, func(r engine.Reader) error {
-		removed := *w.s.Peers.Removed.Load()
-		read := 0
-		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(key, value []byte) error {
-			id, err := rows.ParseIDKey(rows.PrefixRecord, key)
-			if err != nil {
-				return err
+	next, err = records.ScanPage(w.s, from, scanRows, func(r engine.Reader, id uint64, rec rows.Record) error {
+		return records.Generations(r, id, rec, func(gen rows.Generation) error {
+			publisher, err := w.s.Peers.Name(r, gen.Publisher)
+			if p := w.suspects[publisher]; p != nil && isReleased(p) {
+				released = append(released, id)
+			} else {
+				delete(w.suspects, publisher)
 			}
-			read++
-			if read > scanRows {
-				next = id
-				return engine.ErrStop
-			}
-			if rows.IsForward(value) {
-				return nil
-			}
-			rec, err := rows.DecodeRecord(id, value)
-			if err != nil || removed[rec.Provider] {
-				return err
-			}
-			return records.Generations(r, id, rec, func(gen rows.Generation) error {
-				publisher, err := w.s.Peers.Name(r, gen.Publisher)
-				if p := w.suspects[publisher]; p != nil && isReleased(p) {
-					released = append(released, id)
-				} else {
-					delete(w.suspects, publisher)
-				}
-				return err
-			})
+			return err
 		})
 	})
 	return slices.Compact(released), next, err

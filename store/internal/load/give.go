@@ -24,28 +24,14 @@ const readRows = 1 << 16
 func (c Store) RecordsOf(
 	dst []storeapi.StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64, limit int,
 ) (_ []storeapi.StoredRecord, next uint64, err error) {
-	err = c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
-		read := 0
-		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
-			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
-			if err != nil {
-				return err
-			}
-			read++
-			if read > readRows || len(dst) >= limit {
-				next = id
-				return engine.ErrStop
-			}
-			if rows.IsForward(v) {
-				return nil
-			}
-			rec, err := rows.DecodeRecord(id, v)
-			if err != nil || !rec.Held() || (*c.s.Peers.Removed.Load())[rec.Provider] {
-				return err
-			}
+	next, err = records.ScanPage(c.s, from, readRows, func(r engine.Reader, id uint64, rec rows.Record) (err error) {
+		if len(dst) >= limit {
+			return engine.ErrStop
+		}
+		if rec.Held() {
 			dst, err = appendStored(dst, c.s, r, id, rec, want)
-			return err
-		})
+		}
+		return err
 	})
 	return dst, next, err
 }

@@ -36,32 +36,15 @@ func (c Store) scanGenerations(visit func(record uint64, publisher peer.ID, gen 
 
 // scanPage calls visit for the generations of one page of records. It returns the first record of the next page, or 0 if there is none.
 func (c Store) scanPage(from uint64, visit func(record uint64, publisher peer.ID, gen rows.Generation)) (next uint64, err error) {
-	err = c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
-		read := 0
-		return engine.Scan(r, rows.IDKey(rows.PrefixRecord, from), []byte{rows.PrefixRecord + 1}, func(k, v []byte) error {
-			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
-			if err != nil || rows.IsForward(v) {
-				return err
+	return records.ScanPage(c.s, from, readRows, func(r engine.Reader, id uint64, rec rows.Record) error {
+		return records.Generations(r, id, rec, func(gen rows.Generation) error {
+			publisher, err := c.s.Peers.Name(r, gen.Publisher)
+			if err == nil {
+				visit(id, publisher, gen)
 			}
-			read++
-			if read > readRows {
-				next = id
-				return engine.ErrStop
-			}
-			rec, err := rows.DecodeRecord(id, v)
-			if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
-				return err
-			}
-			return records.Generations(r, id, rec, func(gen rows.Generation) error {
-				publisher, err := c.s.Peers.Name(r, gen.Publisher)
-				if err == nil {
-					visit(id, publisher, gen)
-				}
-				return err
-			})
+			return err
 		})
 	})
-	return next, err
 }
 
 // CountFrom implements storeapi.Spans.

@@ -37,7 +37,7 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storea
 
 func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
 	a, known := t.Publisher(pub).Assignment, t.Publisher(pub)
-	life, keeps, err := lifeOf(t, pub)
+	life, keeps, err := Life(t.Batch, pub, known)
 	if err != nil || !keeps || len(a.Ranges) == 0 && !left {
 		return p, false, err
 	}

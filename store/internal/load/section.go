@@ -41,7 +41,7 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 			return err
 		}
 		return c.s.Read(func(t *state.Tx) error {
-			life, keeps, err := lifeOf(t, publisher)
+			life, keeps, err := Life(t.Batch, publisher, t.Publisher(publisher))
 			if err != nil || !keeps {
 				return err
 			}
@@ -292,13 +292,14 @@ func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bo
 	return !read, appliedTo, err
 }
 
-// lifeOf returns the value of ChainPart.Life. keeps is false if the store has no role, or has removed the publisher's content.
-func lifeOf(t *state.Tx, pub peer.ID) (life uint64, keeps bool, err error) {
-	st, _, err := engine.Get[rows.PublisherState](t.Batch, pub)
-	role := t.Publisher(pub).Assignment.Role
+// Life returns a number that changes whenever the store starts a publisher's chain over, or removes its content. keeps is false if the
+// store has no role, or has removed that content.
+func Life(r engine.Reader, pub peer.ID, known *state.Publisher) (life uint64, keeps bool, err error) {
+	st, _, err := engine.Get[rows.PublisherState](r, pub)
+	role := known.Assignment.Role
 	hasRole := role == rows.RoleOwner || role == rows.RoleHolder
 	removed := st.Phase == rows.PhaseRemoved || st.Phase == rows.PhaseReturning
-	return uint64(t.Progress(pub).Epoch) + st.Removals, hasRole && !removed, err
+	return uint64(known.Progress.Epoch) + st.Removals, hasRole && !removed, err
 }
 
 // contentEnd returns the position up to which the store has the content of its last range. The assignment must have a range.

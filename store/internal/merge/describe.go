@@ -42,13 +42,11 @@ func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok boo
 
 // summarize returns the summary of a chain. keeps is false if the store has no role, or has removed the publisher's content.
 func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ storeapi.ChainSummary, keeps bool, err error) {
-	liveness, _, err := engine.Get[rows.PublisherState](r, publisher)
-	role, request := p.Assignment.Role, p.Requests
-	hasRole := role == rows.RoleOwner || role == rows.RoleHolder
-	removed := liveness.Phase == rows.PhaseRemoved || liveness.Phase == rows.PhaseReturning
-	if err != nil || removed || !hasRole {
+	life, keeps, err := load.Life(r, publisher, p)
+	if err != nil || !keeps {
 		return storeapi.ChainSummary{}, false, err
 	}
+	role, request := p.Assignment.Role, p.Requests
 	other := fnv.New64a()
 	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, p.Progress.Again)
 	fmt.Fprint(other, request.All != nil, request.Fill != nil, request.Skipped != nil)
@@ -61,7 +59,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 		Gaps:      p.Progress.Scans,
 		Takes:     role == rows.RoleOwner && !c.s.Frozen.Load(),
 		Follows:   request.Follow != nil,
-		Life:      uint64(p.Progress.Epoch) + liveness.Removals + c.s.Incarnation,
+		Life:      life + c.s.Incarnation,
 		Other:     other.Sum64(),
 	}, true, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -59,19 +60,19 @@ func (c Store) scanLedger(ctx context.Context, visit func(publisher peer.ID, key
 	}, endPage)
 }
 
-// scanRecords calls visit for each record, except those of removed providers.
-func (c Store) scanRecords(ctx context.Context, visit func(r engine.Reader, id uint64, rec rows.Record) error, endPage func() error) error {
-	return c.scanPages(ctx, rows.PrefixRecord, func(r engine.Reader, key, value []byte) error {
-		id, err := rows.ParseIDKey(rows.PrefixRecord, key)
-		if err != nil || rows.IsForward(value) {
+// scanRecords is like scanPages for the records, except those of removed providers.
+func (c Store) scanRecords(ctx context.Context, visit records.Visitor, endPage func() error) error {
+	for from := uint64(0); ctx.Err() == nil; {
+		next, err := records.ScanPage(c.s, from, pageRows, visit)
+		if err != nil {
 			return err
 		}
-		rec, err := rows.DecodeRecord(id, value)
-		if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
+		if err := endPage(); err != nil || next == 0 {
 			return err
 		}
-		return visit(r, id, rec)
-	}, endPage)
+		from = next
+	}
+	return ctx.Err()
 }
 
 // keyPrefix returns the element of storeapi.Chain.Applied for a ledger key.
