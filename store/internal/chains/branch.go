@@ -69,8 +69,8 @@ func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return len(pending) <= limit, err
 }
 
-// pendingForkPoint returns the position of the oldest fork point that the progress mark has yet to move to, or rows.MaxPosition if there is
-// none. It reads all rows above the mark.
+// pendingForkPoint returns the position of the oldest fork point that the progress mark has yet to move to, or rows.MaxPosition if there
+// is none. It reads all rows above the mark.
 func pendingForkPoint(t *state.Tx, pub peer.ID) (rows.Position, error) {
 	w, oldest := t.Progress(pub), rows.MaxPosition
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {

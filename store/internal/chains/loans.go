@@ -71,21 +71,21 @@ func SettleLoans(t *state.Tx, pub peer.ID) error {
 	return t.Assign(settled)
 }
 
-// Settled returns a copy of an owner's assignment, updated for a reported progress at the position stand. Each loan that ends at or
-// below stand becomes a gap between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because
+// Settled returns a copy of an owner's assignment, updated for a reported progress at the given position. Each loan that ends at or
+// below it becomes a gap between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because
 // their positions do not show where they are in the chain.
-func Settled(a rows.Assignment, stand, epoch rows.Position) rows.Assignment {
+func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 	if !a.Open() {
 		return a
 	}
 	start := max(a.Tail, epoch)
 	a.Spans = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool {
-		return !s.Filled && s.First > start && s.Last <= stand
+		return !s.Filled && s.First > start && s.Last <= reported
 	})
 	for {
 		oldest := -1
 		for i, l := range a.Loans {
-			if l.Last != 0 && l.Last <= stand && (oldest < 0 || l.First < a.Loans[oldest].First) {
+			if l.Last != 0 && l.Last <= reported && (oldest < 0 || l.First < a.Loans[oldest].First) {
 				oldest = i
 			}
 		}

@@ -84,7 +84,7 @@ func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (be
 		return false, err
 	}
 	if next {
-		return false, errors.Join(advanceHeight(t, pub, ad), moveMark(t, pub, ad, now))
+		return false, errors.Join(advanceHeight(t, pub, ad), moveCheckpoint(t, pub, ad, now))
 	}
 	if before, err = hasRow(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
 		return false, err
@@ -92,10 +92,10 @@ func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (be
 	return before, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, new(row))
 }
 
-// moveMark sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then
+// moveCheckpoint sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then
 // deletes the rows of ads and chain walks at or below the new mark. If there are too many completed ads for one
 // transaction, the background task continues the move.
-func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
+func moveCheckpoint(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	w, moved := t.ChangeProgress(pub), 0
 	from, crossedFork := w.Mark.Pos, ad.Prev != w.Mark.Ad
 	w.Mark, w.MarkTime = ad, now
@@ -124,7 +124,7 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 		}))
 	}
 	if err == nil && crossedFork && w.Again == 0 && t.Requests(pub).ChangesRanges() {
-		err = completeRevisit(t, pub) // see unreachedRequests
+		err = completeRequests(t, pub) // see unreachedRequests
 	}
 	return errors.Join(err, SettleLoans(t, pub))
 }
@@ -136,14 +136,14 @@ const maxPointDeletes = 256
 // dropRows deletes a publisher's rows under a prefix, in ascending order of position. It stops at the first row for
 // which shouldDelete returns false.
 //
-// The scan starts above previousMark. Starting lower would iterate over the Pebble tombstones of rows that were deleted
+// The scan starts above oldCheckpoint. Starting lower would iterate over the Pebble tombstones of rows that were deleted
 // earlier, which is slow.
-func dropRows(t *state.Tx, prefix byte, pub peer.ID, previousMark rows.Position, shouldDelete func(k, v []byte) (bool, error)) error {
+func dropRows(t *state.Tx, prefix byte, pub peer.ID, oldCheckpoint rows.Position, shouldDelete func(k, v []byte) (bool, error)) error {
 	w, n := t.ChangeProgress(pub), uint64(0)
 	if *w.Count(prefix) == 0 {
 		return nil
 	}
-	start := rows.PeerPosKey(prefix, pub, previousMark+1)
+	start := rows.PeerPosKey(prefix, pub, oldCheckpoint+1)
 	err := engine.Scan(t.Batch, start, rows.KeyEnd(rows.PeerKey(prefix, pub)), func(k, v []byte) error {
 		is, err := shouldDelete(k, v)
 		if err == nil && !is {
@@ -201,7 +201,7 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 	if mark.Pos > w.Mark.Pos {
 		w.Height++ // SetMark skips an unknown number of ads, so count only the ad that becomes the mark
 	}
-	if err := moveMark(t, pub, mark, time.Now()); err != nil {
+	if err := moveCheckpoint(t, pub, mark, time.Now()); err != nil {
 		return err
 	}
 	if err := LedgerIfUnknown(t, pub, mark, rows.MarkedDone); err != nil {
@@ -216,5 +216,5 @@ func JumpMark(t *state.Tx, pub peer.ID, mark rows.AdRef, height uint64, place ro
 	noteUnknownHeight(t, pub, mark)
 	SetPlace(t, pub, mark.Pos, place)
 	t.ChangeProgress(pub).Height = height
-	return errors.Join(moveMark(t, pub, mark, time.Now()), DropCursors(t, pub, mark.Pos))
+	return errors.Join(moveCheckpoint(t, pub, mark, time.Now()), DropCursors(t, pub, mark.Pos))
 }

@@ -54,7 +54,7 @@ func advanceOnce(t *state.Tx, pub peer.ID) error {
 	if err != nil || !ok {
 		return err
 	}
-	if err := errors.Join(advanceHeight(t, pub, next), moveMark(t, pub, next, time.Now())); err != nil {
+	if err := errors.Join(advanceHeight(t, pub, next), moveCheckpoint(t, pub, next, time.Now())); err != nil {
 		return err
 	}
 	t.ScheduleMove(pub) // the mark may be able to advance further

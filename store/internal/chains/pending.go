@@ -214,7 +214,7 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 	return c.s.Change("dequeue reprocessed ads of", publisher, func(t *state.Tx) error {
 		w := t.ChangeProgress(publisher)
 		w.Sub(rows.PrefixAgain, w.Again)
-		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), completeRevisit(t, publisher))
+		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), completeRequests(t, publisher))
 	})
 }
 
@@ -223,7 +223,7 @@ func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 	if was, err := deleteRow(t, rows.PrefixAgain, pub, pos); err != nil || !was {
 		return err
 	}
-	return advanceRevisit(t, pub)
+	return advanceRequests(t, pub)
 }
 
 // The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in

@@ -103,12 +103,12 @@ func onlyLostAdsRemain(p *state.Publisher) bool {
 
 // RevisitWalked implements store.Store.RevisitWalked.
 func (c *Store) RevisitWalked(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Requests) { w.Ads, w.Phase = nil, rows.Applying })
+	return c.endWalk(publisher, number, func(w *rows.Requests) { w.Ads, w.Phase = nil, rows.Applying })
 }
 
 // RevisitGivenUp implements store.Store.RevisitGivenUp.
 func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Requests) {
+	return c.endWalk(publisher, number, func(w *rows.Requests) {
 		w.Ads, w.Skipped = nil, nil
 		if w.IsFetching() {
 			w.Fill = nil
@@ -126,10 +126,10 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 
 // DropRevisit implements store.Store.DropRevisit.
 func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
-	return c.endRevisit(publisher, number, func(w *rows.Requests) { *w = rows.Requests{} })
+	return c.endWalk(publisher, number, func(w *rows.Requests) { *w = rows.Requests{} })
 }
 
-func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.Requests)) error {
+func (c *Store) endWalk(publisher peer.ID, number uint64, change func(*rows.Requests)) error {
 	return c.s.Change("finish reprocessing of", publisher, func(t *state.Tx) error {
 		w := t.Requests(publisher)
 		if w.Number != number || w.IsEmpty() {
@@ -139,15 +139,15 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 		if err := t.SetRequests(publisher, w); err != nil {
 			return err
 		}
-		return advanceRevisit(t, publisher)
+		return advanceRequests(t, publisher)
 	})
 }
 
-// advanceRevisit is called when the walk of a publisher's reprocessing request ends, or an ad leaves the queue.
-func advanceRevisit(t *state.Tx, pub peer.ID) error {
-	advance := completeRevisit
+// advanceRequests is called when the walk of a publisher's reprocessing request ends, or an ad leaves the queue.
+func advanceRequests(t *state.Tx, pub peer.ID) error {
+	advance := completeRequests
 	if t.Progress(pub).Again > 0 {
-		advance = raiseFloor
+		advance = advanceReportedProgress
 	}
 	if err := advance(t, pub); err != nil {
 		return err
@@ -155,13 +155,13 @@ func advanceRevisit(t *state.Tx, pub peer.ID) error {
 	return SettleLoans(t, pub)
 }
 
-// completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
+// completeRequests ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
 // the store now has the chain from its first ad. Some work may remain, and is stored as a new request: a backfill that is being
 // copied from another indexer, the updates that follow a fetched range, and ads that could not be reprocessed or reached.
 //
-// completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
+// completeRequests does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
-func completeRevisit(t *state.Tx, pub peer.ID) error {
+func completeRequests(t *state.Tx, pub peer.ID) error {
 	w := t.Requests(pub)
 	if w.Phase == rows.Walking {
 		return nil

@@ -19,9 +19,9 @@ func queueIsSkippedContent(w rows.Requests) bool {
 	return w.Skipped != nil && !hasOthers && w.Phase == rows.Applying
 }
 
-// raiseFloor advances the reported progress to just below the oldest skipped ad that is still missing. Otherwise, one ad that cannot
-// be fetched would keep the store from reporting the older ones, although it has applied them.
-func raiseFloor(t *state.Tx, pub peer.ID) error {
+// advanceReportedProgress advances the reported progress to just below the oldest skipped ad that is still missing. Otherwise, one ad that
+// cannot be fetched would keep the store from reporting the older ones, although it has applied them.
+func advanceReportedProgress(t *state.Tx, pub peer.ID) error {
 	w, progress := t.Requests(pub), t.Progress(pub)
 	if !queueIsSkippedContent(w) || w.Skipped.Floor.Pos >= progress.Mark.Pos {
 		return nil

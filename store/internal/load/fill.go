@@ -221,10 +221,10 @@ func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Requests, from ci
 	return nil
 }
 
-// extendFollow moves the lower bound of the unfinished Follow request w back to sourceMark, if the ledger shows that
-// sourceMark is older. Successive copies bring ever older parts of the chain, and their sources may be further behind.
-func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Requests, sourceMark cid.Cid) error {
-	if !w.Follow.Until.Ad.Defined() || !sourceMark.Defined() {
+// extendFollow moves the lower bound of the unfinished Follow request w back to sourceCheckpoint, if the ledger shows that
+// sourceCheckpoint is older. Successive copies bring ever older parts of the chain, and their sources may be further behind.
+func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Requests, sourceCheckpoint cid.Cid) error {
+	if !w.Follow.Until.Ad.Defined() || !sourceCheckpoint.Defined() {
 		w.Follow = &rows.FollowRequest{Since: w.Follow.Since} // back to the start of the chain
 		return nil
 	}
@@ -232,9 +232,9 @@ func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Requests, sourceMark c
 	if err != nil {
 		return err
 	}
-	mark, markKnown, err := chains.LedgerEntry(t, publisher, sourceMark)
+	mark, markKnown, err := chains.LedgerEntry(t, publisher, sourceCheckpoint)
 	if boundKnown && markKnown && mark.Pos < bound.Pos {
-		w.Follow = &rows.FollowRequest{Since: w.Follow.Since, Until: rows.AdRef{Ad: sourceMark}}
+		w.Follow = &rows.FollowRequest{Since: w.Follow.Since, Until: rows.AdRef{Ad: sourceCheckpoint}}
 	}
 	return err
 }

@@ -268,10 +268,10 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 	return p, nil
 }
 
-// missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirMark is the checkpoint of
-// the requesting store. This store is not behind if it has read all ads from top to theirMark, even if its own checkpoint is older,
-// because a walk applies each removal when it reads the ad.
-func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bool, appliedTo cid.Cid, err error) {
+// missedRemovals returns the values of ChainPart.Behind and ChainPart.Mark for a part that ends at top. theirCheckpoint is the checkpoint
+// of the requesting store. This store is not behind if it has read all ads from top to theirCheckpoint, even if its own checkpoint is
+// older, because a walk applies each removal when it reads the ad.
+func missedRemovals(t *state.Tx, pub peer.ID, top, theirCheckpoint cid.Cid) (behind bool, appliedTo cid.Cid, err error) {
 	w, request := t.Progress(pub), t.Requests(pub)
 	end, _, err := chains.LedgerEntry(t, pub, top)
 	if err != nil || request.Follow != nil {
@@ -281,7 +281,7 @@ func missedRemovals(t *state.Tx, pub peer.ID, top, theirMark cid.Cid) (behind bo
 	if w.Mark.Pos > end.Pos {
 		appliedTo = w.Mark.Ad
 	}
-	theirs, known, err := chains.LedgerEntry(t, pub, theirMark)
+	theirs, known, err := chains.LedgerEntry(t, pub, theirCheckpoint)
 	if err != nil || !known {
 		return true, appliedTo, err
 	}

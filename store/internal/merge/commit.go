@@ -95,8 +95,8 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	if err := p.endLoadedLoans(t); err != nil {
 		return err
 	}
-	stand := rows.Stand{Ad: to.Ad, Pos: to.pos, Height: p.source.Checkpoint.Height}
-	if err := chains.EndRevisitBelow(t, publisher, stand, p.expected.Takes); err != nil {
+	offered := rows.Stand{Ad: to.Ad, Pos: to.pos, Height: p.source.Checkpoint.Height}
+	if err := chains.EndRevisitBelow(t, publisher, offered, p.expected.Takes); err != nil {
 		return err
 	}
 	if to.pos == t.Progress(publisher).Mark.Pos {
@@ -111,7 +111,7 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 		}
 	}
 	place := rows.Place{Chain: p.source.Checkpoint.Chain, Height: p.source.Checkpoint.ChainHeight}
-	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, stand.Height, place)
+	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, offered.Height, place)
 }
 
 // endLoadedLoans drops the loans whose content the target has loaded to catch up. They would otherwise become gaps between its ranges,

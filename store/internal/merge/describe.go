@@ -52,7 +52,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 	fmt.Fprint(other, request.All != nil, request.Fill != nil, request.Skipped != nil)
 	return storeapi.ChainSummary{
 		Publisher: publisher,
-		Stand:     c.standOf(p).Ad,
+		Stand:     c.contentEndOf(p).Ad,
 		Mark:      p.Progress.Mark.Ad,
 		Above:     p.Progress.Above,
 		Pending:   p.Progress.Pending,
@@ -64,8 +64,8 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 	}, true, nil
 }
 
-// standOf returns the point up to which the store has a publisher's content.
-func (c Store) standOf(p *state.Publisher) rows.Stand {
+// contentEndOf returns the point up to which the store has a publisher's content.
+func (c Store) contentEndOf(p *state.Publisher) rows.Stand {
 	stand := rows.StandOf(p.Progress, p.Requests)
 	switch {
 	case p.Assignment.Role == rows.RoleHolder:
@@ -172,7 +172,7 @@ func (c Store) chainAd(row tailRow) storeapi.ChainAd {
 func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.ChainSummary) (ads uint64, err error) {
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
-	stand, floorAd := c.standOf(p), target.Stand
+	stand, floorAd := c.contentEndOf(p), target.Stand
 	// A target that accepts no content needs only removals and updates. Both stores have applied those up to their marks.
 	if !target.Takes {
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
@@ -186,9 +186,9 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		return 0, nil
 	}
 	// Content that is loaded below the target's mark must reflect all removals up to that mark.
-	theirMark, markKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
-	hasPassedTheirMark := !target.Mark.Defined() || markKnown && theirMark.Pos <= stand.Pos
-	if err != nil || !hasPassedTheirMark {
+	theirCheckpoint, theirsIsKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
+	hasPassedTheirs := !target.Mark.Defined() || theirsIsKnown && theirCheckpoint.Pos <= stand.Pos
+	if err != nil || !hasPassedTheirs {
 		return 0, err
 	}
 	floor, floorKnown, err := chains.LedgerEntry(t, d.Publisher, floorAd)

@@ -101,7 +101,7 @@ func (c Store) lastExtraPosition(publisher peer.ID, a rows.Assignment) (last row
 
 // HasExtraAds implements storeapi.Merger.
 func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has bool, err error) {
-	stand := c.standOf(c.s.Known(publisher))
+	stand := c.contentEndOf(c.s.Known(publisher))
 	err = c.s.ReadSnapshot("compare the ledger of", publisher, func(r engine.Reader) error {
 		if theirs.After.Defined() {
 			entry, known, err := c.currentEntry(r, publisher, c.s.KeySecret.LedgerKey(theirs.After))

@@ -82,7 +82,8 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	}
 	// The scan finds unconfirmed content by its ledger entries, but a copied span may have none, because a copy omits the entries of
 	// the ads that a walk has yet to read. The source may never have had such a span, if it has skipped or rejected ads, or if the
-	// span is on an abandoned branch. The span then counts as unconfirmed, unless the scan finds that the source has applied one of its ads.
+	// span is on an abandoned branch. The span then counts as unconfirmed, unless the scan finds that the source has applied one of its
+	// ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {

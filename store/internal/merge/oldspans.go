@@ -23,9 +23,9 @@ type oldSpan struct {
 	end rows.Position
 }
 
-// placeOldSpans sets p.oldSpans. If an old span may be newer than the checkpoint, the merge prunes nothing below the epoch. If it is
+// positionOldSpans sets p.oldSpans. If an old span may be newer than the checkpoint, the merge prunes nothing below the epoch. If it is
 // unknown whether an old span precedes or follows the ads of the tail, the tail is not merged.
-func (m *merge) placeOldSpans(p *plan) error {
+func (m *merge) positionOldSpans(p *plan) error {
 	own, epoch := p.before.Assignment, p.before.Progress.Epoch
 	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }
 	for _, span := range own.Spans {

@@ -121,7 +121,8 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			continue
 		}
 		if endsCopy(piece[end-1]) {
-			// The content of the copy is at the position of the gap. The ad takes that position, so that newer removals affect the content.
+			// The content of the copy is at the position of the gap. The ad takes that position, so that newer removals affect the
+			// content.
 			gap = before - after - rows.Position(len(piece)) - 1
 		}
 		for i := range piece {
@@ -132,9 +133,10 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 	return complete
 }
 
-// placeSkipped gives positions to the passed ads that a target without content does not know. Like a walk, it numbers them downward from
-// the next newer ad, because a later takeover or fill relies on their order. Ads that share a position at the source share one here too.
-func (p *plan) placeSkipped() {
+// positionSkipped gives positions to the passed ads that a target without content does not know. Like a walk, it numbers them downward
+// from the next newer ad, because a later takeover or fill relies on their order. Ads that share a position at the source share one here
+// too.
+func (p *plan) positionSkipped() {
 	slices.SortFunc(p.passed, func(a, b step) int { return cmp.Compare(b.Pos, a.Pos) })
 	newer := *p.checkpoint
 	for i, s := range p.passed {

@@ -95,11 +95,11 @@ func (m *merge) makePlan(p *plan) error {
 			}
 		}
 	}
-	p.placeTail(tail)
-	if err := m.placeOldSpans(p); err != nil {
+	p.positionTail(tail)
+	if err := m.positionOldSpans(p); err != nil {
 		return err
 	}
-	p.markBorrowed()
+	p.flagBorrowed()
 	p.tolerateNewerAds()
 	for _, s := range p.tail {
 		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) && !s.borrowed {
@@ -159,7 +159,7 @@ func (m *merge) readOwnState(p *plan) error {
 		p.before, p.expected, p.incarnation = before, summary, m.s.Incarnation
 		p.floor = stored.Mark.Pos
 		if summary.Takes {
-			p.floor = m.standOf(before).Pos
+			p.floor = m.contentEndOf(before).Pos
 		}
 		p.layout.mark = max(stored.Mark.Pos, stored.Epoch, 1)
 		err = scanTail(r, publisher, stored.Mark.Pos, func(row tailRow) error {
@@ -304,9 +304,9 @@ func (m *merge) planCatchUp(p *plan) error {
 		return err
 	}
 	if !p.expected.Takes {
-		p.placeSkipped()
+		p.positionSkipped()
 	}
-	p.hasContent = p.hasAppliedAll(passed, m.standOf(p.before).Height) && m.placeAtGaps(p)
+	p.hasContent = p.hasAppliedAll(passed, m.contentEndOf(p.before).Height) && m.positionAtGaps(p)
 	if p.hasContent {
 		p.wanted = slices.Sorted(maps.Keys(p.unfetched))
 	}
@@ -375,9 +375,9 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
 }
 
-// placeAtGaps gives each passed ad at which the target has a gap the position of that gap. It reports whether all passed ads then have a
-// position. Otherwise the content must be loaded again, because later copies select content by the positions in the ledger.
-func (m *merge) placeAtGaps(p *plan) (complete bool) {
+// positionAtGaps gives each passed ad at which the target has a gap the position of that gap. It reports whether all passed ads then have
+// a position. Otherwise the content must be loaded again, because later copies select content by the positions in the ledger.
+func (m *merge) positionAtGaps(p *plan) (complete bool) {
 	gaps := m.gapsByKey(p)
 	for i, s := range p.passed {
 		p.passed[i].pos = cmp.Or(s.pos, gaps[string(s.Key)])

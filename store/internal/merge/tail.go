@@ -11,8 +11,8 @@ import (
 
 // This file plans the merge of the source's tail, and decides what happens to each of its ads.
 
-// placeTail sets p.tail from the steps of source.Tail.
-func (p *plan) placeTail(tail []step) {
+// positionTail sets p.tail from the steps of source.Tail.
+func (p *plan) positionTail(tail []step) {
 	base := rows.Position(0)
 	switch {
 	case !p.source.Mark.Defined() || len(tail) == 0:
@@ -40,8 +40,8 @@ func (p *plan) placeTail(tail []step) {
 	}
 }
 
-// markBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
-func (p *plan) markBorrowed() {
+// flagBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
+func (p *plan) flagBorrowed() {
 	for _, loan := range p.before.Assignment.Loans {
 		for i, s := range slices.Backward(p.tail) {
 			if !s.known && !s.Gap {
@@ -80,16 +80,16 @@ func (p *plan) planLoans() {
 	}
 }
 
-// whyBehind returns the reason why the target's mark stays below the source's. theirMark is the target's position of the source's mark,
-// or 0 if the target has not read that ad.
-func (p *plan) whyBehind(theirMark rows.Position) string {
-	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirMark }
+// whyBehind returns the reason why the target's mark stays below the source's. theirCheckpoint is the target's position of the source's
+// mark, or 0 if the target has not read that ad.
+func (p *plan) whyBehind(theirCheckpoint rows.Position) string {
+	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirCheckpoint }
 	switch {
-	case p.source.Stand == p.source.Mark && theirMark == 0:
+	case p.source.Stand == p.source.Mark && theirCheckpoint == 0:
 		return unknownOrder
 	case p.source.Stand == p.source.Mark:
 		return otherRange
-	case theirMark == 0 || slices.ContainsFunc(p.layout.tail, unread):
+	case theirCheckpoint == 0 || slices.ContainsFunc(p.layout.tail, unread):
 		return skippedContent
 	}
 	// The source has skipped the content of the ads up to its mark, and the target has read their removals too, so the target lacks

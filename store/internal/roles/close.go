@@ -83,7 +83,7 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		a.Stop = t.Publisher(pub).Info.Frozen
 	} else {
 		a.Claimed = false
-		if a.Above, err = doneAbove(t, pub); err != nil {
+		if a.Above, err = appliedBeyondCheckpoint(t, pub); err != nil {
 			return a, err
 		}
 	}
@@ -110,7 +110,7 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	}
 	var above []cid.Cid
 	if freezes {
-		above, err = doneAbove(t, a.Publisher)
+		above, err = appliedBeyondCheckpoint(t, a.Publisher)
 	}
 	if err != nil || len(a.Above)+len(above) == 0 {
 		return err
@@ -119,9 +119,9 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied, it treats
-// the ad as applied.
-func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
+// appliedBeyondCheckpoint returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied,
+// it treats the ad as applied.
+func appliedBeyondCheckpoint(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Publisher(pub).OnlySkipped && t.Requests(pub).Skipped != nil {
 		return nil, nil
 	}

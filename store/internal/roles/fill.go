@@ -113,13 +113,14 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
 	// The store knows every ad between its takeover and its mark. If the top is below the mark but unknown, it is therefore older than
 	// the takeover, and gets a slot.
-	isBelowMark := progress.Height >= request.Height || request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
+	isReportedOlder := request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
+	precedesCheckpoint := progress.Height >= request.Height || isReportedOlder
 	var slot rows.Position
 	switch {
 	case request.OffChain && !progress.Mark.Ad.Defined():
 		return storeapi.ErrUnplaced
 	case known && !request.OffChain:
-	case request.OffChain, isBelowMark && progress.Mark.Ad.Defined() && !a.Whole():
+	case request.OffChain, precedesCheckpoint && progress.Mark.Ad.Defined() && !a.Whole():
 		slot = t.Publisher(pub).FreeSlot()
 		if slot == 0 {
 			return storeapi.ErrNoSlot
@@ -128,7 +129,7 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	case request.Order == nil:
 		return storeapi.ErrUnplaced
 	default:
-		if top.Pos, err = placeUnread(t, pub, request.Top, *request.Order); err != nil {
+		if top.Pos, err = positionUnread(t, pub, request.Top, *request.Order); err != nil {
 			return err
 		}
 		// The range may reach back beyond this store's checkpoint without the assigner knowing. Add the checkpoint as a stop, so that

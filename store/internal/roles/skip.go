@@ -79,17 +79,17 @@ func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Ord
 	if p.Progress.Multihashes == 0 || p.Progress.Above == 0 && !slices.ContainsFunc(p.Assignment.Spans, isBeyond) {
 		return 0, nil
 	}
-	return placeUnread(t, pub, ad, order)
+	return positionUnread(t, pub, ad, order)
 }
 
 // skipAhead implements SkipAhead. a is the owner's assignment, with the spans that it keeps. pos is the result of checkpointPosition.
 func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) error {
-	pub, stand, isEmpty := a.Publisher, t.Stand(a.Publisher), t.Progress(a.Publisher).Multihashes == 0
+	pub, reported, isEmpty := a.Publisher, t.Stand(a.Publisher), t.Progress(a.Publisher).Multihashes == 0
 	known := pos != 0
-	if known && pos <= stand.Pos {
+	if known && pos <= reported.Pos {
 		return engine.ErrStop
 	}
-	a = chains.ClosedAt(a, stand, t.Progress(pub).Epoch)
+	a = chains.ClosedAt(a, reported, t.Progress(pub).Epoch)
 	w := t.Requests(pub)
 	lacksOnlyContent := w.Skipped != nil && w.Follow == nil
 	if known && lacksOnlyContent && !isEmpty {
@@ -125,7 +125,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 		return scan.Pos <= to.Pos && (len(a.Ranges) > 0 || slices.ContainsFunc(a.Spans, precedes))
 	}
 	if slices.ContainsFunc(scans, followsContent) {
-		unread := rows.RequestFollow(to, rows.AdRef{Ad: stand.Ad, Pos: stand.Pos})
+		unread := rows.RequestFollow(to, rows.AdRef{Ad: reported.Ad, Pos: reported.Pos})
 		if err := chains.AddRequests(t, pub, unread); err != nil {
 			return err
 		}

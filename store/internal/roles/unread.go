@@ -116,9 +116,9 @@ func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (r
 	return entry.Pos, nil
 }
 
-// placeUnread returns the position of an ad beyond the checkpoint that the store has not read, and makes a walk resume there. It returns
-// storeapi.ErrUnplaced unless the order shows to which unread section the ad belongs.
-func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
+// positionUnread returns the position of an ad beyond the checkpoint that the store has not read, and makes a walk resume there. It
+// returns storeapi.ErrUnplaced unless the order shows to which unread section the ad belongs.
+func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
 	w := t.Progress(pub)
 	scans, err := chains.ListScans(t.Batch, pub, w)
 	if err != nil {
@@ -151,7 +151,7 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 		pos = floor + resetStride<<16
 	}
 	if _, isCut := storeapi.KeyOfAd(ad); isCut {
-		return placeCut(t, pub, ad)
+		return positionCut(t, pub, ad)
 	}
 	followsLow := !low.Ad.Defined() || slices.Contains(order.Older, low.Ad)
 	if !followsLow || pos-floor < minUnreadPositions {
@@ -160,10 +160,10 @@ func placeUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (ro
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
 }
 
-// placeCut is like placeUnread for a range that ends where an earlier copy was cut short. The ad at the cut is known only by its
+// positionCut is like positionUnread for a range that ends where an earlier copy was cut short. The ad at the cut is known only by its
 // ledger key, so no walk can resume there. The range shares the position of the earlier copy instead. That is safe because the source
 // has already applied the removals of both ranges.
-func placeCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
+func positionCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
 	for _, s := range t.Publisher(pub).Assignment.Spans {
 		if s.Copied && s.From == ad && s.Last > t.Progress(pub).Mark.Pos {
 			return s.Last, nil
