@@ -73,6 +73,7 @@ func TestSequencesThatHaveFailed(t *testing.T) {
 		{"a copy includes a removal that an old span is waiting for", stepsWithMerges, 813},
 		{"a walk passes the ads of a merge", stepsWithMerges, 1128},
 		{"a fetched span has an ad at its slot", stepsWithMerges, 1202},
+		{"a handoff lends a range of an abandoned branch", stepsWithMerges, 1294},
 		{"the end of a backfill is abandoned", stepsWithMerges, 1491},
 		{"a span encloses an abandoned branch", stepsWithMerges, 1680},
 		{"the source of a merge has read the ancestors of the floor last", stepsWithMerges, 1852},

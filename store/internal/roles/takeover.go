@@ -102,10 +102,30 @@ func takeOver(t *state.Tx, o Takeover) error {
 	}
 	a.Publisher, a.Continued, a.Role, a.Time, a.Stop, a.Above = pub, o.From, rows.RoleOwner, o.Time, rows.Stand{}, nil
 	a = a.WithRange(rows.Range{From: at.Ad}, at.Pos)
-	if a.Loans, err = borrow(t, a, o.Spans, at.Pos); err != nil {
+	offered, err := withoutAbandoned(t, pub, o.Spans)
+	if err != nil {
+		return err
+	}
+	if a.Loans, err = borrow(t, a, offered, at.Pos); err != nil {
 		return err
 	}
 	return t.Assign(a)
+}
+
+// withoutAbandoned omits the ranges that end on a branch that the checkpoint has left. A loan of such a range would end one of the store's
+// own ranges on that branch, whose content the store never fetches.
+func withoutAbandoned(t *state.Tx, pub peer.ID, ranges []rows.Range) (kept []rows.Range, _ error) {
+	mark := t.Progress(pub).Mark.Pos
+	for _, r := range ranges {
+		end, known, err := chains.LedgerEntry(t, pub, r.To)
+		if err != nil {
+			return nil, err
+		}
+		if !known || end.Pos > mark || !t.Publisher(pub).Runs.HasLeft(end.Pos, mark) {
+			kept = append(kept, r)
+		}
+	}
+	return kept, nil
 }
 
 // continueAt sets the progress mark of a publisher that is being taken over, and returns the start of the publisher's
