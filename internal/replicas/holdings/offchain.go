@@ -266,6 +266,12 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 		}
 	}
 	for _, p := range parts {
+		// A span that starts on an abandoned branch stays on it, even if its indexer is too full to follow the fork.
+		for _, span := range p.Spans {
+			if abandoned[c.ends[span.From]] && !p.MayCrossFork() {
+				c.addPrecedence(span.From, span.To)
+			}
+		}
 		if len(p.abandoned()) == 0 {
 			continue
 		}

@@ -66,3 +66,12 @@ func TestHoleIsFoundIfAnOwnerHasRewoundTooFar(t *testing.T) {
 		slices.Reverse(parts)
 	}
 }
+
+func TestSpanCountsAlthoughItsIndexerHasMissedTheFork(t *testing.T) {
+	parts := append(forkedParts("xF-1 x2-L L-L L-F F-, -F xF-L L-L L-F F-"), Part{Ranges: spans("-F"), Spans: spans("1-2")})
+	for i := range 2 {
+		if got := OffChainCopies(parts, i, 2); got != 2 {
+			t.Errorf("got %d replicas of the abandoned ranges of part %d, want 2", got, i)
+		}
+	}
+}
