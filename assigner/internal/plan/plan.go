@@ -304,7 +304,8 @@ type Step struct {
 //     publisher is pinned elsewhere. An indexer is no longer a source once another indexer has taken over from it, so a
 //     completed handoff is never reversed, and is repeated only by replaceOutdatedSources. If the source is unreachable,
 //     the plan waits until it returns or is lost. If the source is draining and the new owner has no roles API, the plan
-//     uses an assignment, because the new owner could not fetch the older ads after a handoff.
+//     uses an assignment, because the new owner could not fetch the older ads after a handoff. If an owner is lost and
+//     there is no source, another holder may serve as one (substituteSource).
 //  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, has none of
 //     the ads that it would ingest, no older content in its zone, lowest load index (including what this plan gives it; see
 //     loadIndex), fewest publishers, lowest ID.
