@@ -166,3 +166,6 @@ const OtherRange = "the other replica has only the newer part of the chain"
 
 // NoRoom is the obstacle to a merge whose content does not fit into the target.
 const NoRoom = "this indexer has no room for the content of the other replica"
+
+// HasBorrowed is the obstacle to a merge that would give an empty target the content that it has left to previous owners.
+const HasBorrowed = "previous owners already have a part of the content of the other replica"

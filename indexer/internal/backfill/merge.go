@@ -56,7 +56,7 @@ type stall struct {
 
 // MergeStatus tells the assigner what merges cannot do for a publisher.
 type MergeStatus struct {
-	Stranded  bool // a merge has failed because of storeapi.OtherRange or NoRoom; see admin.PublisherRole.Stranded
+	Stranded  bool // a merge has failed because of storeapi.OtherRange, NoRoom or HasBorrowed; see admin.PublisherRole.Stranded
 	Exhausted bool // the last merges have changed nothing; see admin.Layout.Merged
 
 	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
@@ -295,7 +295,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		switch {
 		case r.Obstacle == storeapi.NoRoom && budget == 0:
 			s.awaitsRoom = true
-		case r.Obstacle == storeapi.NoRoom, r.Obstacle == storeapi.OtherRange:
+		case r.Obstacle == storeapi.NoRoom, r.Obstacle == storeapi.OtherRange, r.Obstacle == storeapi.HasBorrowed:
 			s.status.Stranded = true
 		}
 		if r.Obstacle != "" {

@@ -307,6 +307,11 @@ func (m *merge) planCatchUp(p *plan) error {
 		p.positionSkipped()
 	}
 	p.hasContent = p.hasAppliedAll(passed, m.contentEndOf(p.before).Height) && m.positionAtGaps(p)
+	if m.shouldSkipAhead(p, passed) {
+		p.checkpoint, p.passed, p.unfetched = nil, nil, nil
+		p.result.Obstacle = storeapi.HasBorrowed
+		return nil
+	}
 	if p.hasContent {
 		p.wanted = slices.Sorted(maps.Keys(p.unfetched))
 	}
