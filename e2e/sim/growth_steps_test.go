@@ -79,7 +79,7 @@ func (w *world) grow(cleans bool) {
 		if cleans {
 			done, err := w.primary().operator().Clean(w.ctx, false, assigner.Wish{})
 			w.logResult(done, err)
-			if time.Since(lastAddition) > cleanupPatience && w.addMachineForCleanup(done.Note, relieved) {
+			if time.Since(lastAddition) > cleanupPatience && w.addMachinesForCleanup(done.Note, relieved) {
 				lastAddition = time.Now()
 			}
 		}
@@ -130,9 +130,9 @@ func (w *world) grow(cleans bool) {
 // entries.
 var cleanupAdvice = regexp.MustCompile(`entries on (\S+), add or unfreeze an indexer(?: in zone (\w+))?(?: with room for (\d+))?`)
 
-// addMachineForCleanup adds the machine that the note of a cleanup asks for, if the pool stores too much. One machine must suffice to free
-// the duplicates on an indexer, so relieved records the indexers for which it has added one. It reports whether it has added a machine.
-func (w *world) addMachineForCleanup(note string, relieved map[string]bool) bool {
+// addMachinesForCleanup adds the machines that the note of a cleanup asks for, if the pool stores too much. One machine must suffice to
+// free the duplicates on an indexer, so relieved records the indexers for which it has added one. It reports whether it has added any.
+func (w *world) addMachinesForCleanup(note string, relieved map[string]bool) (added bool) {
 	var defects []violation
 	w.locked(func() { defects = w.surplusDefects() })
 	if len(defects) == 0 {
@@ -151,9 +151,9 @@ func (w *world) addMachineForCleanup(note string, relieved map[string]bool) bool
 		}
 		w.addMachine(sizeKiB, zone)
 		w.wakeClients()
-		return true
+		added = true
 	}
-	return false
+	return added
 }
 
 // whyNotAdd returns the reason why another machine cannot be what the pool needs, or "". The caller must hold world.mu.
