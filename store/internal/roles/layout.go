@@ -13,7 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file describes a store's content of a chain as closed ranges. The cost depends on the number of ranges, not on their length.
+// This file describes a store's content of a chain as closed ranges. The start of each range must be an ancestor of its end, because
+// other members infer the order of advertisements from that. Positions do not prove it: if the chain forks beyond the checkpoint, the
+// new branch directly follows the abandoned one.
 
 // Layout has the same fields as admin.Layout.
 type Layout struct {
@@ -46,6 +48,7 @@ type chainRows struct {
 	progress   rows.Progress
 	request    rows.Requests
 	scans      []rows.Scan
+	runEnds    *state.RunEnds
 }
 
 // layout returns the value of RoleState.Layout. stand and passed are the values of RoleState.Stand and RoleState.Passed.
@@ -84,8 +87,8 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	return l, err
 }
 
-// appendTailRuns appends a range for each sequence of done ads beyond the mark. A sequence ends at a pending, unread or borrowed ad.
-// complete is false if the ranges omit some content.
+// appendTailRuns appends a range for each sequence of done ads beyond the mark. A sequence ends at a pending, unread or borrowed ad,
+// and at the end of a branch. complete is false if the ranges omit some content.
 func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete bool, err error) {
 	a := c.assignment
 	complete = true
@@ -111,7 +114,11 @@ func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete b
 				end = min(end, l.First)
 			}
 		}
-		last, err := chains.NewestAd(c.r, rows.PrefixAbove, a.Publisher, first.Pos-1, end)
+		newest, err := chains.NewestAd(c.r, rows.PrefixAbove, a.Publisher, first.Pos-1, end)
+		if err != nil {
+			return nil, false, err
+		}
+		last, err := c.endOfRun(first, newest.Pos+1)
 		if err != nil {
 			return nil, false, err
 		}
@@ -121,6 +128,42 @@ func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete b
 		after = last.Pos
 	}
 	return runs, complete, nil
+}
+
+// minCachedRun is the number of ads from which the end of a run is cached.
+const minCachedRun = 64
+
+// endOfRun follows the done ads from first for as long as each is the successor of the previous one, and returns the last of them. It
+// considers only positions below limit. A tail can have millions of ads, so it skips the parts that earlier calls have followed.
+func (c chainRows) endOfRun(first rows.AdRef, limit rows.Position) (last rows.AdRef, err error) {
+	pub := c.assignment.Publisher
+	last = first
+	followed := 0
+	for resumes := true; resumes && err == nil; {
+		resumes = false
+		start, end := rows.PeerPosKey(rows.PrefixAbove, pub, last.Pos), rows.PeerPosKey(rows.PrefixAbove, pub, limit)
+		err = engine.Scan(c.r, start, end, func(k, v []byte) error {
+			row, err := rows.DecodeAd(k, v)
+			if err != nil {
+				return err
+			}
+			if row.Pos != last.Pos && row.Prev != last.Ad {
+				return engine.ErrStop
+			}
+			last = row.AdRef
+			followed++
+			if cached, ok := c.runEnds.Get(last); ok && cached.Pos < limit {
+				last, resumes = cached, true
+				followed += minCachedRun
+				return engine.ErrStop
+			}
+			return nil
+		})
+	}
+	if followed >= minCachedRun {
+		c.runEnds.Add(first, last)
+	}
+	return last, err
 }
 
 // nextMissing returns the position of the first pending ad or unread section above a position. Without one, the result exceeds

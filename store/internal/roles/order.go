@@ -42,9 +42,19 @@ func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, err
 			}
 		}
 	}
+	positions := slices.Sorted(maps.Keys(byPosition))
 	var ordered []cid.Cid
-	for _, pos := range slices.Sorted(maps.Keys(byPosition)) {
+	for _, pos := range positions {
 		ordered = append(ordered, byPosition[pos])
+	}
+	// A span normally starts directly after the ad Span.From. Another ad in between is on a branch that the publisher has abandoned
+	// beyond the checkpoint, and does not precede the span.
+	followsFork := func(span rows.Span) bool {
+		next := slices.Index(ordered, span.From) + 1
+		return !span.Filled && 0 < next && next < len(positions) && positions[next] < span.First
+	}
+	if slices.ContainsFunc(a.Spans, followsFork) {
+		return nil, nil
 	}
 	return ordered, nil
 }

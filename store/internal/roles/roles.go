@@ -299,7 +299,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			st.Gaps++
 		}
 	}
-	chain := chainRows{r: r, secret: s.KeySecret, assignment: a, progress: w, request: request, scans: scans}
+	chain := chainRows{r: r, secret: s.KeySecret, assignment: a, progress: w, request: request, scans: scans, runEnds: s.RunEnds}
 	if st.Layout, err = chain.layout(known, st.Stand, st.Passed); err != nil {
 		return RoleState{}, err
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -37,6 +38,7 @@ type State struct {
 	Rejections rejected.Tally
 	// Skimmed tracks the advertisements that were read while the quota was too full to record them.
 	Skimmed *skimmed.Tracker
+	RunEnds *RunEnds
 	Frozen  atomic.Bool // the store is frozen, and the freeze is durable
 
 	lastViolation atomic.Pointer[storeapi.Violation]
@@ -66,6 +68,12 @@ type State struct {
 	authors   map[uint32]*Authors // by provider number
 	rowCache  *rowcache.Cache
 }
+
+// RunEnds maps a done ad beyond a checkpoint to a newer ad that an unbroken sequence of done ads is known to lead to.
+type RunEnds = lru.Cache[rows.AdRef, rows.AdRef]
+
+// maxRunEnds is the capacity of State.RunEnds.
+const maxRunEnds = 4096
 
 // Publisher is the in-memory copy of a publisher's rows. A missing row is represented by its zero value.
 type Publisher struct {
@@ -105,6 +113,7 @@ const (
 // New returns the state for an engine that is not open yet.
 func New(e *engine.DB) *State {
 	s := &State{DB: e, KeySecret: rows.NewKeySecret(e.Config.Secret)}
+	s.RunEnds, _ = lru.New[rows.AdRef, rows.AdRef](maxRunEnds) // it fails only for a capacity below 1
 	s.Skimmed = skimmed.NewTracker(s.ChangeLog.Note)
 	e.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_store_frozen",
 		Help: "1 while the indexer is frozen and ingests no new content."}, func() float64 {
