@@ -238,6 +238,9 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		}
 		c.Spared = append(spans, ranges...)
 	}
+	if !e.HeldOnly && (e.Verdict == rows.Applied || e.Verdict == rows.Superseded) {
+		chains.NoteApplying(t, ad.Publisher, ad.AdRef, e.Kind == records.EffectContent)
+	}
 	known, err := recordDone(t, ad.Publisher, ad.AdRef, now)
 	if err != nil {
 		return err

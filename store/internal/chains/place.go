@@ -32,6 +32,9 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if passed := t.State.Config.Passed; passed != nil {
 		t.After(func() { passed(pub, to) })
 	}
+	if err := notePassing(t, pub, to); err != nil {
+		return err
+	}
 	p, place := t.ChangePublisher(pub), rows.Place{}
 	from := p.Progress.Mark
 	p.Progress.Height++

@@ -26,6 +26,7 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 	}
 	if entry.Verdict == rows.Applied && prior.Verdict != rows.Applied {
 		dropBranchName(t, pub, entry.Pos)
+		noteStored(t, pub, entry.Pos)
 	}
 	if entry.Verdict != rows.Pending && entry.Verdict != rows.SkippedFrozen && t.Publisher(pub).OnlySkipped {
 		t.ChangePublisher(pub).OnlySkipped = false

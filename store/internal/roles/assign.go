@@ -168,5 +168,9 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	p := t.ChangePublisher(id)
 	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
 	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0
+	p.Resumed = state.Resumed{}
+	if p.OnlySkipped || stoppedHere && p.Assignment.Claimed {
+		p.Resumed.CompleteTo = p.Progress.Mark.Pos
+	}
 	return chains.AddRequests(t, id, rows.RequestSkipped(at))
 }

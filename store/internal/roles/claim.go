@@ -156,8 +156,8 @@ const maxTailAtHandoff = 1 << 16
 func claimsAtHandoff(p *state.Publisher) bool {
 	a := p.Assignment
 	isDivided := len(a.Loans)+len(a.Spans) > 0 || !a.Whole() && p.Info.LastError != ""
-	hasShortTail := 0 < p.Progress.Above && p.Progress.Above <= maxTailAtHandoff
-	return isDivided && hasShortTail && p.Progress.Multihashes > 0
+	mayHaveTail := p.Progress.Multihashes > 0 && (p.Progress.Above > 0 || p.Requests.Skipped != nil)
+	return isDivided && mayHaveTail && p.Progress.Above <= maxTailAtHandoff
 }
 
 func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
@@ -172,7 +172,8 @@ func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
 	return s.Syncer.Sync()
 }
 
-// claimRuns records the runs that a snapshot shows as spans. The store must accept no more content of the publisher.
+// claimRuns records as spans the runs that a snapshot shows beyond the mark, and those of state.Resumed. The store must accept no more
+// content of the publisher.
 func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 	runs, complete, err := largestRuns(s, r, pub, rows.MaxPosition)
 	if err != nil {
@@ -184,13 +185,17 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 	}
 	_, err = s.Update(func(t *state.Tx) error {
 		p := t.Publisher(pub)
+		var belowMark []Run
+		for _, run := range p.Resumed.Runs {
+			belowMark = append(belowMark, Run{Span: run})
+		}
 		stop := p.Info.Frozen
 		if p.Assignment.Role == rows.RoleHolder {
 			stop = p.Assignment.Stop
 		}
-		a := withRuns(p, runs, stop)
-		// The runs cover only ads beyond the mark, so they include all content beyond stop only if the mark was still at stop.
-		a.Claimed = complete && progress.Mark.Pos == stop.Pos
+		a := withRuns(p, slices.Concat(belowMark, runs), stop)
+		isCompleteBelowMark := progress.Mark.Pos == stop.Pos || progress.Mark.Pos == p.Resumed.CompleteTo
+		a.Claimed = complete && isCompleteBelowMark
 		return t.Assign(a)
 	})
 	return err

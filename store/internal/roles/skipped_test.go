@@ -57,6 +57,30 @@ func TestSkippedAdThatFailsIsReportedLikeAPendingOne(t *testing.T) {
 	}
 }
 
+// TestSecondFreezeRecordsFetchedContent freezes a store that has fetched one skipped ad, and then applied new ads out of order.
+func TestSecondFreezeRecordsFetchedContent(t *testing.T) {
+	s, skipped := unfrozenStore(t)
+	storetest.Write(t, s, skipped[1], storetest.Content, storetest.MH(3))
+	c := storetest.NewChain("pub", "prov")
+	for _, contextID := range []string{"a", "b", "c", "d"} {
+		c.Next(contextID, "m")
+	}
+	first, removal, last := c.Next("e", "m"), c.Next("a", ""), c.Next("f", "m")
+	storetest.Write(t, s, removal, storetest.Removal)
+	storetest.Write(t, s, last, storetest.Content, storetest.MH(6))
+	storetest.Write(t, s, first, storetest.Content, storetest.MH(5))
+	want := []rows.Range{{From: skipped[0].Ad, To: skipped[1].Ad}, {From: skipped[2].Ad, To: last.Ad}}
+	for range 2 {
+		storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""), s.Sync())
+		role, _, err := roles.On(s).RoleState("pub")
+		storetest.Must(t, err)
+		if !slices.Equal(role.Spans, want) || !role.Layout.Complete {
+			t.Fatalf("got the spans %v and the layout %+v, want %v and a complete layout", role.Spans, role.Layout, want)
+		}
+		storetest.Must(t, roles.On(s).Unfreeze())
+	}
+}
+
 // TestHandoffAfterUnfreezeReportsOnlyFetchedContent closes a publisher before the store has fetched all skipped ads. The holder must
 // report content beyond its range if it has fetched a newer ad, and only then.
 func TestHandoffAfterUnfreezeReportsOnlyFetchedContent(t *testing.T) {

@@ -90,6 +90,16 @@ type Publisher struct {
 	// OnlySkipped is true if the store accepts content again, but has yet to apply any ad after the floor of Requests.Skipped.
 	// It is not persisted: after a restart, the store assumes that it has applied some.
 	OnlySkipped bool
+	// Resumed is not persisted either. Its zero value is correct in any state.
+	Resumed Resumed
+}
+
+// Resumed describes the content that an owner has between the floor of Requests.Skipped and its progress mark; see chains/resumed.go.
+type Resumed struct {
+	// Runs are sequences of consecutive ads whose content the store has. The slice is immutable.
+	Runs []rows.Span
+	// CompleteTo equals the position of the progress mark if Runs and Assignment.Spans together include all of that content.
+	CompleteTo rows.Position
 }
 
 // FreeSlot returns the position of a new slot for a filled range, or 0 if none is left.

@@ -1,0 +1,102 @@
+package chains
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// When an owner resumes after a freeze or a handoff, the checkpoint that it reports stays at the floor until it has fetched the skipped
+// ads. In the meantime it stores content between the floor and the progress mark, where no rows show the order of the ads:
+//
+//	✓ ✓ s s ✓ ✓ s s ✓ ✓ · ✓        ✓ applied    s skipped    · pending
+//	  ▲ floor         ▲ mark
+//
+// This file keeps track of that content in state.Resumed, so that the owner can record it as spans if it stops again.
+
+// maxResumedRuns limits the length of state.Resumed.Runs.
+const maxResumedRuns = 64
+
+// isResuming reports whether the store accepts a publisher's content, and has yet to fetch some ads that it has skipped.
+func isResuming(t *state.Tx, pub peer.ID) bool {
+	return t.Requests(pub).Skipped != nil && t.Takes(pub)
+}
+
+// NoteApplying must be called before an applied or superseded ad is recorded as done. addsContent is true if the ad has multihashes.
+func NoteApplying(t *state.Tx, pub peer.ID, ad rows.AdRef, addsContent bool) {
+	mark := t.Progress(pub).Mark
+	staysAboveMark := ad.Pos > mark.Pos && ad.Prev != mark.Ad
+	if isResuming(t, pub) && !staysAboveMark {
+		addToRuns(t, pub, ad, addsContent)
+	}
+}
+
+// notePassing must be called before the progress mark advances to the given ad.
+func notePassing(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
+	if !isResuming(t, pub) {
+		return nil
+	}
+	mark, resumed := t.Progress(pub).Mark, &t.ChangePublisher(pub).Resumed
+	if ad.Prev != mark.Ad { // the mark passes a fork or a gap, so the runs may not be on the chain
+		*resumed = state.Resumed{}
+		return nil
+	}
+	if resumed.CompleteTo == mark.Pos {
+		resumed.CompleteTo = ad.Pos
+	}
+	row, err := getAdRow(t, rows.PrefixAbove, pub, ad.Pos)
+	if err != nil {
+		return err
+	}
+	entry, _, _, err := Ledger(t, ad.Ad)
+	if entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded {
+		addToRuns(t, pub, ad, entry.Verdict == rows.Applied && !rows.IsDoneRemoval(row))
+	}
+	return err
+}
+
+// noteStored is called when the ledger records the ad at pos as applied. If no run describes that ad, as after a merge, the runs are no
+// longer complete.
+func noteStored(t *state.Tx, pub peer.ID, pos rows.Position) {
+	if pos <= t.Progress(pub).Mark.Pos && isResuming(t, pub) && !isDescribed(t, pub, pos) {
+		t.ChangePublisher(pub).Resumed.CompleteTo = 0
+	}
+}
+
+// isDescribed reports whether the ad at pos is at or below the floor, or belongs to a loan, a span or a run.
+func isDescribed(t *state.Tx, pub peer.ID, pos rows.Position) bool {
+	p := t.Publisher(pub)
+	isInRun := slices.ContainsFunc(p.Resumed.Runs, func(run rows.Span) bool { return run.Has(pos) })
+	return isInRun || pos <= p.Requests.Skipped.Floor.Pos || p.Assignment.Borrows(pos) || p.Assignment.InSpan(pos)
+}
+
+// addToRuns joins an ad with the adjoining runs. An ad without content never starts a run of its own.
+func addToRuns(t *state.Tx, pub peer.ID, ad rows.AdRef, hasContent bool) {
+	if isDescribed(t, pub, ad.Pos) {
+		return
+	}
+	p := t.ChangePublisher(pub)
+	joined := rows.Span{Range: rows.Range{From: ad.Prev, To: ad.Ad}, First: ad.Pos, Last: ad.Pos}
+	var others []rows.Span
+	for _, run := range p.Resumed.Runs {
+		switch {
+		case run.Last <= p.Requests.Skipped.Floor.Pos:
+		case run.To == ad.Prev:
+			joined.From, joined.First = run.From, run.First
+		case run.From == ad.Ad:
+			joined.To, joined.Last = run.To, run.Last
+		default:
+			others = append(others, run)
+		}
+	}
+	switch {
+	case !hasContent && joined.First == joined.Last:
+	case afterGap(ad) || len(others) >= maxResumedRuns:
+		p.Resumed.CompleteTo = 0
+	default:
+		p.Resumed.Runs = append(others, joined)
+	}
+}
