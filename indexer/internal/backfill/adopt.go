@@ -15,8 +15,10 @@ import (
 )
 
 // Adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start. For each publisher,
-// it continues from the checkpoint of the most advanced pool member, which keeps its own role. Adopt also requests a backfill of the older
-// content, unless other members may already have enough replicas of a part of that content.
+// this indexer continues from the highest checkpoint that another pool member offers. That member keeps its role.
+//
+// Adopt also requests a backfill of the content up to that checkpoint. The exception is a chain that has been handed off or is divided
+// into ranges, because some of those ranges may have enough replicas already.
 //
 // Adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
 // adopted publishers.
@@ -51,7 +53,8 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
 		switch id := batch[n].Publisher; {
 		case err != nil:
-		// Older ranges of this chain may have enough replicas already, so the assigner decides which ones to fill.
+		// The chain has been handed off or is divided into ranges, so some older ranges may have enough replicas already. Request no
+		// backfill: the assigner will request only the ranges that need another replica.
 		case handedOff[id] || len(view.Boundaries()[id]) > 0:
 			adopted[id] = true
 		default:
@@ -64,7 +67,7 @@ func (c *Copier) Adopt(ctx context.Context, timeout time.Duration, ids []peer.ID
 	return adopted
 }
 
-// memberOffer is the offer of another member.
+// memberOffer is a checkpoint from which this indexer can resume a chain, together with the member that has offered it.
 type memberOffer struct {
 	*admin.Offer
 	from peer.ID

@@ -1,14 +1,14 @@
-// Package backfill gives an indexer the parts of chains that it lacks.
+// Package backfill gives an indexer the sections of advertisement chains that it lacks.
 //
-// The assigner asks for one range of a chain, for all older advertisements, or for off-chain parts. The store keeps each of these requests
-// as a [storeapi.Transfer], and the [Copier] treats them alike:
+// The assigner asks for one range of a chain, for all advertisements from before the indexer's takeover, or for off-chain content. The
+// store keeps each request as a [storeapi.Transfer]. The [Copier] handles all three kinds with the same steps:
 //
 //	requests.go, fill.go, adopt.go   accept a request
 //	plan.go, sources.go              choose between a copy from a member and a fetch from the publisher
 //	lagging.go                       wait for a source that has yet to apply removals
 //	room.go                          limit a copy to what fits, and decline the rest
 //	transfer.go                      run the copy, and resume it after errors and restarts
-//	unobtainable.go                  give up what neither source has, and retry it later
+//	unobtainable.go                  give up a range that neither a member nor the publisher has, and retry it later
 //
 // While it has nothing to copy, the Copier merges other members' replicas into this indexer's. It does so for chains whose publishers are
 // unavailable (merge.go), and for chains with a gap that an operator wants to skip (skip.go). Package copies implements the protocol.
@@ -61,12 +61,13 @@ const (
 
 // Config holds the settings and components that a Copier uses.
 type Config struct {
-	Host        host.Host
-	Self        peer.ID
-	DataDir     string
-	IndexSecret []byte // the pool's secret, or empty
-	StoreMemory int64  // bytes, 0 for the store's default
-	Costs       Costs  // zero for the default
+	Host    host.Host
+	Self    peer.ID
+	DataDir string
+	// IndexSecret is the pool's index secret. It is empty if none is configured.
+	IndexSecret []byte
+	StoreMemory int64 // bytes, 0 for the store's default
+	Costs       Costs // zero for the default
 	Store       *store.Store
 	Policy      *policy.Keeper
 	Liveness    *liveness.Tracker
@@ -85,9 +86,9 @@ type Config struct {
 // Copier carries out the store's transfers. It copies their content from other members. If no member has the content, or if fetching it
 // from the publisher is faster, the Copier leaves the work to the ingester. A single goroutine repeats these steps:
 //
-//  1. planCopy asks all members which of the requested parts they have, and selects the member with the most.
-//  2. runCopy transfers those parts. It saves its state in copyFile, so that the copy resumes after a restart.
-//  3. Finish ends the transfers, except those that have been replaced in the meantime.
+//  1. planCopy asks all members which of the requested chain sections (copies.Part) they have, and selects the best source.
+//  2. runCopy copies those sections. It saves its state in copyFile, so that the copy resumes after a restart.
+//  3. Finish ends the transfers, except those that were canceled or replaced by a newer request during the copy.
 type Copier struct {
 	cfg    Config
 	client *copies.Client
@@ -98,12 +99,18 @@ type Copier struct {
 	progress atomic.Pointer[copies.Progress] // progress of the running copy, or nil
 	adopting atomic.Int32                    // the number of running calls of Adopt
 
-	unresponsive   sync.Map                // peer IDs of the members whose last query failed
-	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while transfers are pending
-	forkFailures   sync.Map                // by URL, when a member last failed to answer FindFork
-	unavailable    *changetrack.Subset     // assigned publishers for which PublisherUnavailable is true; only Run uses it
-	planned        map[peer.ID]cid.Cid     // the tops of the requests that the last plan has considered; only Run uses it
-	sourceWaits    map[peer.ID]sourceWait  // only Run uses it
+	// unresponsive has the peer IDs of the members that did not answer the last query of AskMembers.
+	unresponsive sync.Map
+	// failedSource is the member from which the last abandoned copy was reading. It is reset to nil once no transfers are pending.
+	failedSource atomic.Pointer[peer.ID]
+	// forkFailures maps a member's URL to the time at which that member last failed to answer a query of FindFork.
+	forkFailures sync.Map
+	// unavailable tracks the assigned publishers for which PublisherUnavailable is true. Only Run uses it.
+	unavailable *changetrack.Subset
+	// planned has, by publisher, the newest requested ad of each transfer that the last call of planCopy has considered. Only Run uses it.
+	planned map[peer.ID]cid.Cid
+	// sourceWaits has, by publisher, the transfers that wait for a source to catch up; see lagging.go. Only Run uses it.
+	sourceWaits    map[peer.ID]sourceWait
 	unfilled       unfilledRanges
 	unobtainable   unobtainableRanges
 	merger         merger
@@ -140,7 +147,8 @@ func New(cfg Config) *Copier {
 		_, _, estimated := storeapi.Of(cfg.Store).Inventory.EstimatedHeight(id)
 		return estimated
 	})
-	c.Wake() // requests may be pending from before the restart
+	// Plan immediately, because the store may have unfinished transfers from before a restart.
+	c.Wake()
 	c.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Progress of the current copy of content from another indexer, from 0 to 1; 0 if no copy is in progress."}, func() float64 {
 		if p := c.progress.Load(); p != nil {

@@ -25,8 +25,8 @@ import (
 
 // This file accepts the assigner's requests for single ranges.
 
-// RequestFills stores the requests, and returns an error or nil for each publisher. The indexer becomes a holder of the publishers for
-// which it has no role.
+// RequestFills stores the assigner's requests for ranges, and returns an error or nil for each publisher. If the indexer has no role for a
+// publisher, it becomes a holder of that publisher.
 func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[peer.ID]error {
 	defer wait.Wake(c.wake)
 	var unknown []copies.Part
@@ -62,11 +62,13 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 	return errs
 }
 
-// orderQuestion returns a query that asks other members where a requested range lies among the ads that this indexer knows. ok is false
-// if the publisher is available, because the indexer can then find that out by reading the chain.
+// orderQuestion returns a query that asks other members where a requested range lies among the ads that this indexer knows. ok is false if
+// the publisher is available, because the indexer can then learn the order by reading the chain. ok is also false if the query cannot be
+// built.
 func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
 	request, err := parseFill(r)
-	if err != nil || !c.PublisherUnavailable(r.Publisher) { // requestFill reports a parse error later
+	// The parse error is dropped here, because requestFill parses the request again and reports the error.
+	if err != nil || !c.PublisherUnavailable(r.Publisher) {
 		return question, false
 	}
 	landmarks, err := c.bulk().Landmarks(r.Publisher)
@@ -101,7 +103,8 @@ func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) m
 	return furthest
 }
 
-// requestFill stores one request. from is the point at which a new holder starts to follow the chain.
+// requestFill stores one request for a range. The argument from is the other members' answer about the chain. It gives the ad from which a
+// new holder starts to read, and the order of the range among the ads that this indexer knows.
 func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	request, err := parseFill(r)
 	if err != nil {
@@ -126,15 +129,16 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	err = bulk.RequestFill(r.Publisher, request)
 	isStuck := errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
 	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {
-		// Both conditions can last for hours. Report the range as unfilled, as if it did not fit, so that the assigner chooses another
-		// indexer.
+		// Stuck reprocessing and a lack of slots can both last for hours. Report the range as declined, as if it did not fit, so that the
+		// assigner chooses another indexer instead of waiting for this one.
 		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
 	}
 	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
 		return err
 	}
-	// The store cannot place the range alone, so repeat the request with the order that other members have reported. Stop the
-	// publisher's sync first, because a running walk has chosen positions that the store does not know yet.
+	// The store cannot tell where the range belongs in the chain, so repeat the request with the order that other members have reported.
+	// Stop the publisher's sync first. A running walk has chosen positions that the store does not know yet, and the position that the
+	// store gives to the range could conflict with them.
 	c.cfg.Liveness.Forget(r.Publisher)
 	defer c.cfg.Liveness.Sync(peer.AddrInfo{ID: r.Publisher})
 	request.Order = &from.Order
@@ -165,7 +169,8 @@ func parseFill(r fill.Request) (storeapi.FillRequest, error) {
 // errNotBehind rejects a request to skip ahead.
 var errNotBehind = fmt.Errorf("%w: no responding member has a higher checkpoint", admin.ErrBadRequest)
 
-// skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. The offer is nil if no member has one.
+// skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. o.Offer is nil if no member has offered a
+// checkpoint.
 func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Order) error {
 	own, _, err := c.cfg.Store.RoleState(publisher)
 	if err != nil {
@@ -181,8 +186,10 @@ func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Orde
 	return c.cfg.Handover.SkipAhead(takeover, order, info)
 }
 
-// mayMergeNow returns the publishers for which a failed merge is worth repeating, because the member that makes the offer has changed its
-// ranges since that merge. A merge is better than skipping ahead, because it also applies the removals that this indexer has missed.
+// mayMergeNow returns the publishers for which a failed merge is worth repeating. That is the case if the source of that merge is among
+// the members in offers, and has since changed its ranges or other state that a merge depends on (ChainSummary.Other).
+//
+// A merge is better than skipping ahead, because a merge also applies the removals that this indexer has missed.
 func (c *Copier) mayMergeNow(ctx context.Context, offers map[peer.ID]memberOffer) map[peer.ID]bool {
 	find, sources := c.cfg.PoolMap.Members(), make(map[peer.ID]string)
 	for _, o := range offers {

@@ -19,15 +19,16 @@ import (
 // request times out.
 const skipSilentFor = 30 * time.Second
 
-// FindFork is a storeapi.ForkFinder that asks the other members.
+// FindFork implements storeapi.ForkFinder. It asks the other members whether one of the ads that a walk has read is older than this
+// indexer's checkpoint, which means that the chain has forked at that ad.
 func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid) cid.Cid {
 	a, keeps := c.cfg.Store.Assignment(publisher)
 	mark := c.cfg.Store.ProgressSummary(publisher).Mark.Ad
 	if !keeps || !mark.Defined() || IsCompleteChain(a.Ranges) {
 		return cid.Undef
 	}
-	// Nearly all walks read a backlog, not a fork. Asking about only the oldest ad of the walk rules a fork out cheaply: if that ad is not
-	// older than the checkpoint, no other one is.
+	// Nearly all walks read a backlog, not a fork, so first ask about only the oldest ad of the walk. If that ad is not older than the
+	// checkpoint, none of the newer ads is either, and there is no fork.
 	point := c.askForForkPoint(ctx, publisher, mark, ads[len(ads)-1:])
 	if !point.Ad.Defined() {
 		return cid.Undef
@@ -42,8 +43,8 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 	return point.Ad
 }
 
-// askForForkPoint returns the first of the ads that another member knows to be older than the checkpoint given as mark, or the zero
-// ReadPoint.
+// askForForkPoint returns the first of the ads that another member knows to be older than this indexer's checkpoint, which is the argument
+// mark. It returns the zero ReadPoint if there is no such ad.
 func (c *Copier) askForForkPoint(ctx context.Context, publisher peer.ID, mark cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint) {
 	question := copies.Part{Publisher: publisher, WantsReadPoint: true, Walked: ads}
 	question.Since.Ad = mark

@@ -29,7 +29,7 @@ type aligner struct {
 	others    map[string]*ownersReport // by the member's URL
 }
 
-// ownersReport caches the entries of a member's coverage report for the publishers that this member owns.
+// ownersReport caches the entries of a member's coverage report for the publishers that the reporting member owns.
 type ownersReport struct {
 	cursor string
 	owned  map[peer.ID]admin.CoveredPublisher
@@ -58,9 +58,11 @@ func (r *ownersReport) apply(c admin.Coverage) {
 // AlignHeights corrects heights that are only estimates.
 //
 // The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the chain. If equal replicas
-// report different heights, the pool never considers the lower one complete. Estimates have two causes. After an import, an indexer does
-// not know the length of the chain, so it counts too few ads. After a copy, it does not know the heights of the copied ads, so it counts
-// too many if the chain then forks at one of them.
+// report different heights, the pool never considers the lower one complete.
+//
+// Estimates have two causes. After an import, an indexer does not know the length of the chain, so it counts too few ads. After a copy, an
+// indexer does not know the heights of the copied ads. If the chain then forks at a copied ad, the indexer cannot subtract the abandoned
+// ads, so it counts too many.
 //
 // AlignHeights must not be called concurrently.
 func (c *Copier) AlignHeights(ctx context.Context) {
@@ -124,9 +126,11 @@ type estimatedMark struct {
 	holder bool
 }
 
-// alignedHeight returns the height on which the owners that are at this checkpoint can agree: an exact height if one of them has it, and
-// otherwise the highest estimate. If this indexer is a holder, it accepts only an exact height, because owners ignore the heights of
-// holders, and so would not converge with it.
+// alignedHeight returns the height that this indexer should report for its checkpoint. It considers only the owners that have the same
+// checkpoint. If one of them knows the exact height, that height is the result.
+//
+// Otherwise, an owner adopts the highest estimate, so that all owners converge. A holder keeps its own estimate, because owners ignore the
+// heights of holders, and so would not converge with a holder.
 func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 	height := m.Height
 	for _, other := range owners {

@@ -9,14 +9,19 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 )
 
-// A source that is behind this indexer may still have removed content. Lookups would find a copy of that content until this indexer has
-// read the removals again, whereas the pool confirms them as soon as the source has applied them. A copy therefore waits for a source that
-// is catching up. The publisher responds during that wait, so the content could be fetched again if the source failed.
+// This file delays a copy whose source has read less of the chain than this indexer. Such a source may still have content that the
+// publisher has removed. If this indexer copied that content, lookups would return it until this indexer had read the removals again. The
+// pool would not wait for that: it reports a removal as indexed once the source has applied it too.
 //
-// The source has to reach only the checkpoint that this indexer had when the wait began, because the store remembers the removals that it
-// applies during a transfer. Otherwise, a busy publisher could keep the source behind for ever.
+// A copy therefore waits for a source that is catching up. The wait risks no content. A source can catch up only while the publisher
+// responds, so the content could be fetched from the publisher if the source failed.
+//
+// The source has to reach only the checkpoint that this indexer had when the wait began. The store remembers the later removals for as
+// long as the transfer is pending, and applies them to the copied content. If the source had to reach the current checkpoint instead, a
+// busy publisher could keep the source behind for ever.
 
-// maxSourceWait limits the wait, because the source never reaches a checkpoint on a branch that the publisher has abandoned.
+// maxSourceWait limits the wait, because the awaited checkpoint may be on a branch that the publisher has abandoned. The source would
+// never reach such a checkpoint.
 const maxSourceWait = 30 * time.Minute
 
 // sourceWait describes a transfer that has waited for a source.
@@ -25,13 +30,15 @@ type sourceWait struct {
 	since time.Time
 }
 
-// waitOf returns the wait of a transfer, if it has one.
+// waitOf returns the recorded wait of the transfer p. isWaiting is false if there is none, or if the wait belongs to an earlier transfer
+// of the same publisher.
 func (c *Copier) waitOf(p copies.Part) (_ sourceWait, isWaiting bool) {
 	w, known := c.sourceWaits[p.Publisher]
 	return w, known && w.part.Top == p.Top && w.part.Opened.Equal(p.Opened)
 }
 
-// keepAwaitedCheckpoints resets Part.Since of each waiting transfer to its value at the start of the wait.
+// keepAwaitedCheckpoints sets Part.Since of each waiting transfer to the checkpoint that this indexer had when the wait began, so that
+// sources are compared with that checkpoint and not with the current one.
 func (c *Copier) keepAwaitedCheckpoints(wanted []copies.Part) {
 	for i, p := range wanted {
 		if w, isWaiting := c.waitOf(p); isWaiting {
@@ -40,7 +47,8 @@ func (c *Copier) keepAwaitedCheckpoints(wanted []copies.Part) {
 	}
 }
 
-// withholdLaggingParts removes the parts that should wait from the sources, and reports whether there were any.
+// withholdLaggingParts updates c.sourceWaits. From each source's Parts, it removes the entries that must not be copied until the source
+// has caught up. It reports whether it has removed any.
 func (c *Copier) withholdLaggingParts(sources []Source) (withheld bool) {
 	waits := make(map[peer.ID]sourceWait)
 	for _, s := range sources {

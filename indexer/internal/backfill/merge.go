@@ -21,7 +21,7 @@ import (
 )
 
 // This file decides when the indexer merges another member's replica into its own. A merge repairs the differences that no member's cache
-// of recent blocks can supply. It scans both stores, so it is the last resort, and one scan serves all publishers.
+// of recent blocks can supply. A merge scans both stores, so it is the last resort, and all publishers that need one share a single scan.
 
 // stalledAfter is how long a replica of an unavailable publisher must be unchanged before it is merged. That leaves time for a
 // repair from recent blocks.
@@ -38,47 +38,53 @@ type stuckCheckpoint struct {
 	attempts int
 }
 
-// stall is the unchanged state of a replica whose publisher is unavailable.
+// stall tracks this indexer's replica of a chain whose publisher is unavailable. It is replaced whenever the replica's summary changes.
 type stall struct {
 	summary storeapi.ChainSummary
 	since   time.Time
 	// growing is true if the replica has changed within stalledAfter.
 	growing bool
 	stuck   stuckCheckpoint
-	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
+	// merged has, for each member, the summary that the member had before the last merge from it. That merge is not repeated until this
+	// indexer's replica or the member's replica changes.
 	merged map[peer.ID]storeapi.ChainSummary
 	status MergeStatus
-	// obstacle is why the last merge has left a difference, or "".
+	// obstacle is the reason why the replicas still differ after the last merge. It is empty if the merge has reported no such reason.
 	obstacle string
 	// awaitsRoom is true if the last merge has found the disk full. That merge is repeated as soon as there is any room.
 	awaitsRoom bool
 }
 
-// MergeStatus tells the assigner what merges cannot do for a publisher.
+// MergeStatus describes why merges cannot bring this indexer's replica of a chain any further. The indexer reports it to the assigner.
 type MergeStatus struct {
-	Stranded  bool // a merge has failed because of storeapi.OtherRange, NoRoom or HasBorrowed; see admin.PublisherRole.Stranded
-	Exhausted bool // the last merges have changed nothing; see admin.Layout.Merged
+	// Stranded is true if a merge has failed with the obstacle storeapi.OtherRange, NoRoom or HasBorrowed. The assigner may then tell the
+	// indexer to skip ahead; see admin.PublisherRole.Stranded.
+	Stranded bool
+	// Exhausted is true if the last round of merges has not changed the replica; see admin.Layout.Merged.
+	Exhausted bool
 
-	// Exhausted is valid only while the replica has this checkpoint, and this number of ads beyond it.
+	// The fields mark and above are the replica's checkpoint, and the number of processed ads beyond that checkpoint, at the time when
+	// Exhausted was set. Exhausted is valid only while both are unchanged.
 	mark  cid.Cid
 	above uint64
 	// tried has the summaries of the other members at the time of the failed merges. It is set only with Stranded.
 	tried map[peer.ID]storeapi.ChainSummary
 }
 
-// reportsSame reports whether the assigner learns the same from both statuses.
+// reportsSame reports whether both statuses result in the same report to the assigner. It ignores the field tried, which is not reported.
 func (s MergeStatus) reportsSame(other MergeStatus) bool {
 	return s.Stranded == other.Stranded && s.Exhausted == other.Exhausted && s.mark == other.mark && s.above == other.above
 }
 
 // merger holds the state of the merges. Only Copier.Run uses it, apart from the field statuses.
 type merger struct {
-	statuses atomic.Pointer[map[peer.ID]MergeStatus] // the statuses of the stalls, except those that are zero
+	// statuses has the status of each entry in stalls that is Stranded or Exhausted. Copier.MergeStatus reads it from other goroutines.
+	statuses atomic.Pointer[map[peer.ID]MergeStatus]
 	stalls   map[peer.ID]*stall
 	failures wait.Streak
 }
 
-// mergeStalled merges what other members have of the stalled chains, and returns the time until it should be called again.
+// mergeStalled merges other members' replicas of the chains that findStalled selects. It returns the time until it should be called again.
 func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	defer c.publishStatuses()
 	stalled, next := c.findStalled()
@@ -88,7 +94,8 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	ctx, stop := c.untilNewBackfill(ctx)
 	defer stop()
 	find := c.cfg.PoolMap.Members()
-	ids, answers, _ := c.askSummaries(ctx, find, stalled) // a member that does not answer is asked again in the next round
+	// The errors are ignored, because a member that does not answer is asked again in the next round.
+	ids, answers, _ := c.askSummaries(ctx, find, stalled)
 	for i, id := range ids {
 		changed, err := c.mergeFrom(ctx, id, find[id], answers[i])
 		if ctx.Err() != nil {
@@ -115,7 +122,8 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 // that range is more urgent than a merge, which mostly concerns a few advertisements. The interrupted merge is repeated after the copy.
 func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	// Transfers that the last plan has already considered do not interrupt a merge, because no member can supply them at the moment.
+	// Transfers that planCopy has already considered do not interrupt a merge. A merge starts only if planCopy has found nothing to copy,
+	// so no member can supply those transfers at the moment.
 	earlier := c.planned
 	isNew := func(p copies.Part) bool { return !p.OnlyLeft && earlier[p.Publisher] != p.Top }
 	var watching sync.WaitGroup
@@ -161,7 +169,8 @@ func (c *Copier) MergeStatus(publisher peer.ID) MergeStatus {
 	return status
 }
 
-// publishStatuses updates the results of MergeStatus, and notes the differences in the change log.
+// publishStatuses makes the current statuses visible to Copier.MergeStatus. It adds each publisher whose status has changed to the store's
+// change log, so that the indexer's next report includes the new status.
 func (c *Copier) publishStatuses() {
 	current := make(map[peer.ID]MergeStatus)
 	for publisher, s := range c.merger.stalls {
@@ -182,7 +191,7 @@ func (c *Copier) publishStatuses() {
 	}
 }
 
-// findStalled updates the stalls. It returns the publishers that are due for a merge, and the time until it should be called again.
+// findStalled updates c.merger.stalls. It returns the publishers that are due for a merge, and the time until it should be called again.
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
@@ -222,7 +231,7 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	return due, next
 }
 
-// mayAdd reports whether another replica may have something for this one.
+// mayAdd reports whether the replica with the summary theirs may have content or removals that the replica with the summary ours lacks.
 func mayAdd(theirs, ours storeapi.ChainSummary) bool {
 	hasTail := theirs.Above+theirs.Pending > 0
 	mayHaveRemovals := theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows)
@@ -289,9 +298,9 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		// If this owner reports that it is stranded, the assigner makes it skip ahead, and it misses the removals in between. A disk that
-		// is completely full does not justify that loss, because the indexer will either get room again, or freeze and hand the publisher
-		// off.
+		// If this owner reports MergeStatus.Stranded, the assigner makes it skip ahead to another owner's checkpoint, and it misses the
+		// removals up to that checkpoint. A completely full disk (a budget of 0) does not justify that loss, because the condition is
+		// temporary: the indexer will either get room again, or freeze and hand the publisher off.
 		switch {
 		case r.Obstacle == storeapi.NoRoom && budget == 0:
 			s.awaitsRoom = true
@@ -306,8 +315,8 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 	return changed, err
 }
 
-// tryOtherAddrs syncs with a publisher at another member's addresses, if this indexer does not know them all. The publisher may have
-// moved while this indexer was down.
+// tryOtherAddrs syncs with a publisher at the addresses that another member has for it, if any of them is new to this indexer. The
+// publisher may seem unavailable only because it has moved while this indexer was down.
 func (c *Copier) tryOtherAddrs(publisher peer.ID, theirs []string) {
 	ours := c.cfg.Store.PublisherAddrs(publisher)
 	if slices.ContainsFunc(theirs, func(addr string) bool { return !slices.Contains(ours, addr) }) {

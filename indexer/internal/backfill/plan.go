@@ -33,23 +33,27 @@ const (
 	copyFromMember action = iota
 	fetchFromPublisher
 	keepWaiting
-	endEmpty // no member has anything to add
-	// narrow replaces a request for all older ads by a request for one range, so that the ads after a lost one count as stored.
+	// endEmpty ends a transfer of off-chain content, because no member has any that this indexer lacks.
+	endEmpty
+	// narrow replaces a request for all older ads by a request for one range, because the publisher has lost one of those ads. The
+	// original request could never complete, whereas a range can start after the lost ad, so that the newer ads count as stored.
 	narrow
-	decline // the assigner should choose another indexer
-	giveUp  // the content is unobtainable
+	// decline ends the transfer, so that the assigner chooses another indexer for it.
+	decline
+	// giveUp ends the transfer, because neither a member nor the publisher has the content; see unobtainable.go.
+	giveUp
 )
 
 // situation holds the facts from which the next action for a transfer follows.
 type situation struct {
 	offered      bool // a member has the content, and a copy is better than a fetch
 	memberSilent bool // a member that may have the content has not responded
-	offChain     bool // the transfer is for off-chain parts
+	offChain     bool // the transfer is for off-chain content
 	oneRange     bool // the transfer is for one range
 	fetchLoses   bool // a fetch would omit content that lookups find; see forbiddenContent
 	fetchStuck   bool // the publisher has lost an ad that the fetch needs
-	// walkBusy is true if the indexer must fetch the ads that it has skipped before it can fetch a range. walkStuck is true if it cannot
-	// finish that reprocessing; see isReprocessingStuck.
+	// walkBusy is true if the indexer cannot fetch the range yet, because it must first reprocess the ads whose content it has skipped,
+	// for example during a freeze. walkStuck is true if the indexer cannot finish reprocessing the chain; see isReprocessingStuck.
 	walkBusy, walkStuck bool
 }
 
@@ -106,14 +110,16 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	}
 	if c.withholdLaggingParts(sources) {
 		c.sortSources(sources)
-		c.Wake() // ask again after batchDelay
+		// Plan again after batchDelay, to see whether the lagging sources have caught up.
+		c.Wake()
 	}
 	if len(sources) > 0 && len(sources[0].Parts) > 0 {
 		best := sources[0]
 		cp.From, cp.Find, cp.Parts = best.ID, c.cfg.PoolMap.Members()[best.ID], best.Parts
 		err := c.limitToRoom(ctx, cp, best.Bytes, mayFetch)
 		if err == nil && len(cp.Parts) == 0 {
-			c.Wake() // nothing from this source fits, so plan again: another source may have smaller parts
+			// Nothing from this source fits. Plan again, because another source may offer smaller sections.
+			c.Wake()
 		}
 		errs = append(errs, err)
 	}
@@ -125,8 +131,8 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	return cp
 }
 
-// adoptUnavailable adopts the owned publishers that are unavailable. If the indexer has none of a publisher's ads yet, it can get them
-// only from another member. Adopt skips the publishers of which it has some.
+// adoptUnavailable calls Adopt for the owned publishers that are unavailable. If the indexer has no ads of such a publisher yet, only
+// another member can supply them. Adopt skips each publisher for which the indexer already has ads.
 func (c *Copier) adoptUnavailable(ctx context.Context) {
 	isHeld := func(id peer.ID) bool {
 		own, _ := c.cfg.Store.Assignment(id)
@@ -135,8 +141,8 @@ func (c *Copier) adoptUnavailable(ctx context.Context) {
 	c.Adopt(ctx, AskTimeout, slices.DeleteFunc(c.foundUnavailable(), isHeld))
 }
 
-// dropSlowCopies removes from the sources those parts that are faster to fetch from their publishers. It returns the publishers of the
-// parts that remain.
+// dropSlowCopies removes from each source's Parts the entries that are faster to fetch from their publishers than to copy. It returns the
+// publishers that some source still offers.
 func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (offered map[peer.ID]bool) {
 	offered = make(map[peer.ID]bool)
 	for i := range sources {
@@ -154,11 +160,14 @@ func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (
 	return offered
 }
 
-// situationOf returns the facts about a transfer that follow from this indexer's own store. The caller sets the others.
+// situationOf returns the facts about a transfer that follow from this indexer's own store. The caller sets the fields offered,
+// memberSilent and fetchLoses.
 func (c *Copier) situationOf(p copies.Part) situation {
-	request, _, _ := c.cfg.Store.Revisit(p.Publisher) // the error is ignored, because the chosen action will fail with it too
-	// A gap in the walk shows that the fetch is stuck only if the walk is fetching this transfer. A resync reports its own gap, and an
-	// operator decides whether to skip that one.
+	// The error is ignored, because an unreadable store will also make the chosen action fail, and that failure is reported.
+	request, _, _ := c.cfg.Store.Revisit(p.Publisher)
+	// A gap in the reprocessing walk means that this transfer is stuck only if the walk is fetching the transfer. That is not the case if
+	// the transfer is being copied (request.Copied), or if the walk belongs to a resync (request.All). A resync reports its gap
+	// separately, and an operator decides whether to skip that gap.
 	isFetching := !request.Copied && !request.All
 	transfer, _ := c.bulk().TransferOf(p.Publisher)
 	return situation{
@@ -170,7 +179,7 @@ func (c *Copier) situationOf(p copies.Part) situation {
 	}
 }
 
-// perform applies an action to the transfer of a part.
+// perform carries out an action for the transfer that p describes.
 func (c *Copier) perform(a action, p copies.Part) (err error) {
 	switch a {
 	case keepWaiting:
@@ -196,7 +205,8 @@ func (c *Copier) perform(a action, p copies.Part) (err error) {
 }
 
 // forbiddenContent returns the publishers that have a provider whose advertisements the policy now rejects. A fetch would omit that
-// provider's content, whereas a copy keeps it. findable has those of the publishers for which lookups still return such content.
+// provider's content, whereas a copy keeps it. findable is the subset of those publishers for which lookups still return the content of
+// such a provider.
 func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map[peer.ID]bool) {
 	forbidden, findable = make(map[peer.ID]bool), make(map[peer.ID]bool)
 	providers, _ := c.cfg.Store.ProvidersByPublisher() // the error is ignored, because health reports an unreadable store

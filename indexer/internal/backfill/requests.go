@@ -14,8 +14,8 @@ import (
 
 var errNoSecret = errors.New("copying content that the publisher no longer serves requires the pool's --index-secret")
 
-// RequestBackfills requests the older ads of publishers that the indexer owns, or their off-chain parts if it has the whole chain. It
-// returns an error or nil for each publisher.
+// RequestBackfills requests, for each of the given owned publishers, the ads from before this indexer's takeover. If the indexer already
+// has a publisher's whole chain, it requests the off-chain content instead. It returns an error or nil for each publisher.
 func (c *Copier) RequestBackfills(publishers []peer.ID) map[peer.ID]error {
 	errs := make(map[peer.ID]error, len(publishers))
 	var accepted []peer.ID
@@ -65,18 +65,20 @@ func (c *Copier) PendingTransfers() (all []copies.Part) {
 	return all
 }
 
-// walkGap returns the ad at which the reprocessing walk of a chain is stuck. The same walk fetches transfers from the publisher, so a gap
-// also blocks those.
+// walkGap returns the ad at which the reprocessing walk of a chain is stuck, because the publisher does not serve that ad. Transfers that
+// are fetched from the publisher use the same walk, so such a gap blocks them too.
 func (c *Copier) walkGap(publisher peer.ID) storeapi.ReprocessingGap {
 	return storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher)
 }
 
-// requestEnded reports whether the store no longer wants a copy of the part. That includes the case in which the indexer has given up the
-// publisher and become its owner again. Even an identical request then counts as a new one, because the running copy would miss the
-// changes in between.
+// requestEnded reports whether the store no longer wants a copy of the chain section p.
+//
+// It also returns true if the indexer has given up the publisher since p was requested, and has then become its owner again. Even an
+// identical request then counts as a new one, because the running copy would miss the changes from the time without a role.
 func (c *Copier) requestEnded(p copies.Part) bool {
 	if _, _, err := c.cfg.Store.Revisit(p.Publisher); err != nil {
-		return false // the store is recovering from a failure, and does not know its requests
+		// The store is recovering from a failure, and cannot read its requests. Assume that the copy is still wanted.
+		return false
 	}
 	t, ok := c.bulk().TransferOf(p.Publisher)
 	own, _ := c.cfg.Store.Assignment(p.Publisher)
@@ -101,7 +103,7 @@ func (c *Copier) foundUnavailable() []peer.ID {
 	return slices.DeleteFunc(slices.Clone(c.unavailable.Current()), c.cfg.Untried)
 }
 
-// IsCompleteChain reports whether the newest ranges adjoin each other back to the first ad of the chain.
+// IsCompleteChain reports whether the ranges cover a chain without a gap, from the last range back to the chain's first ad.
 func IsCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
 		if !r.From.Defined() {

@@ -16,14 +16,17 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file keeps copies within the indexer's space. A copy arrives in the order of its hashes, not of its advertisements, so an
-// unfinished copy completes no range. The indexer therefore starts only a copy that fits, and leaves the rest of the range to the
-// assigner, which chooses another indexer for it.
+// This file keeps copies within the indexer's free space. A copy arrives in the order of its hashes, not of its advertisements, so an
+// unfinished copy completes no range. The indexer therefore starts only a copy that fits. The assigner chooses another indexer for the
+// rest of the range.
+//
+// "Room" is the number of bytes that the store can add before the indexer freezes. "Capacity" is the room that an empty store would have.
 
 const (
 	// A copy leaves 1/marginDivisor of the room unused, because its size is an estimate and ingest continues during the copy.
 	marginDivisor = 8
-	// A copy also leaves 1/slackDivisor of the capacity, because the copied content needs extra space until the store has compacted it.
+	// A copy also leaves 1/slackDivisor of the capacity unused, because the copied content needs extra space until the store has compacted
+	// it.
 	slackDivisor = 32
 	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements.
 	ingestDivisor = 8
@@ -44,12 +47,13 @@ type unfilledRanges struct {
 
 type unfilledRange struct {
 	top   cid.Cid
-	bytes int64 // its estimated size
-	room  int64 // the indexer's room at the time
+	bytes int64 // the estimated size of the range
+	room  int64 // the indexer's room when it declined the range
 	since time.Time
 }
 
-// Unfilled returns the values of admin.PublisherRole.UnfilledTo and UnfilledBytes.
+// Unfilled returns the newest ad and the estimated size of the publisher's range that the indexer has recently declined. top is undefined
+// if there is none. The indexer reports the results as admin.PublisherRole.UnfilledTo and UnfilledBytes.
 func (c *Copier) Unfilled(publisher peer.ID) (top cid.Cid, bytes int64) {
 	c.unfilled.mu.Lock()
 	defer c.unfilled.mu.Unlock()
@@ -57,14 +61,16 @@ func (c *Copier) Unfilled(publisher peer.ID) (top cid.Cid, bytes int64) {
 	return u.top, u.bytes
 }
 
-// decline ends the transfer of a part, and reports that the indexer cannot store it. The assigner then chooses other indexers for the
-// part, until this indexer's room has grown beyond the argument room. bytes is the size of the part, or 0 if that is unknown.
+// decline ends the transfer of the range p, and reports to the assigner that the indexer cannot store it. The assigner then chooses other
+// indexers for the range. The report expires once this indexer has more free space than the argument room; see expireUnfilled. The
+// argument bytes is the size of the range, or 0 if the size is unknown.
 func (c *Copier) decline(p copies.Part, bytes, room int64) error {
 	c.noteUnfilled(p, bytes, room)
 	return c.bulk().CancelFill(p.Publisher, p.Top)
 }
 
-// noteUnfilled records a declined part without ending a transfer. It is called directly if the store has not accepted the request.
+// noteUnfilled records a declined range without ending a transfer. Callers use it instead of decline if the store has refused the request,
+// because there is then no transfer to end.
 func (c *Copier) noteUnfilled(p copies.Part, bytes, room int64) {
 	c.unfilled.mu.Lock()
 	if c.unfilled.byPublisher == nil {
@@ -75,7 +81,7 @@ func (c *Copier) noteUnfilled(p copies.Part, bytes, room int64) {
 	storeapi.Of(c.cfg.Store).Changes.Note(p.Publisher)
 }
 
-// expireUnfilled forgets the ranges that may fit now.
+// expireUnfilled forgets the declined ranges that may fit now, so that the assigner can request them from this indexer again.
 func (c *Copier) expireUnfilled() {
 	space := c.cfg.Space()
 	var expired []peer.ID
@@ -93,7 +99,7 @@ func (c *Copier) expireUnfilled() {
 	}
 }
 
-// usableRoom returns the number of bytes that copies may use in all, which can be negative. The room must be known.
+// usableRoom returns the number of bytes that all copies together may use. The result can be negative. space.Room must be known (not -1).
 func usableRoom(space diskwatch.Space, keepsRoom bool) int64 {
 	room := space.Room - space.Capacity()/slackDivisor
 	if keepsRoom {
@@ -102,7 +108,7 @@ func usableRoom(space diskwatch.Space, keepsRoom bool) int64 {
 	return room
 }
 
-// copyBudget returns the part of usableRoom that one copy may load.
+// copyBudget returns the number of bytes that one copy may load, which is usableRoom minus a safety margin.
 func copyBudget(space diskwatch.Space, keepsRoom bool) int64 {
 	room := usableRoom(space, keepsRoom)
 	return room - room/marginDivisor
@@ -116,8 +122,9 @@ func mergeBudget(space diskwatch.Space) int64 {
 	return max(copyBudget(space, false), space.Room/smallMergeDivisor)
 }
 
-// limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If nothing fits, it declines the
-// parts or fetches them instead. mayFetch reports whether the publisher can supply the same content as a copy.
+// limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If no entry of cp.Parts fits,
+// limitToRoom declines each one, or has it fetched from the publisher instead. mayFetch reports whether the publisher can supply the same
+// content as a copy.
 func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64, mayFetch func(peer.ID) bool) error {
 	space := c.cfg.Space()
 	cp.Room = space.Room
@@ -142,8 +149,8 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 			c.cfg.Log.Info("a range is too large to copy, and cannot be divided; fetching it from the publisher", "publisher", p.Publisher)
 			err = errors.Join(err, c.perform(fetchFromPublisher, p))
 		case len(cp.Parts) == 0 && isMostlyEmpty(space) && bytes <= usableRoom(space, p.KeepsRoom):
-			// The part fits only without the margin. It cannot be divided, so insisting on the margin would keep it from fitting on any
-			// indexer of this size.
+			// The range fits only if the copy also uses the safety margin (marginDivisor). Copy it anyway: the range cannot be divided, so
+			// with the margin it would not fit on any indexer of this size.
 			cp.Parts = []copies.Part{p}
 		default:
 			c.cfg.Log.Info("older content does not fit; leaving it to another indexer", "publisher", p.Publisher, "bytes", bytes)
@@ -154,16 +161,16 @@ func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes i
 }
 
 // isWorthFetching reports whether a range that is too large to copy should be fetched from its publisher. That is the case if this indexer
-// is mostly empty, because no other indexer would have much more room. A fetch is useful even if the range does not fit: unlike a copy, it
-// keeps what it has stored when the indexer freezes.
+// is mostly empty, because no other indexer would have much more room. A fetch is useful even if the range does not fit: when the indexer
+// freezes, the fetched ads stay stored, whereas an unfinished copy is deleted.
 func isWorthFetching(p copies.Part, space diskwatch.Space) bool {
 	return p.OneRange && !p.KeepsRoom && isMostlyEmpty(space)
 }
 
 func isMostlyEmpty(space diskwatch.Space) bool { return space.Room >= space.Capacity()/2 }
 
-// abandonForRoom declines the parts of a copy that has filled the indexer, and deletes what the copy has loaded. parts must be those that
-// were planned, including any whose transfers have ended since.
+// abandonForRoom declines the parts of a copy that has filled the indexer, and deletes what the copy has loaded. The argument parts must
+// be the original value of cp.Parts, including the entries whose transfers have ended since the copy was planned.
 func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []copies.Part) error {
 	var loaded []storeapi.UnfinishedCopy
 	for _, p := range parts {
@@ -172,7 +179,8 @@ func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []co
 		if err := c.decline(p, cp.Room/int64(len(parts)), cp.Room); err != nil {
 			return err
 		}
-		// Off-chain content shares its position with earlier copies, so it cannot be deleted separately.
+		// The loaded content is deleted by its position. Off-chain content (p.OnlyLeft) has the same position as the content of earlier
+		// copies, so it cannot be deleted without deleting that content too.
 		hasOwnPosition := !p.OnlyLeft && p.Pos != 0
 		// If the copy has stored ledger entries, keep its content, because the ledger would otherwise list ads whose content is gone.
 		if hasOwnPosition && !cp.HasLedger {

@@ -40,11 +40,11 @@ type skipMerge struct {
 type skipMerges struct {
 	mu      sync.Mutex
 	latest  map[peer.ID]*skipMerge
-	waiting []*skipMerge // those that have not started
+	waiting []*skipMerge // the merges that have not started
 }
 
-// add queues m and returns it. If there is an earlier merge for the same gap whose result the operator has not seen, it returns that
-// one instead.
+// add queues m and returns it. If the operator has not yet seen the result of an earlier merge for the same gap, add queues nothing, and
+// returns the earlier merge.
 func (s *skipMerges) add(m *skipMerge) *skipMerge {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -62,7 +62,7 @@ func (s *skipMerges) add(m *skipMerge) *skipMerge {
 	return m
 }
 
-// takeWaiting returns the merges that have not started. The caller must finish them.
+// takeWaiting returns the merges that have not started. The caller must run each one, and then close its done channel.
 func (s *skipMerges) takeWaiting() []*skipMerge {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +81,7 @@ func (s *skipMerges) forget(publisher peer.ID) {
 // admin.ErrBusy if the merge takes longer than skipWaitsFor.
 //
 // It also returns admin.ErrBusy if a member does not respond or the merge fails, but only the first time. A repeated request succeeds
-// despite such a failure, because the member may never return, and a publisher's new advertisements can interrupt every attempt.
+// despite such a failure, because the member may never return, and a publisher's new advertisements can interrupt every attempt to merge.
 func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid.Cid) error {
 	m, err := c.planSkipMerge(ctx, publisher, gap)
 	if err != nil || m == nil {

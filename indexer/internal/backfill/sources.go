@@ -30,9 +30,9 @@ type Source struct {
 	copies.Answer
 }
 
-// AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
-// members that responded, the best source first. anyFailed is true if any member did not respond. It omits
-// off-chain content that this indexer already has. The timeout is that of copies.Client.Ask.
+// AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the members that
+// responded, the best source first. anyFailed is true if any member did not respond. The answers omit off-chain content that this indexer
+// already has. The timeout limits the time without progress, as in copies.Client.Ask.
 func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
 	find := c.cfg.PoolMap.Members()
 	// Lost indexers are not asked. They never respond, so anyFailed would always be true, and a transfer that waits for all members would
@@ -59,8 +59,11 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 	return all, anyFailed
 }
 
-// inheritSilence asks the member with the given find URL how long those of the publishers have been silent that do not respond to this
-// indexer; see liveness.Tracker.Inherit. It must be called before that member's content is loaded.
+// inheritSilence asks the member with the given find URL how long some publishers have been unresponsive, and passes the answers to
+// liveness.Tracker.Inherit. It asks only about the publishers that this indexer has failed to reach.
+//
+// It must be called before that member's content is loaded. Otherwise, content that the member hides because its publisher is unresponsive
+// would return to lookups.
 func (c *Copier) inheritSilence(ctx context.Context, url string, publishers []peer.ID) error {
 	var questions []copies.Part
 	for _, id := range publishers {
@@ -78,7 +81,7 @@ func (c *Copier) inheritSilence(ctx context.Context, url string, publishers []pe
 	return err
 }
 
-// sortSources puts the source with the most parts first, with two exceptions:
+// sortSources puts the source that offers the most chain sections (Answer.Parts) first, with two exceptions:
 //
 //   - The source of the last abandoned copy comes last, because it may keep responding although its store has failed.
 //   - A source that has read less of a chain than another source comes later, because it may have missed removals. That does not
@@ -120,8 +123,8 @@ func (c *Copier) sortSources(all []Source) {
 	})
 }
 
-// partsBehind counts the parts for which the source has read less of the chain than this indexer. After a copy of such a part, this
-// indexer needs the publisher to supply the removals that the source has not read.
+// partsBehind counts the offered sections of whose chains the source has read less than this indexer. After copying such a section, this
+// indexer must fetch the removals that the source has not read from the publisher.
 func (s Source) partsBehind() (n int) {
 	for _, p := range s.Parts {
 		if p.Behind {
@@ -131,7 +134,7 @@ func (s Source) partsBehind() (n int) {
 	return n
 }
 
-// divisibleParts counts the parts that the source can shorten if they do not fit.
+// divisibleParts counts the offered sections that the source can shorten if they do not fit into this indexer.
 func (s Source) divisibleParts() (n int) {
 	for _, p := range s.Parts {
 		if p.Divisible {
@@ -141,7 +144,7 @@ func (s Source) divisibleParts() (n int) {
 	return n
 }
 
-// multihashes returns the number of multihashes that the source has stored for the publishers of the parts. The source with the fewest is
+// multihashes returns the number of multihashes that the source has stored for the publishers in s.Parts. The source with the fewest is
 // preferred, because a source with more may have duplicates, which it would send too.
 func (s Source) multihashes() (n uint64) {
 	for _, p := range s.Parts {

@@ -16,8 +16,8 @@ import (
 
 const (
 	// A copy from another indexer counts as stalled after maxCopyAttempts attempts without progress. A stalled copy is abandoned
-	// immediately if a third indexer has the content too. Otherwise, it is abandoned once the stall has lasted as long as the copy had run
-	// before the stall, or after maxCopyStall at the latest.
+	// immediately if a third indexer has the content too. Otherwise, the copier waits for as long as the copy had run before it stalled,
+	// so that a copy with more progress to lose gets more time. maxCopyStall limits that wait.
 	maxCopyAttempts = 4
 	maxCopyStall    = time.Hour
 )

@@ -22,19 +22,21 @@ import (
 )
 
 // A range is unobtainable if no member has it, and its publisher responds but has lost an advertisement that a fetch needs. The transfer
-// of that range would never finish, and would block all other transfers of the chain. The indexer therefore ends the transfer, and treats
-// the range like any other gap in a chain: health shows the gap, and the indexer retries the range with a backoff. The assigner does not
-// wait for such a range, because no indexer could get it (admin.Layout.Unobtainable). The store never reports the range as stored.
+// of that range would never finish. It would also block all other transfers of the chain, because a store has only one at a time for each
+// publisher. The indexer therefore ends the transfer, and treats the range like any other gap in a chain: health shows the gap, and the
+// indexer retries the range with a backoff. The assigner does not wait for such a range, because no indexer could get it
+// (admin.Layout.Unobtainable). The store never reports the range as stored.
 
 const (
 	// unobtainableFile, in the data directory, lists the unobtainable ranges.
 	unobtainableFile = "unobtainable.json"
-	// These are the bounds of the backoff between two attempts.
+	// minUnobtainableBackoff and maxUnobtainableBackoff bound the interval between two attempts to obtain a range.
 	minUnobtainableBackoff = 5 * time.Minute
 	maxUnobtainableBackoff = 6 * time.Hour
 	// maxUnobtainable limits the number of listed ranges of one publisher. Beyond that number, the oldest entry is forgotten.
 	maxUnobtainable = 64
-	// maxUnobtainableBytes limits the size of the file, which is rewritten for each change. It holds about 2,000 typical entries.
+	// maxUnobtainableBytes limits the size of the file, which is rewritten for each change. A file of this size holds about 2,000 typical
+	// entries.
 	maxUnobtainableBytes = 1 << 20
 )
 
@@ -52,9 +54,10 @@ type unobtainableRange struct {
 type unobtainableRanges struct {
 	path string
 
-	changing    sync.Mutex // serializes changes, and is held while the file is written
-	mu          sync.Mutex
-	byPublisher map[peer.ID][]unobtainableRange // a change replaces the map
+	changing sync.Mutex // serializes changes, and is held while the file is written
+	mu       sync.Mutex
+	// byPublisher is never modified in place. Each change replaces the whole map, so readers can use it after releasing mu.
+	byPublisher map[peer.ID][]unobtainableRange
 }
 
 func (u *unobtainableRanges) load(path string) error {
@@ -70,8 +73,8 @@ func (u *unobtainableRanges) load(path string) error {
 	return nil
 }
 
-// saveUnobtainable writes as many of the ranges as fit in the file. The others are merely tried again after a restart. Skipped ranges come
-// first, because an operator would otherwise have to skip them again.
+// saveUnobtainable writes as many of the ranges as fit in the file. A range that is omitted is merely tried again after a restart. The
+// ranges whose gap an operator has skipped are written first, because the operator would have to skip the gap again if they were omitted.
 func saveUnobtainable(path string, byPublisher map[peer.ID][]unobtainableRange) error {
 	var skipped, others []unobtainableRange
 	for _, ranges := range byPublisher {
@@ -126,7 +129,8 @@ func (c *Copier) changeUnobtainable(publisher peer.ID, change func([]unobtainabl
 	}
 }
 
-// Unobtainable returns the value of admin.Layout.Unobtainable.
+// Unobtainable returns the newest ad of each unobtainable range of a publisher. The indexer reports the result as
+// admin.Layout.Unobtainable.
 func (c *Copier) Unobtainable(publisher peer.ID) (tops []string) {
 	for _, r := range c.unobtainable.all()[publisher] {
 		tops = append(tops, r.Request.Top)
@@ -134,7 +138,8 @@ func (c *Copier) Unobtainable(publisher peer.ID) (tops []string) {
 	return tops
 }
 
-// Gap returns an advertisement that keeps the indexer from reprocessing or filling a chain. Its Ad is undefined if there is none.
+// Gap returns an advertisement that keeps the indexer from reprocessing or filling a chain. The field Ad of the result is undefined if
+// there is no such advertisement.
 func (c *Copier) Gap(publisher peer.ID) storeapi.ReprocessingGap {
 	if gap := c.walkGap(publisher); gap.Ad.Defined() {
 		return gap
@@ -147,7 +152,8 @@ func (c *Copier) Gap(publisher peer.ID) storeapi.ReprocessingGap {
 	return storeapi.ReprocessingGap{}
 }
 
-// SkipUnobtainable stops reporting a lost advertisement as a gap, and reports whether any unobtainable range depends on it.
+// SkipUnobtainable stops reporting a lost advertisement as a gap, and reports whether any range is unobtainable because of that
+// advertisement.
 func (c *Copier) SkipUnobtainable(publisher peer.ID, ad cid.Cid) bool {
 	if !slices.ContainsFunc(c.unobtainable.all()[publisher], func(r unobtainableRange) bool { return r.Lost == ad }) {
 		return false
@@ -161,7 +167,7 @@ func (c *Copier) SkipUnobtainable(publisher peer.ID, ad cid.Cid) bool {
 	return true
 }
 
-// giveUp records that a part is unobtainable, and ends its transfer.
+// giveUp records that the range p is unobtainable, and ends its transfer.
 func (c *Copier) giveUp(p copies.Part) error {
 	gap := c.walkGap(p.Publisher)
 	if !gap.Ad.Defined() {
@@ -185,7 +191,7 @@ func (c *Copier) giveUp(p copies.Part) error {
 	return c.bulk().CancelFill(p.Publisher, p.Top)
 }
 
-// requestFor returns a request for the range of a part.
+// requestFor returns the request with which the transfer of the range p can be retried later.
 func (c *Copier) requestFor(p copies.Part) fill.Request {
 	r := fill.Request{Publisher: p.Publisher, Top: p.Top.String(), Stops: text.All(p.Stops), KeepsRoom: p.KeepsRoom}
 	r.Height = math.MaxUint64
@@ -227,8 +233,8 @@ func (c *Copier) retryUnobtainable(ctx context.Context) {
 // that the assigner plans it again.
 func (c *Copier) retry(ctx context.Context, r unobtainableRange) (next time.Time, isListed bool) {
 	_, hasRole := c.cfg.Store.Assignment(r.Request.Publisher)
-	// Retry is zero from the start of an attempt, and a failed attempt sets it again in giveUp. The caller has checked that no transfer is
-	// running, so a zero value means that the attempt has succeeded.
+	// r.Retry is set to zero when an attempt starts, and giveUp sets a new time if the attempt fails. The caller has checked that no
+	// transfer is running, so the attempt has ended. If r.Retry is still zero, the attempt has therefore succeeded.
 	hasSucceeded := r.Retry.IsZero()
 	if !hasRole || hasSucceeded {
 		return time.Time{}, false
