@@ -26,8 +26,8 @@ const (
 	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
 	// were not stored. If its record already existed, the metadata was updated.
 	SkippedFrozen = Verdict(storeapi.OutcomeSkippedFrozen)
-	// MarkedDone means that the ad was not applied by this store, but is considered done because the progress
-	// mark was set above it.
+	// MarkedDone means that this store has not applied the ad, but no longer waits for it, because the checkpoint was set to this ad or
+	// to a newer one.
 	MarkedDone = Verdict(storeapi.OutcomeMarkedDone)
 )
 
@@ -123,13 +123,14 @@ func CutReason(s string) string {
 // Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk resumes
 // at the ad Scan.Next, and Scan.Pos is the position of that ad.
 //
-//	pos   ≤ mark        Pos          pending
+//	pos   ≤ checkpoint  Pos          pending
 //	      ✓ ✓ ✓   ?  ?  Next ◄─────  ·  ·  ·  ·  head
 //	              unknown            recorded
 type Scan struct {
-	Next    cid.Cid
-	Pos     Position // stored in the row's key
-	Depth   int      // number of ads left to visit, or 0 for no limit; ads beyond the limit are considered done
+	Next cid.Cid
+	Pos  Position // stored in the row's key
+	// Depth is the number of ads that the walk may still visit, or 0 for no limit. Ads beyond the limit are treated as processed.
+	Depth   int
 	Trouble Trouble
 }
 

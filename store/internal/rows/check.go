@@ -36,7 +36,7 @@ func (w Progress) Check(requests Requests) error {
 	return nil
 }
 
-// isInEpoch reports whether ref names an ad at a position that is still valid.
+// isInEpoch reports whether ref names an ad whose position was assigned after the publisher's progress was last reset.
 func (w Progress) isInEpoch(ref AdRef) bool { return ref.Ad.Defined() && ref.Pos > w.Epoch }
 
 // Check returns an error if the assignment violates an invariant. requests must be those of the same publisher.

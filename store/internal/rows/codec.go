@@ -173,8 +173,8 @@ func nanos(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// pos encodes or decodes a position. Most positions are multiples of 2^32, because the indexer leaves gaps between ads,
-// so such multiples have a short encoding.
+// pos encodes or decodes a position. Multiples of 2^32 have a short encoding because they are common: each chain walk gives the head a
+// position 2^32 above all others.
 func (c *codec) pos(v *Position) {
 	const low = 1<<32 - 1
 	u := uint64(*v)<<1 | 1

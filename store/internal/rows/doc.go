@@ -15,8 +15,7 @@
 //	pos8       a position, 8 bytes, big-endian
 //	hash12     the first 12 bytes of a SHA-256 hash keyed with the index secret
 //
-// A publisher's keys therefore sort by position, and advancing its progress mark needs only a short scan from
-// the previous mark.
+// A publisher's keys therefore sort by position, and advancing its checkpoint needs only a short scan from the previous checkpoint.
 //
 // Relayed records, which no ad created, are stored under a pseudo peer ID: the bytes 80 00 followed by the
 // provider's ID.

@@ -9,26 +9,28 @@ import (
 	"github.com/signpost-index/signpost/internal/content/offchain"
 )
 
-// When a chain forks, a store divides its ranges and spans at the fork point F. What follows F is an abandoned range, which can be copied
-// and divided like any other. An owner whose checkpoint was L then continues with an open range from F:
+// When a chain forks, a store divides its ranges and spans at the fork point F. The ads of the old branch after F form an abandoned
+// range, which can be copied and divided like any other range. An owner whose checkpoint was the ad L then continues with an open range
+// from F. In this diagram, the owner's open range started at the ad M:
 //
 //	before   M ───────────────────► L ► growing
 //	after    M ──────► F ─────────► L              abandoned
 //	                   F ◄───────── L              rewind
 //	                   F ─────────────► growing
 //
-// The rewind is a range from L back to F, and has no ads. It makes each range still start where the previous one ends, in the order of
-// their positions. It also shows that F precedes L, even if the store has taken the publisher over after F. Each rewind is preceded by
-// a marker, which is an empty range from L to L. If the publisher has started a new chain, there is no rewind, and the open range
-// follows the marker directly.
+// The rewind is a range from L back to F, and has no ads. With the rewind, each element of Assignment.Ranges still starts where the
+// previous element ends. The rewind also shows that F precedes L, even if the store has taken the publisher over after F. Each rewind is
+// preceded by a marker, which is an empty range from L to L. If the publisher has started a new chain, there is no rewind, and the open
+// range follows the marker directly.
 //
-// A range is abandoned if Runs lists the range's name (see Assignment.NameOf). Runs lists all other off-chain parts in the same way,
-// so older releases treat an abandoned range as an ordinary off-chain part.
+// An off-chain part is a named piece of off-chain content, and the publisher's Runs row lists the names of all such parts. A range is
+// abandoned if that row lists the range's name (see Assignment.NameOf). Older releases therefore treat an abandoned range as an ordinary
+// off-chain part.
 
 // rangesPerFork is the number of ranges that a fork can add to an assignment.
 const rangesPerFork = 4
 
-// NameOf returns the name that a range has as an off-chain part.
+// NameOf returns the name that identifies the content of the range r if the publisher abandons the range.
 func (a Assignment) NameOf(r Range) ChainID {
 	if name, ok := offchain.NameOf(r.To); ok {
 		return name
@@ -36,7 +38,7 @@ func (a Assignment) NameOf(r Range) ChainID {
 	return ChainOf(a.Publisher, r.From, r.To)
 }
 
-// Abandoned returns the ranges and spans that are off-chain parts, with their names.
+// Abandoned returns the ranges and spans that the publisher has abandoned in a fork, each with the name under which runs lists it.
 func (a Assignment) Abandoned(runs Runs) map[Range]ChainID {
 	names := runs.LeftNames()
 	if len(names) == 0 {
@@ -55,7 +57,8 @@ func (a Assignment) Abandoned(runs Runs) map[Range]ChainID {
 	return abandoned
 }
 
-// HasPartsWithoutRange reports whether some off-chain content is known only by a name, as an import is. Any range may include that content.
+// HasPartsWithoutRange reports whether the store has off-chain content that is not an abandoned range, such as an import. The store then
+// cannot rule out that any of its ranges includes some of that content.
 func (a Assignment) HasPartsWithoutRange(runs Runs) bool {
 	hasRange := make(map[ChainID]bool)
 	for _, name := range a.Abandoned(runs) {
@@ -64,10 +67,10 @@ func (a Assignment) HasPartsWithoutRange(runs Runs) bool {
 	return slices.ContainsFunc(runs.LeftNames(), func(name ChainID) bool { return !hasRange[name] })
 }
 
-// HasRoomForFork reports whether a fork can add its ranges without combining older ones.
+// HasRoomForFork reports whether the ranges that a fork adds would fit within maxRanges, so that no older ranges need to be combined.
 func (a Assignment) HasRoomForFork() bool { return len(a.Ranges)+rangesPerFork <= maxRanges }
 
-// Rewound returns a copy of an owner's assignment in which the open range starts at forkPoint. The open range of a must not have any
+// Rewound returns a copy of an owner's assignment in which the open range starts at forkPoint. The existing open range must not have any
 // ads yet.
 func (a Assignment) Rewound(forkPoint cid.Cid) Assignment {
 	older := slices.Clip(a.Ranges[:len(a.Ranges)-1])
@@ -82,7 +85,8 @@ func (a Assignment) Rewound(forkPoint cid.Cid) Assignment {
 	return a
 }
 
-// IsRewind reports whether the range with index i is a rewind, or the marker before one. Any index is valid.
+// IsRewind reports whether the range with index i is a rewind, or the marker before one. i may be out of bounds, in which case the result
+// is false.
 func (a Assignment) IsRewind(i int) bool {
 	return a.isMarker(i) || a.isMarker(i-1) && i < len(a.Ranges) && a.Ranges[i-1].adjoins(a.Ranges[i])
 }
@@ -91,7 +95,7 @@ func (a Assignment) isMarker(i int) bool {
 	return 0 <= i && i < len(a.Ranges) && a.Ranges[i].To.Defined() && a.Ranges[i].From == a.Ranges[i].To
 }
 
-// Rewinds returns the number of forks that the ranges have followed.
+// Rewinds returns the number of forks that are recorded in a.Ranges.
 func (a Assignment) Rewinds() (n int) {
 	for i := range a.Ranges {
 		if a.isMarker(i) {
@@ -122,8 +126,8 @@ func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
 	}
 }
 
-// SinceAbandonedStart returns the result of a.Run without its leading abandoned ranges, and without the marker of the rewind that
-// follows them. The last range must be open.
+// SinceAbandonedStart returns the newest adjoining ranges (see Assignment.Run), starting with the first one that is neither abandoned nor
+// the marker of a rewind. The last range must be open.
 func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
 	abandoned, first := a.Abandoned(runs), len(a.Ranges)-len(a.Run())
 	for a.isMarker(first) || abandoned[a.Ranges[first]] != (ChainID{}) {

@@ -15,7 +15,7 @@ import (
 // The complete key schema. Each comment shows the key's prefix and components, followed by the content of the
 // row. The package comment defines the components.
 const (
-	PrefixAbove      = 'a' // a peer pos8           completed ad above the publisher's progress mark
+	PrefixAbove      = 'a' // a peer pos8           processed ad beyond the publisher's checkpoint
 	PrefixAssignment = 'c' // c peer                the store's role and ranges for a publisher
 	PrefixGeneration = 'd' // d id8 num4 pos8       additional Generation, keyed by record, publisher, first position
 	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error, and progress at the freeze
@@ -25,7 +25,7 @@ const (
 	PrefixAnnounced  = 'j' // j peer                publisher's latest unprocessed announce
 	PrefixContext    = 'k' // k num4 hash12         record ID of (provider, context ID)
 	PrefixLedger     = 'l' // l hash12              outcome of an ad, by CID
-	PrefixProgress   = 'm' // m peer                publisher's progress mark and counters
+	PrefixProgress   = 'm' // m peer                publisher's checkpoint and counters
 	PrefixAgain      = 'o' // o peer pos8           publisher's ad that is queued for reprocessing
 	PrefixNumber     = 'p' // p peer                peer ID to peer number
 	PrefixPeer       = 'q' // q num4                peer number to peer ID
@@ -52,9 +52,9 @@ const (
 	KeyTotals = "u" // totals reported by Stats
 	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
 
-	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key is the one that
-	// record ID 0, which is never allocated, would have under PrefixDead. Releases that do not know the key therefore delete it in
-	// their next pass.
+	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key has the form of a
+	// PrefixDead key for record ID 0, which is never allocated. Releases that do not know the key therefore mistake it for a removed
+	// record ID, and delete it in their next reclaim pass.
 	KeyUncompacted = "y\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 

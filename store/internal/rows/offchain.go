@@ -8,7 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/content/offchain"
 )
 
-// This file records in Runs which content the publisher no longer serves, and under which names.
+// This file records in Runs which content is off-chain, and the names by which stores identify that content. In identifiers, "Left" means
+// off-chain: the ads have left the publisher's chain.
 
 // abandonedBranch is a special ChainID. A Run with this ID covers ads that are no longer in the publisher's chain. Its
 // Height is 0, so that earlier releases treat the heights of these ads as unknown.
@@ -17,9 +18,9 @@ import (
 // stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
 var abandonedBranch = ChainID{1}
 
-// IsUnserved reports whether c names an off-chain part that consists of ads which another store could not fetch. The positions of
-// those ads are not recorded, so it is unknown whether a copy of a section of the chain includes them. Such a copy must not pass the
-// name on to its target.
+// IsUnserved reports whether c is the name of off-chain content that consists of ads which another store could not fetch. The positions
+// of those ads are not recorded, so it is unknown whether a given range includes them. A store that receives a copy of a range must
+// therefore not be given this name.
 func (c ChainID) IsUnserved() bool { return offchain.IsUnserved(c) }
 
 func (r Run) isName() bool {
@@ -61,8 +62,8 @@ func (rs Runs) Named(newName func() ChainID) Runs {
 			n++ // the name replaces this empty Run
 		case next.Pos != namePos: // the position is unused
 		case r.lastPos > r.Pos:
-			// The name takes the branch's last position. That is safe, because LeftAmong counts a name's position as part of the
-			// branch.
+			// The position after the branch is in use, so store the name at the branch's last position. That is safe, because LeftAmong
+			// still counts the position of a name as belonging to the branch.
 			namePos = r.lastPos
 		default:
 			named = append(named, r)
@@ -110,8 +111,8 @@ func joinNames(names []ChainID) (name ChainID) {
 // Leave returns rs with the positions in (forkPos, lastPos] marked as an abandoned branch. The chain continues at
 // nextPos. branchName identifies the branch's content, and is zero if this store may be missing some of that content.
 //
-// The branch can enclose older abandoned branches. The new name then covers their content too. Their own names are kept as well,
-// because a replica that has not seen this fork still reports those names.
+// The branch can enclose older abandoned branches, and its name then covers their content too. The names of the enclosed branches are
+// kept as well, because a replica that has not seen this fork still reports those names.
 func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Runs {
 	kept := rs.Before(forkPos+1, lastPos)
 	if forkPos >= lastPos {
@@ -137,8 +138,9 @@ func (rs Runs) LeaveRanges(forkPos, lastPos, nextPos Position, names []ChainID) 
 	return kept.withBranch(forkPos, lastPos, nextPos, names[0], names[1:]), true
 }
 
-// withBranch appends an abandoned branch with the positions in (forkPos, lastPos]. Each name needs a Run with an unused position below
-// nextPos, and is omitted if there is none.
+// withBranch appends an abandoned branch with the positions in (forkPos, lastPos], followed by its name and the names of the branches
+// that it encloses. Each name is stored in an extra Run, at an unused position between lastPos and nextPos. A name is omitted if no such
+// position remains.
 func (rs Runs) withBranch(forkPos, lastPos, nextPos Position, branchName ChainID, enclosed []ChainID) Runs {
 	left := append(rs.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
 	if branchName != (ChainID{}) && lastPos+1 < nextPos {
@@ -169,7 +171,8 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 	}
 	known, added := rs.LeftNames(), rs[:n].LeftNames()
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool {
-		// An unnamed branch with real positions does not cover the unnamed content that is being added.
+		// Omit the names that rs already lists. The zero name identifies no content, so it counts as listed only if WithLeft has added it
+		// before. An unnamed branch with real positions has different content.
 		return slices.Contains(added, c) || c != ChainID{} && slices.Contains(known, c)
 	})
 	if len(names) == 0 {
@@ -191,7 +194,9 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 		if rest[0].Height > 0 || rest[0].lastPos < firstFree {
 			return rs
 		}
-		rest[0].Pos = firstFree // if a whole chain was abandoned, its Run starts at position 1
+		// If a whole chain was abandoned, its Run starts at position 1. Move that start, so that the Run does not overlap the added
+		// names.
+		rest[0].Pos = firstFree
 	}
 	return append(left, rest.makeRoom(len(left))...)
 }
@@ -237,17 +242,18 @@ func (rs Runs) BranchEnd(pos Position) Position {
 	return MaxPosition
 }
 
-// WasBypassed reports whether pos is on a branch that was abandoned before the checkpoint had reached its end. The ancestors of that ad
-// may be unread, or have higher positions. Such a branch takes all positions up to the new one, except that its name may take the last.
+// WasBypassed reports whether pos is on a branch that the publisher abandoned before the checkpoint had reached the branch's last ad. The
+// ancestors of the ad at pos may then be unread, or have higher positions than the ad. Such a branch can be recognized because its Run
+// extends to the first position of the new branch, except for one position that may hold its name.
 func (rs Runs) WasBypassed(pos Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isAbandoned(r) && r.Pos <= pos && pos <= r.lastPos && rs.NextOnChain(pos) <= r.lastPos+2
 	})
 }
 
-// LeftAmong reports whether an abandoned branch overlaps the range of positions [first, last]. A branch whose positions
-// are unknown is assumed to overlap. The position after a branch counts too, because Named may have taken it from the
-// branch.
+// LeftAmong reports whether an abandoned branch overlaps the range of positions [first, last]. A branch whose positions are unknown is
+// assumed to overlap. The position directly after a branch counts as part of the branch, because Named may have shortened the branch by
+// one position to store its name.
 func (rs Runs) LeftAmong(first, last Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isAbandoned(r) && (r.Pos == 1 || r.Pos <= last && (r.lastPos == 0 || first <= r.lastPos+1))

@@ -36,8 +36,8 @@ type Run struct {
 // is immutable: methods that change it return a new slice.
 type Runs []Run
 
-// At returns the place (chain ID and height) of the ad at pos, which must be at or below the progress mark. It returns
-// the zero Place if the place is unknown.
+// At returns the place (chain ID and height) of the ad at pos, which must be at or below the checkpoint. It returns the zero Place if the
+// place is unknown.
 func (rs Runs) At(pos Position) Place {
 	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
 	if found && rs[n].Height > 0 {
@@ -54,15 +54,16 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// HasLeft reports whether the ad at pos seems to have left the chain: its height is unknown, although the height of the ad at mark is
-// known. A fork before the ad has that effect. HasLeft reports false if the ad's Run may only have been dropped because rs is full.
+// HasLeft reports whether the ad at pos appears to be on an abandoned branch. The parameter mark is the position of the checkpoint. A
+// fork erases the heights of the abandoned ads, so the result is true if the checkpoint's height is known but the ad's height is not. The
+// result is false if rs is full and starts above pos, because the ad's Run may then have been dropped only to make room.
 func (rs Runs) HasLeft(pos, mark Position) bool {
 	mayBeDropped := len(rs) >= maxRuns && pos < rs[0].Pos
 	return !mayBeDropped && rs.At(pos).Height == 0 && rs.At(mark).Height > 0
 }
 
-// Ended returns rs with its last Run closed, so that this Run covers no position above mark. The caller passes the
-// position of the publisher's checkpoint (progress mark). If the last Run is already closed, rs is returned unchanged.
+// Ended returns rs with its last Run closed at the given position, which must be that of the publisher's checkpoint. If the last Run is
+// already closed, rs is returned unchanged.
 func (rs Runs) Ended(mark Position) Runs {
 	n := len(rs)
 	if n == 0 || rs[n-1].lastPos != 0 {
@@ -73,8 +74,8 @@ func (rs Runs) Ended(mark Position) Runs {
 	return rs
 }
 
-// With closes the last Run at the position mark (see Ended), appends r, and returns the result. r must cover a single
-// position greater than mark. r is not appended if neither r nor the last Run has a known height.
+// With closes the last Run at the given position of the checkpoint (see Ended), appends r, and returns the result. r must cover a single
+// position beyond the checkpoint. r is not appended if neither r nor the last Run has a known height.
 func (rs Runs) With(mark Position, r Run) Runs {
 	rs = rs.Ended(mark)
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {
@@ -83,8 +84,8 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.makeRoom(1), r)
 }
 
-// WithPlace returns rs with the place of the ad at pos recorded. That ad must be older than all other ads whose place is known. A
-// place that was recorded for pos earlier is replaced, or only deleted if the new place is unknown.
+// WithPlace returns rs with the chain ID and height of the ad at pos recorded. That ad must be older than all other ads whose height is
+// known. Any height that was recorded for pos earlier is deleted, even if the new height is unknown.
 func (rs Runs) WithPlace(pos Position, place Place) Runs {
 	rs = slices.DeleteFunc(slices.Clone(rs), func(r Run) bool { return r.Pos == pos && r.lastPos == pos && r.Height > 0 })
 	n, _ := slices.BinarySearchFunc(rs, pos+1, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
@@ -142,8 +143,8 @@ func (rs Runs) Next(prevPos, pos Position) Runs {
 	return rs.With(prevPos, Run{Pos: pos, Place: place})
 }
 
-// Before returns rs truncated to the positions below pos. markPos is the position of the publisher's checkpoint
-// (progress mark). If the last remaining Run is still growing, it is closed at markPos or pos-1, whichever is lower.
+// Before returns rs truncated to the positions below pos. markPos is the position of the publisher's checkpoint. If the last remaining
+// Run is still growing, it is closed at markPos or pos-1, whichever is lower.
 func (rs Runs) Before(pos, markPos Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {

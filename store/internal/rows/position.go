@@ -62,11 +62,11 @@ func (w *PendingAd) fields(c *codec) {
 	w.Trouble.fields(c)
 }
 
-// removalTag marks a row under PrefixAbove as that of a removal. It is stored in Trouble.Reason, which is otherwise empty for a done ad,
-// so older releases can still decode the row.
+// removalTag marks a row under PrefixAbove as belonging to an ad that removes a context. The tag is stored in Trouble.Reason, which these
+// rows do not otherwise use, so that older releases can still decode the row.
 const removalTag = "r"
 
-// DoneRemoval returns the row under PrefixAbove of an ad that removes a context.
+// DoneRemoval returns the row to store under PrefixAbove when an ad that removes a context has been processed beyond the checkpoint.
 func DoneRemoval(ad AdRef) PendingAd {
 	return PendingAd{AdRef: ad, Trouble: Trouble{Reason: removalTag}}
 }

@@ -10,11 +10,11 @@ type Progress struct {
 	Pending  uint64 // rows under PrefixPending
 	Again    uint64 // rows under PrefixAgain
 	Scans    uint64 // rows under PrefixScan
-	// Height is the number of ads at or below the progress mark, including ads that previous owners applied.
-	// Multihashes is the number of multihashes that committed ads have put into this store.
+	// Height is the number of ads at or below the checkpoint, including ads that previous owners applied. Multihashes is the number of
+	// multihashes that committed ads have put into this store.
 	Height, Multihashes uint64
-	// Epoch is above all positions that were in use when the publisher's progress was last reset. Ledger entries at or below it are
-	// ignored.
+	// Epoch is a position that is higher than all positions that were in use when the publisher's progress was last reset. Ledger entries
+	// at or below Epoch are ignored.
 	Epoch Position
 	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. Deleting a
 	// provider gives that provider a new number, so a provider with a higher number may have been deleted since then. The value is
@@ -39,7 +39,7 @@ func (w *Progress) fields(c *codec) {
 	}
 	c.uvarint(&w.Again)
 	c.uvarint(&w.Scans)
-	// from is a lower bound of the positions under PrefixAgain. It is written only because earlier releases need it.
+	// The variable from is a lower bound of the positions in the reprocessing queue. It is written only because earlier releases need it.
 	from := Position(min(w.Again, 1))
 	c.pos(&from)
 	c.require((w.Again == 0) == (from == 0))
@@ -62,8 +62,8 @@ func (w Progress) Chain() bool {
 	return w.Mark.Ad.Defined() || w.Above > 0 || w.Pending > 0 || w.Scans > 0
 }
 
-// Passed reports whether the ad at pos no longer needs to be applied. That is the case if the ad is at or below the
-// progress mark, or predates a reset of the publisher's progress.
+// Passed reports whether the ad at pos no longer needs to be applied. That is the case if the ad is at or below the checkpoint, or
+// predates a reset of the publisher's progress.
 func (w Progress) Passed(pos Position) bool { return pos <= max(w.Mark.Pos, w.Epoch) }
 
 // Counted lists the key prefixes for which Progress has a row counter.

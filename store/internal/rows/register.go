@@ -14,8 +14,8 @@ type Seen struct {
 	Last, Removed Position
 }
 
-// SeenList is a row's history of ads, with at most one entry per publisher. An entry becomes redundant when the
-// publisher's progress mark reaches the entry's positions. The entry is then dropped the next time the row is written.
+// SeenList is a row's history of ads, with at most one entry per publisher. An entry becomes redundant when the publisher's checkpoint
+// reaches the entry's positions. The entry is then dropped the next time the row is written.
 type SeenList []Seen
 
 // Of returns the entry of a publisher, with zero positions if there is none.
@@ -61,9 +61,8 @@ type Register struct {
 	SeenList  SeenList
 }
 
-// Accepts reports whether publisher p's ad at pos may overwrite the value. Set reprocessing to true if the ad is at or
-// below the progress mark, and so is being applied a second time. Such an ad must not overwrite what other publishers
-// have written since.
+// Accepts reports whether publisher p's ad at pos may overwrite the value. Set reprocessing to true if the ad is at or below the
+// checkpoint, and so is being applied a second time. Such an ad must not overwrite what other publishers have written since.
 func (g *Register) Accepts(p peer.ID, pos Position, reprocessing bool) bool {
 	if g.Publisher == p && pos < g.Pos {
 		return false
@@ -81,7 +80,7 @@ func (g *Register) Note(p peer.ID, pos Position) {
 	g.SeenList.Set(s)
 }
 
-// Prune drops the SeenList entries that are at or below their publisher's progress mark.
+// Prune drops the SeenList entries that are at or below their publisher's checkpoint.
 func (g *Register) Prune(markOf func(peer.ID) Position) {
 	g.SeenList = slices.DeleteFunc(g.SeenList, func(s Seen) bool { return s.Last <= markOf(s.Publisher) })
 }

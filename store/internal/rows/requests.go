@@ -7,16 +7,17 @@ import (
 )
 
 // Requests is the set of a publisher's reprocessing requests, with at most one of each kind. A nil field means that there is no request
-// of that kind. The requests are immutable, because committed states share them, so a change replaces the pointer.
+// of that kind. A transaction shares the requests with the committed state, so they must not be modified. To change a request, replace
+// its pointer.
 //
-// One walk of the chain serves all requests, which therefore share their phase. They remain stored until their ads are applied, and so
-// survive crashes and publisher outages:
+// One walk of the chain serves all requests, which therefore share their phase. The requests remain stored until their ads are applied,
+// and so survive crashes and publisher outages:
 //
 //	Add ──► Walking ──► the walk has queued all ads ──► Applying ──► the queue is empty ──► deleted
 //	           ▲                                           │
 //	           └────────────────── Restarted ──────────────┘
 //
-// Revisit is the stored and exported form.
+// The type Revisit is the form in which the requests are stored and exported.
 type Requests struct {
 	All     *AllRequest
 	Ads     []cid.Cid // rejected ads to retry
@@ -39,7 +40,7 @@ const (
 	Applying
 )
 
-// AllRequest asks for all ads, whatever their outcome. A nonzero Depth limits it to that number of the newest ads.
+// AllRequest asks to reprocess all ads, whatever their outcome. A nonzero Depth limits the request to that number of the newest ads.
 type AllRequest struct {
 	Depth     int
 	Shortfall Shortfall
@@ -58,12 +59,13 @@ const (
 	AdsMissed
 )
 
-// SkippedRequest asks for the ads whose content the store has skipped, during a freeze or after a handoff. Floor is the point just before
-// those ads, and advances as they are applied. The store reports it as the publisher's progress; see StandOf.
+// SkippedRequest asks for the ads whose content the store has skipped, during a freeze or after a handoff. Floor is the ad just before
+// the skipped ads, and advances as they are applied. In the meantime, the store reports Floor instead of its real checkpoint; see
+// StandOf.
 type SkippedRequest struct{ Floor Stand }
 
-// FillRequest asks for the missing content up to and including Top. It reaches back to the start of the chain, unless Assignment.Fill
-// limits it to one range.
+// FillRequest asks for the missing content up to and including the ad Top. The request reaches back to the start of the chain, unless
+// Assignment.Fill limits it to one range.
 type FillRequest struct {
 	Top    AdRef
 	Source FillSource
@@ -79,9 +81,9 @@ const (
 	FromIndexer
 )
 
-// FollowRequest asks for only the removals and updates of the ads after Until, up to and including Since. The store must apply those
-// to its older content in two cases: its checkpoint has jumped over the ads, or it has copied content from an indexer that had not
-// read them.
+// FollowRequest asks to apply the removals and updates, but not the content, of the ads after Until, up to and including Since. The
+// store's older content needs those changes in two cases: the store's checkpoint has jumped over the ads, or the store has copied content
+// from an indexer that had not read the ads.
 //
 // If Until.Ad is undefined, the request reaches back to the start of the chain. Until.Pos is 0 if the position is unknown.
 type FollowRequest struct{ Since, Until AdRef }
@@ -89,15 +91,15 @@ type FollowRequest struct{ Since, Until AdRef }
 // RequestAll returns a request for all ads.
 func RequestAll() Requests { return Requests{All: &AllRequest{}} }
 
-// RequestSkipped returns a request for the skipped ads after floor.
+// RequestSkipped returns a request for the skipped ads that follow the given point in the chain.
 func RequestSkipped(floor Stand) Requests { return Requests{Skipped: &SkippedRequest{Floor: floor}} }
 
-// RequestFill returns a request for the missing content up to top.
+// RequestFill returns a request for the missing content up to and including the given ad.
 func RequestFill(top AdRef, source FillSource) Requests {
 	return Requests{Fill: &FillRequest{Top: top, Source: source}}
 }
 
-// RequestFollow returns a request for the removals and updates of the ads after until, up to and including since.
+// RequestFollow returns a request for the removals and updates of the ads in the interval (until, since].
 func RequestFollow(since, until AdRef) Requests {
 	return Requests{Follow: &FollowRequest{Since: since, Until: until}}
 }
@@ -109,8 +111,8 @@ func (w Requests) IsEmpty() bool { return w.All == nil && len(w.Ads) == 0 && !w.
 // request, All and Ads, only repeat work.
 func (w Requests) ChangesRanges() bool { return w.Skipped != nil || w.Fill != nil || w.Follow != nil }
 
-// BearsOnMark reports whether a walk may still queue ads below the publisher's progress mark. As long as it may, records must keep their
-// history of removals, or those ads would restore removed content.
+// BearsOnMark reports whether a walk may still queue ads that are older than the publisher's checkpoint. While that is possible, records
+// must keep their history of removals. Otherwise, applying the queued ads would restore removed content.
 func (w Requests) BearsOnMark() bool { return w.ChangesRanges() || !w.IsEmpty() && w.Phase == Walking }
 
 // HasLostAds reports whether a request for all ads is incomplete because the publisher no longer serves some ads. Such a request is
@@ -146,7 +148,8 @@ func (w Requests) WithShortfall(s Shortfall) Requests {
 	return w
 }
 
-// Add returns the union of w and newer requests, restarted. A newer FillRequest replaces the older one.
+// Add returns the union of w and the newer requests. The result needs a new walk; see Restarted. A newer FillRequest replaces the older
+// one.
 func (w Requests) Add(newer Requests) Requests {
 	if newer.All != nil {
 		depth := newer.All.Depth
@@ -177,7 +180,7 @@ func (w Requests) Add(newer Requests) Requests {
 	return w.Restarted()
 }
 
-// deeper returns the value of AllRequest.Depth that includes both a and b.
+// deeper returns the larger of two values of AllRequest.Depth, where 0 means unlimited.
 func deeper(a, b int) int {
 	if a == 0 || b == 0 {
 		return 0

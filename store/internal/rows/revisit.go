@@ -6,7 +6,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// This file has the stored and exported form of Requests. The store converts it on entry, and works only with Requests.
+// This file defines Revisit, the form in which Requests is stored and exported. The store converts each Revisit that it receives or
+// reads, and works only with Requests internally.
 
 // MaxRevisitAds is the maximum length of Revisit.Ads.
 const MaxRevisitAds = 1024
@@ -27,18 +28,18 @@ type Revisit struct {
 	Lost bool
 	// Ads lists rejected ads that should be retried.
 	Ads []cid.Cid
-	// Skipped is true if the request is for ads whose content the store skipped, during a freeze or after a handoff.
-	// Floor is the point in the chain just before those ads, and advances as they are applied. Until all of them are, the
-	// store reports Floor as the publisher's progress.
+	// Skipped is true if the request is for ads whose content the store skipped, during a freeze or after a handoff. Floor is the point
+	// in the chain just before those ads, and advances as they are applied. Until all of them are applied, the store reports Floor as the
+	// publisher's checkpoint.
 	Skipped bool
 	Floor   Stand
 	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad
 	// Revisit.Top. See store.Store.Backfill.
 	Fill bool
 	Top  AdRef
-	// Copied is true if the content for the backfill is copied from another indexer (see FillByCopy), instead of being
-	// fetched from the publisher. It is set only together with Fill. If that indexer is behind this one, the copy may
-	// restore removed records. Follow is set after such a copy, to apply the removals again.
+	// Copied is true if the content for the backfill is copied from another indexer (see FillByCopy), instead of being fetched from the
+	// publisher. It is set only together with Fill. If the source indexer is behind this store, the copy may restore removed records.
+	// After such a copy, the store sets Follow to apply the removals again.
 	Copied bool
 	// Follow is true if the request is only for removals and updates, which are applied to records that this store
 	// already has. It covers the ads after Until, up to and including Since. This is needed when the store takes a
@@ -105,7 +106,7 @@ func (w *Revisit) fields(c *codec) {
 	c.require(CheckRevisit(*w) == nil)
 }
 
-// RequestsOf returns the typed form of r. It drops the fields that belong to no request.
+// RequestsOf converts r to Requests. It ignores each field whose request is not set, such as Depth if All is false.
 func RequestsOf(r Revisit) Requests {
 	w := Requests{Ads: r.Ads, Number: r.Number}
 	if r.Walked {

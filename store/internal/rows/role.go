@@ -29,10 +29,10 @@ type Range struct{ From, To cid.Cid }
 // adjoins reports whether the next range starts exactly where the range r ends.
 func (r Range) adjoins(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
-// Stand is the point in a publisher's chain that the store reports as its progress. The ad at that point and all older
-// ads are done. Height is the number of these ads.
+// Stand is a checkpoint in a publisher's chain, as the store reports it. That ad and all older ads have been processed. Height is the
+// number of these ads.
 type Stand struct {
-	Ad     cid.Cid // undefined if no ad is done
+	Ad     cid.Cid // undefined if there is no checkpoint yet
 	Pos    Position
 	Height uint64
 }
@@ -44,8 +44,8 @@ func (s *Stand) fields(c *codec) {
 	c.require(s.Ad.Defined() == (s.Pos != 0))
 }
 
-// StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads are
-// waiting to be reprocessed, the reported progress is the ad just before the skipped ads.
+// StandOf returns the checkpoint to report for a publisher, which is normally Progress.Mark. While skipped ads are waiting to be
+// reprocessed, it is the ad just before the skipped ads.
 func StandOf(w Progress, r Requests) Stand {
 	if r.Skipped != nil && r.Skipped.Floor.Pos < w.Mark.Pos {
 		return r.Skipped.Floor
@@ -60,8 +60,8 @@ type Lack struct {
 	Ads  []cid.Cid
 }
 
-// maxRanges is a soft limit on the ranges of a publisher. Beyond it, the oldest two adjoining ranges are merged. If none adjoin, the list
-// keeps growing, until the assigner tells the store to drop the empty ones.
+// maxRanges is a soft limit on the number of a publisher's ranges. If the limit is exceeded, the oldest two adjoining ranges are
+// combined. If no ranges adjoin, the list keeps growing until the assigner tells the store to drop the empty ranges.
 const maxRanges = 256
 
 // Assignment is the row that holds the store's role and ranges for a publisher. The publisher's ID is stored in
@@ -72,21 +72,24 @@ type Assignment struct {
 	Time      time.Time
 	Role      Role
 	Ranges    []Range // oldest first; immutable
-	// Tail is the position of the ad just before the ranges that Run returns. It is 0 if they start the chain, or if it is unknown.
+	// Tail is the position of the ad just before the newest adjoining ranges (see Assignment.Run). It is 0 if those ranges start at the
+	// first ad of the chain, or if the position is unknown.
 	Tail Position
 
-	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
+	// Stop is the reported checkpoint at which the store handed the publisher off. It is zero if the publisher is not handed off.
+	Stop Stand
 	// Above is empty unless the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. In that
 	// case, the first element is any one of those ads, and the second is the newest of them. The two may be equal. Older releases
 	// stored only the first element.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 
-	// Claimed is true if Spans includes all content that the store had beyond its checkpoint when ingestion stopped. It has no meaning
-	// if Above is empty.
+	// Claimed is true if Spans includes all content that the store had beyond its checkpoint when ingestion stopped. Claimed has no
+	// meaning if the field Above is empty.
 	Claimed bool
-	// InPlace is true if the content of each ad in Ranges is stored at that ad's position, except within Merges. If it is false, a copy
-	// may have put content elsewhere, and only an ad whose height is known is certain to be in place.
+	// InPlace is true if the content of each ad in Ranges is stored at that ad's position, except in the intervals that Merges lists. If
+	// InPlace is false, a copy may have stored content at other positions. An ad's content is then certain to be at the ad's position
+	// only if the ad's height is known.
 	InPlace bool
 
 	// These fields are immutable; see span.go.
@@ -177,7 +180,8 @@ func (a Assignment) Ended(at Stand) Assignment {
 }
 
 // Filled returns a copy of the assignment whose newest adjoining ranges are extended backward, so that they start after the given ad. If
-// that ad is undefined, they start the chain, and replace all older ranges. Otherwise the caller must set Assignment.Tail to its position.
+// that ad is undefined, the extended ranges start at the first ad of the chain, and replace all older ranges. If the ad is defined, the
+// caller must set Assignment.Tail to the ad's position.
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From

@@ -2,20 +2,23 @@ package rows
 
 import "slices"
 
-// A slot is a position for the ads of a filled range that the store has not read; see doc/engineers/positions.md. Slots are in the lower
-// half of the positions that a takeover leaves free. Each new slot is below the earlier ones, whatever their order in the chain.
+// A slot is one position that all ads of a filled (copied or fetched) range share if the store has not read them; see
+// doc/engineers/positions.md. Slots are in the lower half of the positions that a takeover leaves free. Each new slot is below the
+// earlier slots, whatever the order of their ranges in the chain.
 
 const (
-	// firstSlot is the distance of the first slot from Progress.Epoch. That distance is odd, unlike those that a backfill chooses.
+	// firstSlot is the distance of the first slot from Progress.Epoch. The distance is an odd number, which distinguishes it from the
+	// distances that a backfill chooses.
 	firstSlot Position = 1<<31 - 1
 	// minSlotStride and maxSlotStride bound the distance between two slots. The maximum leaves room for the longest reprocessing walk.
 	minSlotStride Position = 1 << 8
 	maxSlotStride Position = 1 << 24
 )
 
-// SlotStride returns the number of positions to leave free below a slot. Two things use them. A reprocessing walk that passes the slot
-// numbers the older ads downward from the slot. A span that ends at one of those ads can start another half stride lower; see
-// FirstBelow. A stride of four times the chain's length keeps both above the next slot.
+// SlotStride returns the number of positions to leave free below a slot. These positions have two uses. First, a reprocessing walk that
+// passes the slot gives the older ads descending positions below the slot. Second, a span that ends at one of those older ads can start
+// up to half a stride below that ad; see FirstBelow. A stride of four times the chain's length is enough for both, so that neither
+// reaches the next slot.
 func SlotStride(w Progress, heights Runs) Position {
 	height := heights.At(w.Mark.Pos).Height
 	if height == 0 || w.Scans > 0 { // the length of the chain is unknown
@@ -25,7 +28,7 @@ func SlotStride(w Progress, heights Runs) Position {
 	return min(minSlotStride+4*Position(ads), maxSlotStride)
 }
 
-// LowestSlot returns the lowest slot of the epoch that a span uses, or 0 if there is none.
+// LowestSlot returns the lowest slot that a span uses in the given epoch, or 0 if there is none.
 func (a Assignment) LowestSlot(epoch Position) (lowest Position) {
 	for _, s := range a.Spans {
 		if s.Slot > epoch && (lowest == 0 || s.Slot < lowest) {
@@ -55,9 +58,9 @@ func (a Assignment) HasSpanInSlot(epoch Position) bool {
 // IsAboveSlots reports whether a position is higher than those of all slots and of their content.
 func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
 
-// FirstBelow returns the lowest position that a range can include if the range ends at the position last, and the store has not read
-// the ad at which it starts. The result is above all lower slots and their content, which is one position above each slot. stride is
-// the result of SlotStride.
+// FirstBelow returns a lower bound for the positions of a range whose start the store has not read. The parameter last is the position at
+// which the range ends, and stride is the result of SlotStride. The bound excludes every lower slot, and also the content of that slot,
+// which is stored one position above it.
 func (a Assignment) FirstBelow(last, epoch, stride Position) Position {
 	if IsAboveSlots(last, epoch) {
 		return epoch + firstSlot + 2

@@ -6,18 +6,20 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// Span is a closed range of a chain that a store has in addition to Assignment.Ranges. The elements of Ranges are ordered and end at
-// the store's progress, whereas a span can be anywhere in the chain. A store gets a span in two ways:
+// Span is a closed range of a chain that a store has in addition to Assignment.Ranges. The elements of Ranges are ordered and lead up to
+// the store's checkpoint, whereas a span can be anywhere in the chain. A store gets a span in two ways:
 //
-//   - It freezes after it has applied consecutive ads beyond its checkpoint.
-//   - It fills a range that lacks a replica.
+//   - It freezes, hands off or skips ahead after it has applied consecutive ads beyond its checkpoint.
+//   - It fills (copies or fetches) a range that has too few replicas.
 type Span struct {
 	Range
 	// First and Last are the lowest and the highest position of the span's content.
 	First, Last Position
-	// Filled is true if the span is the result of a fill. Copied is true if that fill was a copy, which stores all content at Last.
+	// Filled is true if the span is the result of a fill, or if a fork has abandoned the span. Copied is true if the span was copied from
+	// another indexer. All content of a copied span is stored at the position Last.
 	Filled, Copied bool
-	// Slot is the position of the ledger entries of those copied ads that the store had not read. It is 0 if there are none; see slot.go.
+	// Slot is the position in the ledger entries of the copied ads that the store had not read. It is 0 if there are no such ads; see
+	// slot.go.
 	Slot Position
 }
 
@@ -26,16 +28,16 @@ func (s Span) Has(pos Position) bool {
 	return s.First <= pos && pos <= s.Last || s.Copied && s.Slot != 0 && pos == s.Slot
 }
 
-// HasContentAt reports whether the content at pos belongs to the span. A copy has all of its content at Last. Other content between its
-// ends was stored independently, and need not reflect the same removals.
+// HasContentAt reports whether the content at pos belongs to the span. A copied span has all of its content at s.Last. Any other content
+// between s.First and s.Last was not stored by the copy, and may reflect different removals.
 func (s Span) HasContentAt(pos Position) bool { return pos == s.Last || !s.Copied && s.Has(pos) }
 
 // Includes reports whether the span includes the ad of a ledger entry. It reports false for a skipped ad, because a merge can record
 // such an ad at a position within a span to which the ad does not belong.
 func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
 
-// Split divides the span after at, which must be one of its ads. If the span is a copy, both parts keep the positions of the whole
-// span, because all of the content is stored at one position.
+// Split divides the span after the given ad, which must belong to the span. If the span was copied, both results keep the positions of
+// the whole span, because all of its content is stored at one position.
 func (s Span) Split(at AdRef) (older, newer Span) {
 	older, newer = s, s
 	older.To, newer.From = at.Ad, at.Ad
@@ -45,17 +47,19 @@ func (s Span) Split(at AdRef) (older, newer Span) {
 	return older, newer
 }
 
-// Loan is a range beyond the checkpoint whose content the store leaves to a previous owner. The store still reads those ads, and
-// applies their removals and updates. Once the checkpoint has passed a loan, it is a gap between two of Assignment.Ranges.
+// Loan is a borrowed range: a range beyond the checkpoint whose content a previous owner has, so that this store need not store it. The
+// store still reads the ads of the range, and applies their removals and updates. Once the checkpoint has passed the range, the Loan is
+// deleted, and the range becomes a gap between two elements of Assignment.Ranges.
 type Loan struct {
 	Range
-	// First and Last are the positions of the oldest and the newest ad of the range that the store has read. They are 0 until it has
-	// read Range.To. Next is the ad before First, and equals Range.From once the store has read the whole range.
+	// First and Last are the positions of the oldest and the newest ad of the range that the store has read. Both are 0 until the store
+	// has read the ad Range.To. Next is the predecessor of the ad at First, and equals Range.From once the store has read the whole
+	// range.
 	First, Last Position
 	Next        cid.Cid
 }
 
-// Has reports whether the ad at pos is known to belong to the loan.
+// Has reports whether the ad at pos is known to belong to the borrowed range.
 func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
 
 // Merge records that a merge has loaded content at positions other than those of its ads. The content of an ad in the interval (After,
@@ -76,7 +80,8 @@ func (a Assignment) WithMerge(m Merge) Assignment {
 	return a
 }
 
-// MergedUpTo returns the highest position at which a recorded merge may have loaded the content of the ad at pos, or 0 if none has.
+// MergedUpTo returns the highest position at which a recorded merge may have loaded the content of the ad at pos. It returns 0 if no
+// recorded merge includes the ad.
 func (a Assignment) MergedUpTo(pos Position) (last Position) {
 	for _, m := range a.Merges {
 		if m.After < pos && pos <= m.Last {
@@ -91,7 +96,8 @@ type Fill struct {
 	Stops     []cid.Cid // see storeapi.FillRequest
 	KeepsRoom bool
 	Slot      Position // becomes Span.Slot; 0 until the fill needs a slot
-	// From and First describe the start of a range that is fetched from the publisher. First is 0 until a walk has reached that start.
+	// From and First describe the start of a range that is fetched from the publisher. From is the ad before the range, and First is the
+	// position of the range's oldest ad. First is 0 until a walk has reached the start of the range.
 	From  cid.Cid
 	First Position
 }
@@ -148,7 +154,7 @@ func (r *Range) fields(c *codec) {
 	c.cid(&r.To)
 }
 
-// Borrows reports whether the ad at pos belongs to a loan.
+// Borrows reports whether the ad at pos belongs to a borrowed range.
 func (a Assignment) Borrows(pos Position) bool {
 	return slices.ContainsFunc(a.Loans, func(l Loan) bool { return l.Has(pos) })
 }
