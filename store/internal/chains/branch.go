@@ -12,24 +12,23 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A chain can fork. A publisher that restores a backup continues from an older ad, and a publisher that has lost its
-// chain starts a new chain. The ads of the new branch get positions above all known positions, so they take precedence
-// over the ads of the old branch. A branch is recognized only if its fork point is at or below the progress mark:
+// A chain can fork. A publisher that restores a backup continues from an older ad, and a publisher that has lost its chain starts a new
+// chain. The ads of the new branch get positions above all known positions, so they take precedence over the ads of the old branch. A
+// branch is recognized only if its fork point is at or below the checkpoint:
 //
 //	pos  1  2  3  4  5  6  7
 //	     ✓──✓──✓──✓──·        old branch
-//	        └─────────────✓──✓ new branch: its first ad follows 2, not the mark at 4
+//	        └─────────────✓──✓ new branch: its first ad follows 2, not the checkpoint at 4
 //
-// The mark moves to the new branch and skips the rest of the old one. Pending ads of the old branch are still applied,
-// by moving them to the reprocessing queue. An unfinished walk along the old branch delays the move, but only until the
-// walk has failed twice: the publisher may no longer have those ads, so the walk might never finish.
+// The checkpoint moves to the new branch and skips the rest of the old branch. Pending ads of the old branch are moved to the
+// reprocessing queue, so that they are still applied. An unfinished walk along the old branch keeps the checkpoint from moving, but only
+// until the walk has failed twice: the publisher may no longer have those ads, so the walk might never finish.
 
-// afterGap reports whether an ad follows a gap in the chain. A gap arises when an operator gives up on fetching the
-// ad's predecessors, and is recorded by making the ad its own predecessor. The progress mark advances to the ad when
-// all known older ads are done.
+// afterGap reports whether an ad follows a gap in the chain. A gap arises when an operator gives up on fetching the ad's predecessors,
+// and is recorded by making the ad its own predecessor. The checkpoint advances to the ad when all known older ads have been processed.
 func afterGap(ad rows.AdRef) bool { return ad.Prev.Equals(ad.Ad) }
 
-// startsBranch reports whether an ad above the progress mark is the first ad of a new branch.
+// startsBranch reports whether an ad beyond the checkpoint is the first ad of a new branch.
 func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	mark := t.Progress(pub).Mark
 	if begins := !ad.Prev.Defined() || afterGap(ad); begins || !mark.Ad.Defined() {
@@ -39,8 +38,8 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// requeueOldBranch prepares the progress mark to jump to the given ad, which starts a new branch. The jump would skip the pending ads
-// of the old branch, so requeueOldBranch moves them to the reprocessing queue. It returns false if the mark cannot jump yet.
+// requeueOldBranch prepares the checkpoint to jump to the given ad, which starts a new branch. The jump would skip the pending ads of the
+// old branch, so requeueOldBranch moves them to the reprocessing queue. It returns false if the checkpoint cannot jump yet.
 func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	w := t.Progress(pub)
 	from := func(prefix byte) []byte { return rows.PeerPosKey(prefix, pub, w.Mark.Pos+1) }
@@ -69,8 +68,8 @@ func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return len(pending) <= limit, err
 }
 
-// pendingForkPoint returns the position of the oldest fork point that the progress mark has yet to move to, or rows.MaxPosition if there
-// is none. It reads all rows above the mark.
+// pendingForkPoint looks for new branches that the store has read, but to which the checkpoint has not moved yet. It returns the position
+// of their oldest fork point, or rows.MaxPosition if there is no such branch. It reads the rows of all ads beyond the checkpoint.
 func pendingForkPoint(t *state.Tx, pub peer.ID) (rows.Position, error) {
 	w, oldest := t.Progress(pub), rows.MaxPosition
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
@@ -81,7 +80,8 @@ func pendingForkPoint(t *state.Tx, pub peer.ID) (rows.Position, error) {
 		start, end := rows.PeerPosKey(prefix, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(prefix, pub))
 		err := engine.Scan(t.Batch, start, end, func(k, v []byte) error {
 			ad, err := decodeRef(k, v)
-			isConsecutive := ad.Pos == previous+1 // such ads were read by one walk, and so are on one branch
+			// Two ads with consecutive positions were read by the same walk, so there is no fork between them.
+			isConsecutive := ad.Pos == previous+1
 			previous = ad.Pos
 			if err != nil || isConsecutive {
 				return err
@@ -97,7 +97,8 @@ func pendingForkPoint(t *state.Tx, pub peer.ID) (rows.Position, error) {
 	return oldest, nil
 }
 
-// forkPointOf returns the position of an ad's predecessor if the store has read other ads in between, and otherwise rows.MaxPosition.
+// forkPointOf returns the position of the fork point if the ad starts a new branch, and otherwise rows.MaxPosition. An ad starts a branch
+// if the store has read other ads whose positions lie between the ad and its predecessor.
 func forkPointOf(t *state.Tx, pub peer.ID, ad rows.AdRef) (rows.Position, error) {
 	below, err := NewestReadBelow(t.Batch, pub, t.Progress(pub), ad.Pos)
 	if err != nil || below.Ad == ad.Prev || afterGap(ad) {

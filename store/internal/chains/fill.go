@@ -13,7 +13,7 @@ import (
 
 // This file ends the requests that fill one range of a chain (rows.Fill).
 
-// EndFill records the end of a publisher's fill, and the spans that it has stored. The caller must clear Requests.Fill afterwards.
+// EndFill ends the fill of a range, and records the spans that the fill has stored. The caller must clear Requests.Fill afterwards.
 func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	a := t.Publisher(pub).Assignment
 	if a.Fill == nil {
@@ -31,8 +31,9 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	return t.Assign(a)
 }
 
-// cancelMisplacedFill cancels the fill of a range if a walk has given the range's last ad a higher position than the fill uses. That can
-// happen after a fork. Older removals would then be above the filled content, and delete it. The assigner requests the range again.
+// cancelMisplacedFill cancels the fill of a range if a walk has given the range's last ad a higher position than the fill uses, which can
+// happen after a fork. Removals that are older than that ad could then have higher positions than the filled content, and would wrongly
+// delete the content. After the cancellation, the assigner requests the range again.
 func cancelMisplacedFill(t *state.Tx, pub peer.ID, walked []rows.AdRef) error {
 	w := t.Requests(pub)
 	isMoved := func(ad rows.AdRef) bool { return ad.Ad == w.Fill.Top.Ad && ad.Pos > w.Fill.Top.Pos }
@@ -43,8 +44,9 @@ func cancelMisplacedFill(t *state.Tx, pub peer.ID, walked []rows.AdRef) error {
 	return errors.Join(EndFill(t, pub), t.SetRequests(pub, w.Restarted()))
 }
 
-// Narrowed returns a span whose First is above the ad that precedes it. If the store had not read that ad when it recorded the span, First
-// was only a lower bound, and a later walk may have given older ads positions above it.
+// Narrowed returns a copied span with s.First raised, if necessary, above the position of the ad s.From, which precedes the span. If the
+// store had not read s.From when it recorded the span, s.First was only a lower bound. A later walk may then have given positions within
+// the span to ads that are older than the span.
 func Narrowed(t *state.Tx, pub peer.ID, s rows.Span) (rows.Span, error) {
 	before, known, err := LedgerEntry(t, pub, s.From)
 	if known && s.First <= before.Pos && before.Pos < s.Last && before.Pos != s.Slot && s.Copied {
@@ -65,7 +67,8 @@ func endFetchedFill(t *state.Tx, pub peer.ID, top rows.AdRef) (updates rows.Requ
 	return updatesAfter(t, pub, top), EndFill(t, pub, span)
 }
 
-// updatesAfter returns a request for the removals and updates between an ad and the mark. It is empty if the ad is not below the mark.
+// updatesAfter returns a request for the removals and updates between an ad and the checkpoint. The request is empty unless the ad is
+// older than the checkpoint.
 func updatesAfter(t *state.Tx, pub peer.ID, ad rows.AdRef) rows.Requests {
 	mark := t.Progress(pub).Mark
 	if mark.Pos <= ad.Pos {
@@ -97,9 +100,9 @@ func InterruptFetch(t *state.Tx, pub peer.ID) error {
 	return errors.Join(EndFill(t, pub, stored...), t.SetRequests(pub, next.Restarted()))
 }
 
-// appliedEnds returns the applied parts at the two ends of a fetched range: the part before the oldest ad that is still queued, and
-// the part after the newest. The walk must have queued the whole range. appliedEnds ignores queued ads outside the range, which an
-// earlier request may have left behind.
+// appliedEnds returns up to two spans that the store has already applied of a range that it is fetching: the ads before the oldest queued
+// ad, and the ads after the newest queued ad. The walk must have queued the whole range. appliedEnds ignores queued ads outside the
+// range, which may remain from an earlier request.
 func appliedEnds(t *state.Tx, pub peer.ID, fill rows.Fill, top rows.AdRef) (ends []rows.Span, _ error) {
 	newest, err := NewestAd(t.Batch, rows.PrefixAgain, pub, fill.First-1, top.Pos+1)
 	if err != nil {

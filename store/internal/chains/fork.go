@@ -12,8 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file records which content a store has of a branch that the publisher has abandoned. The content is recorded as closed ranges;
-// see rows/fork.go. If ranges cannot describe the content, as during a backlog, it is recorded as one off-chain part without a range.
+// This file records which content a store has of a branch that the publisher has abandoned. The content is recorded as closed ranges; see
+// rows/fork.go. If ranges cannot describe the content, as during a backlog, it is recorded as a single piece of off-chain content (an
+// "off-chain part") that has no range.
 
 // fork describes a move of the checkpoint to a new branch.
 type fork struct {
@@ -23,7 +24,8 @@ type fork struct {
 	next  rows.Position // the position of the first ad of the new branch
 }
 
-// leaveBranch updates a publisher's ranges, and returns its Runs without the heights of the old branch.
+// leaveBranch records that the publisher has abandoned the old branch of a fork. It updates the publisher's ranges, and returns the
+// publisher's Runs without the heights of the old branch.
 func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	p := t.Publisher(pub)
 	if isDescribedByRanges(t, pub, f) {
@@ -47,7 +49,8 @@ func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	return runs, nil
 }
 
-// isDescribedByRanges reports whether the store's ranges and spans include all content that it has, or may still get, of the old branch.
+// isDescribedByRanges reports whether the store's ranges and spans include all of the store's content of the old branch, including any
+// content that the store may still add.
 func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
 	p := t.Publisher(pub)
 	a := p.Assignment
@@ -65,8 +68,8 @@ func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
 	return len(a.Above) == 0 || a.Claimed || p.Progress.Multihashes == 0
 }
 
-// leaveAsOnePart returns a publisher's Runs with the old branch as one off-chain part. The part has a name only if the store has all
-// content of the branch.
+// leaveAsOnePart returns a publisher's Runs with the whole old branch recorded as a single piece of off-chain content. Equal names must
+// mean equal content, so the branch gets a name only if the store has all of the branch's content.
 func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	p := t.Publisher(pub)
 	a := p.Assignment
@@ -86,8 +89,9 @@ func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	return p.Runs.Leave(f.point.Pos, f.last, f.next, name)
 }
 
-// loansAfterFork returns the loans, except those on the old branch that start after the given position. If those were kept,
-// SettleLoans would end a range where each loan starts, and that range would include ads that the store has not applied.
+// loansAfterFork returns the borrowed ranges, except those on the old branch that start after the given position. If such a borrowed
+// range were kept, SettleLoans would later close one of the store's own ranges at its start. The store would then claim ads of the old
+// branch that it has not applied.
 func loansAfterFork(loans []rows.Loan, f fork, after rows.Position) []rows.Loan {
 	return slices.DeleteFunc(slices.Clone(loans), func(l rows.Loan) bool { return l.First > after && l.Last < f.next })
 }
@@ -117,7 +121,8 @@ func (d *divider) divide() error {
 	return nil
 }
 
-// closeOpenRange ends an owner's open range at its newest content of the old branch, and starts another one there.
+// closeOpenRange closes an owner's open range at the newest ad of the old branch that the owner has stored, and starts a new open range
+// at that ad.
 func (d *divider) closeOpenRange() {
 	tip := rows.Stand{Ad: d.mark.Ad, Pos: d.mark.Pos}
 	if !d.t.Takes(d.Publisher) {
@@ -142,8 +147,8 @@ func (d *divider) divideRanges() error {
 		if err != nil {
 			return err
 		}
-		// A range that ends at or before the fork point stays on the chain. An equal position does not prove that, because the ads of
-		// a copy share one position, so the CIDs are compared.
+		// A range that ends at or before the fork point stays on the chain. Equal positions do not prove that the range ends exactly at
+		// the fork point, because the ads of a copied range share one position. That case is therefore detected by comparing the CIDs.
 		if end < d.point.Pos || d.isPoint(r.To) {
 			divided = append(divided, r)
 			continue
@@ -163,7 +168,7 @@ func (d *divider) divideRanges() error {
 	return nil
 }
 
-// startsBeforePoint reports whether a range is known to start before the fork point. preceding is the result of Assignment.Preceding
+// startsBeforePoint reports whether a range is known to start before the fork point. The argument is the result of Assignment.Preceding
 // for that range.
 func (d *divider) startsBeforePoint(preceding cid.Cid) (bool, error) {
 	if !preceding.Defined() {
@@ -186,7 +191,9 @@ func (d *divider) divideSpans() error {
 		_, isAbandoned := d.earlier[s.Range]
 		isOnNewBranch := s.Last >= d.next
 		includesPoint := d.point.Ad.Defined() && s.Includes(point) && point.Verdict != rows.MarkedDone && !d.isPoint(s.From)
-		includesPoint = includesPoint && point.Pos != s.Last // the order of ads that share a position is unknown
+		// All ads of a copied span can share the position s.Last. If the fork point has that position, the store cannot tell which of the
+		// span's ads precede the fork point, and so cannot divide the span.
+		includesPoint = includesPoint && point.Pos != s.Last
 		switch {
 		case isAbandoned, isOnNewBranch, d.isPoint(s.To):
 		case includesPoint:
@@ -210,8 +217,8 @@ func (d *divider) followsPoint(s rows.Span) bool {
 	return !d.point.Ad.Defined() || d.isPoint(s.From) || hasPosition && s.Last > d.point.Pos
 }
 
-// abandon records the name of a span that the fork abandons. It returns the span with Filled set, because a filled span is neither
-// lent to the next owner nor absorbed by the open range.
+// abandon records the name of a span that the fork abandons. The span must not be offered to the next owner for borrowing, nor dropped
+// when the open range grows past it. Filled spans are exempt from both, so abandon returns the span with Span.Filled set.
 func (d *divider) abandon(s rows.Span) rows.Span {
 	d.names = append(d.names, d.NameOf(s.Range))
 	s.Filled = true

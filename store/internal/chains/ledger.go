@@ -13,11 +13,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The ledger has one row per ad, keyed by a hash of the ad's CID. The row records the ad's outcome and position; the progress mark is
-// stored separately. Entries are kept indefinitely, because each uses only about 35 bytes on disk.
+// The ledger has one row per ad, keyed by a hash of the ad's CID. The row records the ad's outcome and position; the checkpoint is stored
+// separately. Entries are kept indefinitely, because each uses only about 35 bytes on disk.
 
-// SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub. prior is the entry
-// that Ledger returns for the ad.
+// SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub. The parameter prior must be the ad's
+// current entry, as returned by Ledger.
 func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason string, prior rows.Ledger) error {
 	n, err := t.MakeNumber(pub)
 	if err != nil {
@@ -39,8 +39,8 @@ func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err er
 // rows.Imported. Only AdState returns these entries. Transactions ignore them, and overwrite them when the
 // advertisement is found in a chain.
 //
-// An entry already exists if the import has made this advertisement a publisher's progress mark. That entry keeps its
-// publisher and position.
+// An entry already exists if the import has made this advertisement a publisher's checkpoint. That entry keeps its publisher and
+// position.
 func NoteImported(t *state.Tx, key []byte) error {
 	entry, _, known, err := LedgerAt(t, key)
 	if err != nil || known && entry.Verdict != rows.MarkedDone {

@@ -15,11 +15,12 @@ import (
 //	previous owner   ✓ ✓ · · · ✓ ✓ ✓ ✓           a range and a span
 //	next owner           ✓ ✓ ✓ b b b b ✓ ✓ ✓     b: read, but its content is borrowed
 //
-// A loan names its ends by their CIDs. The store learns their positions as it reads the chain backward from the newer end, and skips
-// the content of only those ads that it has reached from that end. The store may therefore store a borrowed ad needlessly, but never
-// skips an ad outside the loan.
+// A borrowed range (rows.Loan) identifies its first and last ad only by CIDs. The store learns the positions of the range's ads as it
+// reads the chain backward from the range's newest ad. It skips the content of only those ads that it has reached in this way. The store
+// may therefore store a borrowed ad needlessly, but never skips an ad outside the borrowed range.
 
-// PlaceLoans extends the publisher's loans over ads that the store has just read. The ads are ordered newest first.
+// PlaceLoans records the positions of those newly read ads that belong to the publisher's borrowed ranges. The ads must be ordered newest
+// first.
 func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans) == 0 {
@@ -38,8 +39,8 @@ func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return t.Assign(a)
 }
 
-// ExtendLoan adds an ad to the part of a loan that the store has read, if the ad is the loan's newest or directly precedes that part.
-// Otherwise it returns the loan unchanged.
+// ExtendLoan records that the store has read an ad of the borrowed range l. The ad must be the newest ad of the range, or the predecessor
+// of the oldest ad of the range that has been read so far. For any other ad, ExtendLoan returns l unchanged.
 func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 	switch {
 	case afterGap(ad):
@@ -51,11 +52,11 @@ func ExtendLoan(l rows.Loan, ad rows.AdRef) rows.Loan {
 	return l
 }
 
-// SettleLoans is called when the reported progress of a publisher may have advanced. It turns the loans that the progress has passed
-// into gaps between the ranges, and drops the spans that the open range now includes.
+// SettleLoans is called when the reported checkpoint of a publisher may have advanced. It turns each borrowed range that the checkpoint
+// has passed into a gap between the store's own ranges, and drops the spans that the open range now includes.
 //
-// It does nothing during a backfill. When a backfill ends, it extends the newest adjoining ranges backward. If a loan had become a gap
-// in the meantime, they would be extended over that gap, and the store would claim content that it does not have.
+// SettleLoans does nothing during a backfill. A finished backfill extends the newest adjoining ranges backward. If a borrowed range had
+// become a gap in the meantime, the extension would cover that gap, and the store would claim content that it does not have.
 func SettleLoans(t *state.Tx, pub peer.ID) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans)+len(a.Spans) == 0 || a.Role != rows.RoleOwner || !t.Takes(pub) {
@@ -71,9 +72,9 @@ func SettleLoans(t *state.Tx, pub peer.ID) error {
 	return t.Assign(settled)
 }
 
-// Settled returns a copy of an owner's assignment, updated for a reported progress at the given position. Each loan that ends at or
-// below it becomes a gap between two ranges, and each span within the open range is dropped. Spans of earlier epochs stay, because
-// their positions do not show where they are in the chain.
+// Settled returns a copy of an owner's assignment, updated for a reported checkpoint at the given position. Each borrowed range that ends
+// at or before the checkpoint becomes a gap between two ranges, and each span within the open range is dropped. Spans of earlier epochs
+// stay, because their positions do not show where they are in the chain.
 func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 	if !a.Open() {
 		return a
@@ -94,7 +95,8 @@ func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 		}
 		l := a.Loans[oldest]
 		a.Loans = slices.Delete(slices.Clone(a.Loans), oldest, oldest+1)
-		// A loan that ends at or below a.Tail precedes the newest adjoining ranges, so it needs no new gap.
+		// A borrowed range that ends at or below the position a.Tail is older than the newest adjoining ranges. Those ranges do not
+		// include it, so they need no gap.
 		if l.Last > a.Tail {
 			a = EndedBefore(a, l).WithRange(rows.Range{From: l.To}, l.Last)
 		}
@@ -110,7 +112,7 @@ func ClosedAt(a rows.Assignment, stop rows.Stand, epoch rows.Position) rows.Assi
 	return a.Ended(stop)
 }
 
-// EndedBefore returns a copy of an owner's assignment whose open range ends where a loan starts.
+// EndedBefore returns a copy of an owner's assignment whose open range is closed at the start of the borrowed range l.
 func EndedBefore(a rows.Assignment, l rows.Loan) rows.Assignment {
 	if l.First <= a.Tail {
 		return a.Ended(rows.Stand{})

@@ -13,31 +13,30 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A publisher's progress mark is the newest ad that is done along with all older ads. Ads can finish in any order, so
-// above the mark there is one row for each completed ad, each pending ad and each unfinished chain walk. These rows are
-// deleted when the mark reaches their position.
+// A publisher's checkpoint (Progress.Mark) is the newest ad that has been processed along with all older ads. Ads can finish in any
+// order, so beyond the checkpoint there is one row for each processed ad, each pending ad and each unfinished chain walk. These rows are
+// deleted when the checkpoint reaches their position.
 //
 //	 pos  1  2  3  4  5  6  7  8
-//	      ✓  ✓  ✓  ·  ✓  ✓  ·  ✓      ✓ done   · pending
-//	            ▲     └──┴─────┴── above rows: 5 6 8
-//	           mark      pending rows: 4 7
+//	      ✓  ✓  ✓  ·  ✓  ✓  ·  ✓      ✓ processed   · pending
+//	            ▲     └──┴─────┴── rows under PrefixAbove: 5 6 8
+//	        checkpoint             rows under PrefixPending: 4 7
 //
 // Invariants:
 //
-//  1. Every row under PrefixAbove, PrefixPending or PrefixScan has a position above the mark.
+//  1. Every row under PrefixAbove, PrefixPending or PrefixScan has a higher position than the checkpoint.
 //  2. The counters in rows.Progress equal the numbers of these rows.
 //
-// Completing one ad may allow the mark to advance over millions of completed ads. Doing that in one transaction would
-// block all other transactions. One transaction therefore advances the mark by at most maxAdsPerMove rows, and a
-// background task continues the move, also after a restart (mover.go). Every intermediate mark is valid.
+// Completing one ad may allow the checkpoint to advance over millions of processed ads. Doing that in one transaction would block all
+// other transactions. One transaction therefore advances the checkpoint by at most maxAdsPerMove rows, and a background task continues
+// the move, also after a restart (mover.go). Every intermediate checkpoint is valid.
 
-// maxAdsPerMove is the maximum number of completed ads over which one transaction advances a publisher's progress mark
-// (its checkpoint in the chain). The transaction deletes one row for each of these ads.
+// maxAdsPerMove is the maximum number of processed ads over which one transaction advances a publisher's checkpoint. The transaction
+// deletes one row for each of these ads.
 const maxAdsPerMove = 4096
 
-// isNext reports whether the progress mark can advance to the given ad. The ad must directly follow the mark, or start
-// a new branch. As a side effect, isNext may move pending ads between the mark and the ad to the reprocessing queue;
-// see requeueOldBranch.
+// isNext reports whether the checkpoint can advance to the given ad. The ad must directly follow the checkpoint, or start a new branch.
+// As a side effect, isNext may move pending ads between the checkpoint and the ad to the reprocessing queue; see requeueOldBranch.
 func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	w := t.Progress(pub)
 	switch {
@@ -54,8 +53,8 @@ func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	return requeueOldBranch(t, pub, ad)
 }
 
-// Done records that an ad of pub is done, and advances the progress mark as far as possible. It reports whether
-// the ad was already done.
+// Done records that an ad of the publisher has been processed, and advances the checkpoint as far as possible. It reports whether the ad
+// had already been processed.
 func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, err error) {
 	return recordDone(t, pub, rows.PendingAd{AdRef: ad}, now)
 }
@@ -65,7 +64,7 @@ func RemovalDone(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before
 	return recordDone(t, pub, rows.DoneRemoval(ad), now)
 }
 
-// recordDone implements Done. It stores the row unless the mark passes the ad.
+// recordDone implements Done. If the checkpoint cannot advance to the ad yet, recordDone stores the row under PrefixAbove.
 func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (before bool, err error) {
 	ad := row.AdRef
 	if ad.Pos <= t.Progress(pub).Mark.Pos {
@@ -92,9 +91,9 @@ func recordDone(t *state.Tx, pub peer.ID, row rows.PendingAd, now time.Time) (be
 	return before, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, new(row))
 }
 
-// moveCheckpoint sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then
-// deletes the rows of ads and chain walks at or below the new mark. If there are too many completed ads for one
-// transaction, the background task continues the move.
+// moveCheckpoint sets the checkpoint to the given ad, and advances the checkpoint over the processed ads that follow. It then deletes the
+// rows of ads and chain walks at or below the new checkpoint. If there are too many processed ads for one transaction, the background
+// task continues the move.
 func moveCheckpoint(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	w, moved := t.ChangeProgress(pub), 0
 	from, crossedFork := w.Mark.Pos, ad.Prev != w.Mark.Ad
@@ -124,7 +123,9 @@ func moveCheckpoint(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) erro
 		}))
 	}
 	if err == nil && crossedFork && w.Again == 0 && t.Requests(pub).ChangesRanges() {
-		err = completeRequests(t, pub) // see unreachedRequests
+		// A request stays stored while its ads may be on a branch that the publisher has abandoned; see unreachedRequests. The checkpoint
+		// has now moved to a new branch, so such a request may be able to end.
+		err = completeRequests(t, pub)
 	}
 	return errors.Join(err, SettleLoans(t, pub))
 }
@@ -199,7 +200,7 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 		return nil
 	}
 	if mark.Pos > w.Mark.Pos {
-		w.Height++ // SetMark skips an unknown number of ads, so count only the ad that becomes the mark
+		w.Height++ // SetMark skips an unknown number of ads, so count only the ad that becomes the checkpoint
 	}
 	if err := moveCheckpoint(t, pub, mark, time.Now()); err != nil {
 		return err
@@ -210,8 +211,8 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 	return DropCursors(t, pub, mark.Pos)
 }
 
-// JumpMark is like PlaceMark, for a newer ad whose height and place another store has supplied. The caller must record the ad's
-// outcome.
+// JumpMark is like PlaceMark, but moves the checkpoint to a newer ad whose height and chain ID another store has supplied. The caller
+// must record the ad's outcome.
 func JumpMark(t *state.Tx, pub peer.ID, mark rows.AdRef, height uint64, place rows.Place) error {
 	noteUnknownHeight(t, pub, mark)
 	SetPlace(t, pub, mark.Pos, place)

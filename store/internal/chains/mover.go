@@ -13,12 +13,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A publisher's checkpoint (progress mark) normally advances in the transaction that completes an ad. A background task
-// advances it in two other cases: if there are too many completed ads for one transaction, and if the checkpoint had to
-// wait for an unfinished chain walk. A transaction schedules the task with Tx.ScheduleMove.
+// A publisher's checkpoint normally advances in the transaction that completes an ad. A background task advances it in two other cases:
+// if there are too many processed ads for one transaction, and if the checkpoint had to wait for an unfinished chain walk. A transaction
+// schedules the task with Tx.ScheduleMove.
 
-// ResumeMoves finds the progress marks that were still advancing when the process crashed, and schedules the background
-// task to advance them further.
+// ResumeMoves finds the checkpoints that were still advancing when the process crashed, and schedules the background task to advance them
+// further.
 func ResumeMoves(s *state.State) error {
 	return s.ResetMoves(func(t *state.Tx, pub peer.ID) (bool, error) {
 		_, ok, err := nextAbove(t, pub)
@@ -26,7 +26,7 @@ func ResumeMoves(s *state.State) error {
 	})
 }
 
-// MoveMarks is the background task that advances publishers' progress marks, as requested by Tx.ScheduleMove.
+// MoveMarks is the background task that advances publishers' checkpoints, as requested by Tx.ScheduleMove.
 func MoveMarks(ctx context.Context, s *state.State) error {
 	var errs []error
 	marks := s.ScheduledMoves()
@@ -43,12 +43,12 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 		}
 	}
 	if len(marks) > 0 {
-		s.SyncSoon() // a caller is probably waiting for the new mark to become durable
+		s.SyncSoon() // a caller is probably waiting for the new checkpoint to become durable
 	}
 	return errors.Join(errs...)
 }
 
-// advanceOnce advances a progress mark over at most maxAdsPerMove completed ads.
+// advanceOnce advances a checkpoint over at most maxAdsPerMove processed ads.
 func advanceOnce(t *state.Tx, pub peer.ID) error {
 	next, ok, err := nextAbove(t, pub)
 	if err != nil || !ok {
@@ -57,13 +57,13 @@ func advanceOnce(t *state.Tx, pub peer.ID) error {
 	if err := errors.Join(advanceHeight(t, pub, next), moveCheckpoint(t, pub, next, time.Now())); err != nil {
 		return err
 	}
-	t.ScheduleMove(pub) // the mark may be able to advance further
+	t.ScheduleMove(pub) // the checkpoint may be able to advance further
 	return nil
 }
 
-// nextAbove returns a completed ad to which the progress mark can advance now. This is either the lowest
-// completed ad above the mark, or the first ad of a new branch that was blocked earlier. Only the newest
-// maxAdsPerMove completed ads are searched for the start of a branch.
+// nextAbove returns a processed ad to which the checkpoint can advance now. This is either the oldest processed ad beyond the checkpoint,
+// or the first ad of a new branch to which the checkpoint could not move earlier. Only the newest maxAdsPerMove processed ads are
+// searched for the start of a branch.
 func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 	w := t.Progress(pub)
 	if w.Above == 0 {

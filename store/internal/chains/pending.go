@@ -48,8 +48,8 @@ func QueuePending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return nil
 }
 
-// Requeue replaces the pending or done ad at a position above the mark by a pending one at a higher position. The caller must update the
-// ledger.
+// Requeue moves an ad that is beyond the checkpoint to a higher position. The ad becomes pending, even if it had already been processed.
+// The caller must update the ledger.
 func Requeue(t *state.Tx, pub peer.ID, from rows.Position, to rows.AdRef) error {
 	for _, prefix := range []byte{rows.PrefixPending, rows.PrefixAbove} {
 		if _, err := deleteRow(t, prefix, pub, from); err != nil {
@@ -93,8 +93,9 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 			return err
 		}
 		if pending && t.Publisher(pub).FetchesRangeAt(ad.Pos) {
-			// A pending ad cannot also be queued for the fill. The fill would still claim the ad as part of its span, although the
-			// ad's content may be skipped. End the fill instead; the pool will request the range again.
+			// The store is fetching a range that includes this ad, but a pending ad cannot also be in the reprocessing queue. If the fill
+			// continued, its span would include the ad, although the ad's content may be skipped. End the fill instead; the pool will
+			// request the range again.
 			return InterruptFetch(t, pub)
 		}
 		if pending {
@@ -271,7 +272,7 @@ func deleteExistingRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position)
 	return t.Delete(rows.PeerPosKey(prefix, pub, pos))
 }
 
-// isAbove reports whether an ad is recorded as completed above the progress mark.
+// isAbove reports whether an ad is recorded as processed beyond the checkpoint.
 func isAbove(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	above, err := getAdRow(t, rows.PrefixAbove, pub, ad.Pos)
 	return above.Ad.Defined() && above.Ad.Equals(ad.Ad), err

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// An ad's position is local to an indexer, whereas its place (chain ID and height) is the same on all indexers. The
-// store determines an ad's place when the progress mark reaches the ad. The store counts heights from the first ad of
-// the chain, or from a mark whose place another indexer supplied.
+// An ad's position is local to an indexer, whereas its place (chain ID and height) is the same on all indexers. The store determines an
+// ad's place when the checkpoint reaches the ad. The store counts heights from the first ad of the chain, or from a checkpoint whose
+// place another indexer supplied.
 //
 // The mapping from positions to places is stored as runs of evenly spaced positions. A chain needs one run, plus one
 // for each walk that covered several ads:
@@ -23,8 +23,8 @@ import (
 //
 // If there are more than rows.maxRuns runs, the oldest are dropped.
 
-// advanceHeight updates a publisher's height and its mapping from positions to heights (rows.Runs). It is called when
-// the publisher's checkpoint (progress mark) advances to the given ad.
+// advanceHeight updates a publisher's height and its mapping from positions to heights (rows.Runs). It is called when the publisher's
+// checkpoint advances to the given ad.
 //
 // The ad either directly follows the checkpoint or starts a new branch of the chain. A new branch reuses the heights of
 // the old branch, so the old branch's heights are removed from the mapping.
@@ -39,8 +39,8 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	from := p.Progress.Mark
 	p.Progress.Height++
 	pos, last, err := from.Pos, from.Pos, error(nil)
-	// Check whether ads of an abandoned branch lie between the progress mark and the new ad. That is possible only if
-	// there are completed ads above the mark, ads queued for reprocessing, or unfinished chain walks.
+	// Check whether ads of an abandoned branch lie between the checkpoint and the new ad. That is possible only if there are processed
+	// ads beyond the checkpoint, ads queued for reprocessing, or unfinished chain walks.
 	if to.Pos > from.Pos+1 && p.Progress.Above+p.Progress.Again+p.Progress.Scans > 0 {
 		last, err = lastBetween(t, pub, to)
 	}
@@ -78,9 +78,9 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the branch loses
-// its name, because other stores that report the same name may not have the ad. The name is kept if a fill is copying the ad, which
-// then belongs to the fill's span rather than to the branch.
+// dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the branch loses its
+// name, because other stores that report the same name may not have the ad. The name is kept if the store is copying a range that
+// includes the ad, because the content then belongs to the copied span rather than to the branch.
 func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
 	if p := t.Publisher(pub); p.Assignment.Fill != nil && p.Requests.IsCopying() && pos <= p.Requests.Fill.Top.Pos {
 		return
@@ -90,9 +90,9 @@ func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
 	}
 }
 
-// lastBetween returns an upper bound for the positions of the old branch, when the progress mark moves to the given ad.
-// Normally the result is the position of the mark. It is to.Pos-1 if any ad between the mark and the given ad is
-// completed or queued for reprocessing.
+// lastBetween returns an upper bound for the positions of the old branch, when the checkpoint moves to the given ad. Normally the result
+// is the position of the checkpoint. It is to.Pos-1 if any ad between the checkpoint and the given ad is processed or queued for
+// reprocessing.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
@@ -105,8 +105,8 @@ func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, e
 	return last, err
 }
 
-// noteUnknownHeight records in rows.Runs that a publisher's chain heights are unknown from the given ad on. It is
-// called when the progress mark is cleared, or is set to an ad whose chain ID and height are unknown.
+// noteUnknownHeight records in rows.Runs that a publisher's chain heights are unknown from the given ad on. It is called when the
+// checkpoint is cleared, or is set to an ad whose chain ID and height are unknown.
 func noteUnknownHeight(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	p := t.ChangePublisher(pub)
 	from := p.Progress.Mark
@@ -117,8 +117,7 @@ func noteUnknownHeight(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	}
 }
 
-// SetPlace records a chain ID and height that another indexer has supplied for the ad at pos. That ad must be the
-// publisher's checkpoint (progress mark).
+// SetPlace records a chain ID and height that another indexer has supplied for the ad at pos. That ad must be the publisher's checkpoint.
 func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	if place.Height == 0 || place.Height > uint64(rows.MaxPosition)/2 {
 		return // unknown or implausible height

@@ -21,17 +21,15 @@ type Store struct{ s *state.State }
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Progress describes how much of a publisher's chain is applied. Mark is the checkpoint: every ad at or below it is
-// done. The lists Applied and Holes contain only ads above Mark.
+// Progress describes how much of a publisher's chain is applied. Mark is the checkpoint: that ad and all older ads have been processed.
+// The lists Applied and Holes contain only ads beyond the checkpoint.
 type Progress struct {
-	Mark     rows.AdRef // newest ad that is done along with all older ads; Mark.Ad is undefined if there is none
+	Mark     rows.AdRef // Mark.Ad is undefined if there is no checkpoint yet
 	MarkTime time.Time
-	// Applied lists up to MaxListed completed ads above the mark, in ascending order. AppliedCount is their
-	// total number.
+	// Applied lists up to MaxListed processed ads beyond the checkpoint, in ascending order. AppliedCount is their total number.
 	Applied      []rows.AdRef
 	AppliedCount int
-	// Holes lists up to MaxListed pending ads above the mark, in ascending order. Pending is their total
-	// number.
+	// Holes lists up to MaxListed pending ads beyond the checkpoint, in ascending order. Pending is their total number.
 	Holes   []rows.AdRef
 	Pending int
 	// Scans lists up to MaxListed unfinished chain walks, newest first.
@@ -61,9 +59,9 @@ func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readDurable, readSummary)
 }
 
-// cachedProgress returns the in-memory copy of a publisher's progress. If its counters show that there are no rows above the progress
-// mark, the caller needs no snapshot. ok is false if the store is not open, and also during a commit, when the in-memory copy may be
-// older than the rows.
+// cachedProgress returns the in-memory copy of a publisher's progress row. If the row's counters show that there are no rows beyond the
+// checkpoint, the caller can avoid taking a snapshot. ok is false if the store is not open, and also during a commit, when the in-memory
+// copy may be older than the rows.
 func (c *Store) cachedProgress(publisher peer.ID) (w rows.Progress, ok bool) {
 	if c.s.Enter() != nil {
 		return w, false
@@ -182,8 +180,8 @@ func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err err
 	return ref, ref.Ad.Defined(), err
 }
 
-// NewestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The
-// lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
+// NewestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The lower bound avoids
+// iterating over the Pebble tombstones below the checkpoint, which is slow.
 func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Position) (ad rows.AdRef, err error) {
 	ads, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.PeerPosKey(prefix, pub, below),
 		1, rows.DecodeAd)
@@ -193,7 +191,8 @@ func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Po
 	return ad, err
 }
 
-// NewestReadBelow returns the newest ad below a position that the store has read. That is the mark if there is no other.
+// NewestReadBelow returns the newest ad that the store has read, among those whose position is lower than the given one. It returns the
+// checkpoint if no such ad is beyond the checkpoint.
 func NewestReadBelow(r engine.Reader, pub peer.ID, w rows.Progress, below rows.Position) (rows.AdRef, error) {
 	newest := w.Mark
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
@@ -215,11 +214,11 @@ func IsStuck(r engine.Reader, pub peer.ID, w rows.Progress) (bool, error) {
 	return len(oldest) > 0 && oldest[0].Trouble.Attempts > 0, err
 }
 
-// maxSearchedAds limits the done ads that NewestApplied examines.
+// maxSearchedAds limits the number of processed ads that NewestApplied examines.
 const maxSearchedAds = 64
 
-// NewestApplied returns a publisher's newest applied ad above the progress mark, or cid.Undef if none of the newest done ads is applied.
-// A borrowed ad counts as applied, as it does in Progress.Above.
+// NewestApplied returns a publisher's newest applied ad beyond the checkpoint. It returns cid.Undef if none of the newest maxSearchedAds
+// processed ads was applied. A borrowed ad counts as applied, as it does in the counter rows.Progress.Above.
 func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (newest cid.Cid, err error) {
 	start, end := rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub))
 	searched := 0
@@ -243,11 +242,11 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 	return newest, err
 }
 
-// NewestDoneHeight returns the height of a publisher's newest done ad beyond the progress mark. It ignores the ads that follow an
-// unfinished walk, because their heights are unknown. It returns 0 if there is no such ad.
+// NewestDoneHeight returns the height of a publisher's newest processed ad beyond the checkpoint. It ignores the ads that are newer than
+// an unread section of the chain, because their heights are unknown. It returns 0 if no other processed ad is beyond the checkpoint.
 //
-// limit bounds the number of rows that are read. The result is 0 if more than limit older ads are pending. It is only an upper bound
-// if at least limit ads are done on each side of the oldest unfinished walk.
+// The parameter limit bounds the number of rows that are read, which has two effects. If more than that many older ads are pending, the
+// result is 0. If at least that many ads are processed on each side of the oldest unread section, the result is only an upper bound.
 func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
 	if w.Above == 0 {
 		return 0, nil
@@ -275,8 +274,8 @@ func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) 
 	return w.Height + done + uint64(len(older)), nil
 }
 
-// countDoneBelow returns the number of done ads between the progress mark and a position. It reads at most limit rows on each side of
-// the position. If both sides have more rows than that, the result is only an upper bound.
+// countDoneBelow returns the number of processed ads between the checkpoint and a position. It reads at most the given number of rows on
+// each side of the position. If both sides have more rows than that, the result is only an upper bound.
 func countDoneBelow(r engine.Reader, pub peer.ID, w rows.Progress, pos rows.Position, limit int) (uint64, error) {
 	skip := func(_, _ []byte) (struct{}, error) { return struct{}{}, nil }
 	middle := rows.PeerPosKey(rows.PrefixAbove, pub, pos)

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PutLedger writes a ledger entry of the publisher pub, and keeps State.Rejections current. prior is the entry that the new one
-// replaces, as returned by LedgerAt.
+// PutLedger writes a ledger entry of the publisher pub, and keeps State.Rejections current. The parameter prior must be the entry that
+// the new one replaces, as returned by LedgerAt.
 func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) error {
 	if prior.Verdict == rows.Rejected {
 		by, err := t.State.Peers.Name(t.Batch, prior.Publisher)
@@ -56,8 +56,8 @@ func LoadRejections(s *state.State) {
 	_ = countRejections(context.Background(), s, s.Rows, maxCountedAtLoad) // CountRejections retries, and reports errors
 }
 
-// CountRejections is the background task that rebuilds State.Rejections if LoadRejections has not. It counts a snapshot,
-// while transactions add the later changes.
+// CountRejections is the background task that rebuilds State.Rejections if LoadRejections has not. It counts the rejected ads in a
+// snapshot of the ledger. Concurrent transactions update the counts for the changes that follow the snapshot.
 func CountRejections(ctx context.Context, s *state.State) error {
 	if s.Rejections.Complete() {
 		return nil

@@ -103,7 +103,8 @@ func (r *reprocessing) PrecededBeforeReset(publisher peer.ID, ad, later cid.Cid)
 			return err
 		}
 		pos, err := r.positionBeforeReset(snapshot, publisher, ad)
-		// Positions alone do not show the order of two slots, or of two epochs.
+		// A lower position does not prove that the ad is older, because the positions may belong to different slots or epochs. Compare
+		// the heights too.
 		preceded = pos != 0 && pos < end && known.Runs.At(pos).Height < known.Runs.At(end).Height
 		return err
 	})

@@ -9,13 +9,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// When an owner resumes after a freeze or a handoff, the checkpoint that it reports stays at the floor until it has fetched the skipped
-// ads. In the meantime it stores content between the floor and the progress mark, where no rows show the order of the ads:
+// When an owner resumes after a freeze or a handoff, it must fetch the ads that it has skipped. Until then, the checkpoint that it
+// reports (SkippedRequest.Floor) stays just before those ads, and so is older than its real checkpoint (Progress.Mark). In the meantime,
+// the owner stores content between the two checkpoints, where no rows record the order of the ads:
 //
 //	✓ ✓ s s ✓ ✓ s s ✓ ✓ · ✓        ✓ applied    s skipped    · pending
-//	  ▲ floor         ▲ mark
+//	  ▲ Floor         ▲ Mark
 //
-// This file keeps track of that content in state.Resumed, so that the owner can record it as spans if it stops again.
+// This file tracks that content in state.Resumed, as runs of consecutive ads. If the owner freezes or hands the publisher off again, it
+// records the runs as spans.
 
 // maxResumedRuns limits the length of state.Resumed.Runs.
 const maxResumedRuns = 64
@@ -25,7 +27,8 @@ func isResuming(t *state.Tx, pub peer.ID) bool {
 	return t.Requests(pub).Skipped != nil && t.Takes(pub)
 }
 
-// NoteApplying must be called before an applied or superseded ad is recorded as done. addsContent is true if the ad has multihashes.
+// NoteApplying adds an ad to state.Resumed if necessary. It must be called before an applied or superseded ad is passed to Done.
+// addsContent is true if the ad has multihashes.
 func NoteApplying(t *state.Tx, pub peer.ID, ad rows.AdRef, addsContent bool) {
 	mark := t.Progress(pub).Mark
 	staysAboveMark := ad.Pos > mark.Pos && ad.Prev != mark.Ad
@@ -34,13 +37,14 @@ func NoteApplying(t *state.Tx, pub peer.ID, ad rows.AdRef, addsContent bool) {
 	}
 }
 
-// notePassing must be called before the progress mark advances to the given ad.
+// notePassing updates state.Resumed, and must be called before the checkpoint advances to the given ad.
 func notePassing(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	if !isResuming(t, pub) {
 		return nil
 	}
 	mark, resumed := t.Progress(pub).Mark, &t.ChangePublisher(pub).Resumed
-	if ad.Prev != mark.Ad { // the mark passes a fork or a gap, so the runs may not be on the chain
+	if ad.Prev != mark.Ad {
+		// The checkpoint crosses a fork or a gap. The tracked runs may not be on the current branch, so discard them.
 		*resumed = state.Resumed{}
 		return nil
 	}
@@ -58,22 +62,24 @@ func notePassing(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	return err
 }
 
-// noteStored is called when the ledger records the ad at pos as applied. If no run describes that ad, as after a merge, the runs are no
-// longer complete.
+// noteStored is called when the ledger records the ad at pos as applied. A merge, for example, can apply an ad without adding it to
+// state.Resumed. In that case, noteStored records that state.Resumed no longer describes all content.
 func noteStored(t *state.Tx, pub peer.ID, pos rows.Position) {
 	if pos <= t.Progress(pub).Mark.Pos && isResuming(t, pub) && !isDescribed(t, pub, pos) {
 		t.ChangePublisher(pub).Resumed.CompleteTo = 0
 	}
 }
 
-// isDescribed reports whether the ad at pos is at or below the floor, or belongs to a loan, a span or a run.
+// isDescribed reports whether the store already accounts for the ad at pos. That is the case if the ad is not newer than the reported
+// checkpoint, or belongs to a borrowed range, a span or an element of Resumed.Runs.
 func isDescribed(t *state.Tx, pub peer.ID, pos rows.Position) bool {
 	p := t.Publisher(pub)
 	isInRun := slices.ContainsFunc(p.Resumed.Runs, func(run rows.Span) bool { return run.Has(pos) })
 	return isInRun || pos <= p.Requests.Skipped.Floor.Pos || p.Assignment.Borrows(pos) || p.Assignment.InSpan(pos)
 }
 
-// addToRuns joins an ad with the adjoining runs. An ad without content never starts a run of its own.
+// addToRuns adds an ad to Resumed.Runs, and joins it with the runs that directly precede and follow it. An ad without content can extend
+// a run, but never starts a new one.
 func addToRuns(t *state.Tx, pub peer.ID, ad rows.AdRef, hasContent bool) {
 	if isDescribed(t, pub, ad.Pos) {
 		return

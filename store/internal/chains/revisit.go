@@ -156,8 +156,9 @@ func advanceRequests(t *state.Tx, pub peer.ID) error {
 }
 
 // completeRequests ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
-// the store now has the chain from its first ad. Some work may remain, and is stored as a new request: a backfill that is being
-// copied from another indexer, the updates that follow a fetched range, and ads that could not be reprocessed or reached.
+// the store now has the chain from its first ad. Any remaining work is stored as a new request. That work can be a copy from another
+// indexer that is still running, the updates that follow a fetched range, or ads that the store could not reprocess or that the walk did
+// not reach.
 //
 // completeRequests does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
@@ -199,8 +200,9 @@ func completeRequests(t *state.Tx, pub peer.ID) error {
 	return t.SetRequests(pub, left)
 }
 
-// unreachedRequests returns the requests for content that may be on a branch that the walk has not followed. They must stay until the mark
-// has left that branch, so that the store never reports the branch as complete.
+// unreachedRequests returns the requests whose ads the walk may have missed. A walk follows only the current branch, but the requested
+// ads may be on an abandoned branch. Such requests must stay until the checkpoint has moved to the new branch, so that the store never
+// reports the abandoned branch as complete.
 func unreachedRequests(t *state.Tx, pub peer.ID) (unreached rows.Requests, _ error) {
 	w, progress := t.Requests(pub), t.Progress(pub)
 	isBackfill := w.IsFetching() && t.Publisher(pub).IsBackfilling()
@@ -314,9 +316,9 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 	})
 }
 
-// EndRevisitBelow cancels the reprocessing of the ads up to the given one, after another store has supplied their removals and
-// updates. withContent is true if that store has also supplied their content. Newer ads stay queued, because the older removals cannot
-// affect them. The walk for the remaining requests restarts.
+// EndRevisitBelow cancels the reprocessing of the ads up to the given one, after a merge from another store has supplied their removals
+// and updates. withContent is true if the merge has also supplied their content. Newer ads stay queued, because the removals in older ads
+// cannot affect them. The walk for the remaining requests restarts.
 func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
 	w := t.Requests(pub)
 	if w.IsEmpty() || onlyLostAdsRemain(t.Publisher(pub)) {
@@ -341,8 +343,8 @@ func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) 
 	return errors.Join(t.Batch.DeleteRange(start, end, nil), t.SetRequests(pub, w))
 }
 
-// AbandonSkipped ends the request for the skipped ads up to the given one. They stay skipped, so the caller must exclude them from the
-// store's ranges. There must be no rows.FollowRequest.
+// AbandonSkipped stops requesting the skipped ads up to the given one. Their content stays missing, so the caller must exclude these ads
+// from the store's ranges. The publisher must have no rows.FollowRequest.
 func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	if err := skipQueuedAgain(t, pub, upTo.Pos); err != nil {
 		return err
@@ -360,9 +362,9 @@ func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	return t.SetRequests(pub, w)
 }
 
-// skipQueuedAgain records the queued ads up to a position as skipped, if the store still needs their content. Call it before removing
-// them from the queue. Their outcome would otherwise stay Pending, and a later walk would miss them, because it selects only the ads
-// whose outcome is SkippedFrozen.
+// skipQueuedAgain records the ads in the reprocessing queue as skipped, up to the given position, if the store still needs their content.
+// Call it before removing the ads from the queue. Their outcome would otherwise stay Pending, and a later walk would miss them, because
+// that walk selects only the ads whose outcome is SkippedFrozen.
 func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {
 	contentEnd := min(t.Stand(pub).Pos, t.StoppedAt(pub))
 	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, contentEnd, clampLimit(math.MaxInt32, t.Progress(pub).Again))

@@ -118,9 +118,8 @@ func MoveScan(t *state.Tx, pub peer.ID, oldPos rows.Position, newScan *rows.Scan
 	return setRow(t, rows.PrefixScan, pub, newScan.Pos, known, newScan)
 }
 
-// recheckMove asks the background task to check whether a publisher's checkpoint (progress mark) can now move to a new
-// branch. An unfinished chain walk or ad can block that move, so recheckMove is called when a walk ends or fails, and
-// when an ad fails.
+// recheckMove asks the background task to check whether a publisher's checkpoint can now move to a new branch. An unfinished chain walk
+// or a pending ad can block that move, so recheckMove is called when a walk ends or fails, and when an ad fails.
 func recheckMove(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.ScheduleMove(pub)
@@ -189,9 +188,10 @@ func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 // maxExaminedAds limits the pending ads that HasReadRemovals examines.
 const maxExaminedAds = 1024
 
-// HasReadRemovals reports whether the store has applied all removals in the interval (after, last], even if the mark is lower. A walk
-// applies removals as it reads them. The result is therefore true if no ad in the interval is unread, and no pending one can be a
-// removal. A pending ad is known not to be a removal if the store has failed to fetch its entries.
+// HasReadRemovals reports whether the store has applied all removals in the interval (after, last], even if the checkpoint has not passed
+// the interval. A walk applies removals as it reads them. The result is therefore true if every ad in the interval has been read, and no
+// pending ad in the interval can be a removal. A removal has no entries, so a pending ad is known not to be a removal if the store has
+// failed to fetch the ad's entries.
 func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last rows.Position) (bool, error) {
 	scans, err := ListScans(r, pub, w)
 	if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return after < s.Pos && s.Pos < last }) {

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The progress mark passes the ads whose content the store skips, during a freeze or after a handoff. This file determines which of
-// them are still missing once the store accepts content again.
+// During a freeze or after a handoff, the store skips the content of ads, but its checkpoint still advances over them. This file
+// determines which of the skipped ads are still missing once the store accepts content again.
 
 // queueIsSkippedContent reports whether the reprocessing queue consists of exactly those skipped ads whose content is still missing.
 func queueIsSkippedContent(w rows.Requests) bool {
@@ -19,8 +19,8 @@ func queueIsSkippedContent(w rows.Requests) bool {
 	return w.Skipped != nil && !hasOthers && w.Phase == rows.Applying
 }
 
-// advanceReportedProgress advances the reported progress to just below the oldest skipped ad that is still missing. Otherwise, one ad that
-// cannot be fetched would keep the store from reporting the older ones, although it has applied them.
+// advanceReportedProgress advances the reported checkpoint to the ad just before the oldest skipped ad that is still missing. Without
+// this, one ad that cannot be fetched would keep the store from reporting the older ads, although it has applied them.
 func advanceReportedProgress(t *state.Tx, pub peer.ID) error {
 	w, progress := t.Requests(pub), t.Progress(pub)
 	if !queueIsSkippedContent(w) || w.Skipped.Floor.Pos >= progress.Mark.Pos {
@@ -41,7 +41,9 @@ func advanceReportedProgress(t *state.Tx, pub peer.ID) error {
 		}
 		floor = rows.Stand{Ad: oldest[0].Prev, Pos: entry.Pos, Height: t.Publisher(pub).Runs.At(entry.Pos).Height}
 	} else {
-		// The mark may be on a branch that the walk has not followed. Finding that out is too expensive for a long tail.
+		// All missing ads are beyond the real checkpoint, so the store could report that checkpoint. However, the checkpoint may be on an
+		// abandoned branch, whose skipped ads the walk has not queued. Ruling that out reads every row beyond the checkpoint, so it is
+		// not attempted if there are many.
 		if progress.Above+progress.Pending > maxExaminedAds {
 			return nil
 		}
@@ -50,7 +52,8 @@ func advanceReportedProgress(t *state.Tx, pub peer.ID) error {
 		}
 	}
 	if floor.Height == 0 {
-		return nil // the ad is on an abandoned branch, or the heights are unknown
+		// Do not report a checkpoint without a height. Either that ad is on an abandoned branch, or the chain's heights are unknown.
+		return nil
 	}
 	w.Skipped = &rows.SkippedRequest{Floor: floor}
 	return t.SetRequests(pub, w)
@@ -73,8 +76,8 @@ func FailedSkipped(r engine.Reader, pub peer.ID, w rows.Progress, request rows.R
 	return failed, err
 }
 
-// CountSkippedAbove counts the ads that are done and above a publisher's progress mark, but whose content the store has skipped and
-// not fetched since. It reads the ledger entry of each ad above the mark.
+// CountSkippedAbove counts the ads beyond a publisher's checkpoint whose content the store has skipped and not fetched since. It reads
+// the ledger entry of each processed ad beyond the checkpoint.
 func CountSkippedAbove(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (skipped uint64, err error) {
 	above, err := ListRefs(r, rows.PrefixAbove, pub, w.Mark.Pos, clampLimit(math.MaxInt32, w.Above))
 	if err != nil {

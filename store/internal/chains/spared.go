@@ -10,14 +10,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// SpansReflecting returns the spans whose content is newer than the removal at pos, although their positions are lower. Such a span
-// already reflects the removal, which must not delete the span's content. This happens if a walk has given the span's last ad a higher
-// position since the span was stored, which is possible in two cases:
+// SpansReflecting returns the spans that the removal at pos must not affect, although their positions are lower than pos. Such a span
+// ends at or after the removal in the chain, so its content already reflects the removal. The positions are misleading if a walk has
+// given the span's last ad a higher position since the span was stored, which is possible in two cases:
 //
 //   - The store has started a new epoch, and reads the chain again.
-//   - The store had copied the span without reading it, and its checkpoint has jumped over it.
+//   - The store had copied the span without reading it, and the checkpoint has jumped over the span.
 //
-// passed lists ads that the caller knows to be at least as new as the removal. They need not be in the ledger.
+// The parameter passed lists ads that the caller knows to be at least as new as the removal. They need not be in the ledger.
 func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.Cid) (spans []rows.Span, _ error) {
 	a, progress := t.Publisher(pub).Assignment, t.Progress(pub)
 	for _, s := range a.Spans {
@@ -31,8 +31,8 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 			return nil, err
 		}
 		if !known && isOfOlderEpoch && bordersUnreadLoan(t, a, s) {
-			// Every loan follows the checkpoint, so a span that shares an end with a loan does too. The position of the checkpoint is
-			// therefore a lower bound for the end of the span.
+			// The span starts or ends at the same ad as a borrowed range. Every borrowed range ends beyond the checkpoint, so the span
+			// does too. The position of the checkpoint is therefore a lower bound for the position of the span's last ad.
 			end.Pos, known = progress.Mark.Pos, true
 		}
 		isEnd := func(ad cid.Cid) bool { return t.State.KeySecret.SameAd(ad, s.To) }
@@ -43,8 +43,9 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 	return spans, nil
 }
 
-// RangesReflecting is like SpansReflecting for the ranges of earlier epochs. Their positions are not recorded, so the result has all
-// positions of those epochs, except those of copies. The source of a copy may have missed the removal.
+// RangesReflecting is like SpansReflecting, but for the ranges that the store ingested in earlier epochs. The positions of those ranges
+// are not recorded, so a result that is not empty covers all positions of the earlier epochs. The positions of copied spans are excluded,
+// because the source of a copy may have missed the removal.
 func RangesReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows.Span, _ error) {
 	a, epoch := t.Publisher(pub).Assignment, t.Progress(pub).Epoch
 	if epoch == 0 || !a.InPlace {
@@ -68,8 +69,9 @@ func RangesReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows
 	return spans, nil
 }
 
-// isReflectedByRange reports whether the content of earlier epochs reflects the removal at pos. That is the case if a closed range includes
-// the removal, because the store has then applied it before. A removal that precedes all ranges cannot concern their content either.
+// isReflectedByRange reports whether the content of earlier epochs already reflects the removal at pos. That is the case if a closed
+// range includes the removal, because the store has then applied the removal before. It is also the case if the removal precedes all
+// ranges, because a removal does not affect newer content.
 func isReflectedByRange(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	epoch := t.Progress(a.Publisher).Epoch
 	isOldestOfThisEpoch := len(a.Run()) == len(a.Ranges) && a.Tail > epoch
@@ -96,7 +98,7 @@ func isReflectedByRange(t *state.Tx, a rows.Assignment, pos rows.Position) (bool
 	return false, nil
 }
 
-// bordersUnreadLoan reports whether a span has the same start or the same end as a loan that the store has not read.
+// bordersUnreadLoan reports whether a span has the same start or the same end as a borrowed range that the store has not read.
 func bordersUnreadLoan(t *state.Tx, a rows.Assignment, s rows.Span) bool {
 	sameAd := t.State.KeySecret.SameAd
 	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last == 0 && (sameAd(l.From, s.From) || sameAd(l.To, s.To)) })

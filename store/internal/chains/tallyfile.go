@@ -15,7 +15,8 @@ import (
 
 // Counting the rejections reads the whole ledger, which grows with history. A store therefore saves the counts when it closes. The file
 // is only a cache, and is valid until the rows change. After a crash, or after a release that ignores the file has written to the store,
-// the ledger is counted again. The file also has the checkpoints of skimmed chains, which are valid under the same condition.
+// the ledger is counted again. The file also stores how far the store has read each chain while its disk quota was full (see package
+// skimmed). Those checkpoints are likewise valid only until the rows change.
 //
 //	file:  savedTally in JSON | CRC-32 of that (4B, big-endian)
 
