@@ -44,7 +44,8 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 		return engine.ErrStop
 	}
 	if t.Publisher(pub).Assignment.Fill != nil {
-		// The new owner needs a walk to find its skipped ads, and the same walk cannot also fill a range.
+		// Cancel the fill of a range. As the new owner, the store needs a walk to find the ads that it has skipped, and the same walk
+		// cannot also fill a range.
 		if err := cancelFill(t, pub); err != nil {
 			return err
 		}
@@ -68,9 +69,9 @@ func isNew(t *state.Tx, pub peer.ID) bool {
 	return !t.Progress(pub).Chain() && t.Progress(pub).Multihashes == 0
 }
 
-// extendRanges runs changeFn in one transaction for each publisher, syncs the log once, and returns an error or nil for each. It is for
-// changes that make the store accept more content, so it fails with ErrFrozen while the store is frozen. changeFn must return ErrStop if a
-// publisher needs no change.
+// extendRanges runs changeFn in a separate transaction for each publisher, and then syncs the log once. It returns one error or nil per
+// publisher. It is meant for changes that make the store accept more content, so it fails with ErrFrozen while the store is frozen.
+// changeFn must return ErrStop if a publisher needs no change.
 func (c *Store) extendRanges(operation string, publishers []peer.ID, changeFn func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
 	err := c.s.Administer(operation, func() error {
@@ -146,8 +147,8 @@ func backfill(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	return chains.AddRequests(t, publisher, rows.RequestFill(top, source))
 }
 
-// requestOffChainParts requests the off-chain parts, which are the only content that a store with the whole chain can still lack. That
-// content gets the lowest position, so that it counts as older than all other content.
+// requestOffChainParts requests a copy of the publisher's off-chain content, which is the only content that a store with the whole chain
+// can still lack. The copied content gets the lowest position, so that it counts as older than all other content.
 func requestOffChainParts(t *state.Tx, publisher peer.ID, source rows.FillSource) error {
 	progress := t.Progress(publisher)
 	if source == rows.FromPublisher || !progress.Mark.Ad.Defined() {
@@ -162,9 +163,9 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil
 	}
-	// OnlySkipped records that the store has no content after the point at. That is certain if this store stopped ingesting there, and
-	// had applied nothing beyond its checkpoint. It is not certain in a takeover, where at is the point at which another indexer
-	// stopped.
+	// OnlySkipped records that the store has no content after the given point. That is certain if this store stopped ingesting at that
+	// point, and had applied nothing beyond its checkpoint. It is not certain in a takeover, because the given point is then where
+	// another indexer stopped.
 	p := t.ChangePublisher(id)
 	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
 	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0

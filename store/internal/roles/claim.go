@@ -13,23 +13,26 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file records as spans the content that an owner has beyond its checkpoint when it freezes, and passes the spans on to the next
-// owner; see chains/loans.go. The spans may omit some of the content, which the next owner then stores again.
+// When an owner freezes, it may have content beyond its checkpoint. This file records that content as spans ("claims" it), and offers the
+// spans to the next owner for borrowing; see chains/loans.go. The spans may omit some of the content, which the next owner then stores
+// again.
 
-// maxClaimed is the maximum number of spans that one freeze records for a publisher. If there are more runs, the largest are recorded.
+// maxClaimed is the maximum number of spans that one freeze records for a publisher. If there are more sequences of consecutive ads, only
+// the longest are recorded.
 const maxClaimed = 64
 
-// A Run is a sequence of consecutive ads beyond the mark whose content the store has.
+// A Run is a sequence of consecutive ads beyond the checkpoint whose content the store has.
 type Run struct {
 	rows.Span
 	Ads      int
 	Removals int // the number of those ads that are known to be removals
 }
 
-// EachRun calls fn for the runs of a publisher that end at or below a position, newest first. fn can return engine.ErrStop. fn
-// receives the zero Run for an ad that follows a skipped gap, because no range can describe that ad.
+// EachRun calls fn for each Run of a publisher, newest first, and considers only the ads at or below the position upTo. fn can return
+// engine.ErrStop to end the iteration. For an ad that follows a skipped gap, fn receives the zero Run, because no range can describe that
+// ad.
 //
-// The cost is linear in the number of done ads beyond the mark, so r should be a snapshot.
+// The cost is linear in the number of processed ads beyond the checkpoint, so r should be a snapshot.
 func EachRun(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position, fn func(Run) error) error {
 	frozen, err := engine.Has(r, []byte(rows.KeyFrozen))
 	if err != nil {
@@ -115,8 +118,9 @@ func updateWithSnapshot(s *state.State, changeFn func(*state.Tx) error) (before 
 	return before, err
 }
 
-// claimSpans records the runs of all owned publishers as spans. The store must be frozen. The parameter before must be a snapshot from
-// the moment of the freeze, because the marks later advance over the skipped ads, which deletes the rows that show the runs.
+// claimSpans records the content beyond the checkpoint as spans, for all publishers that the store owns. The store must be frozen. The
+// reader must be a snapshot from the moment of the freeze. The checkpoints later advance over the skipped ads, and that deletes the rows
+// from which the spans are derived.
 func claimSpans(s *state.State, before engine.Reader) error {
 	var owned []peer.ID
 	s.View(func(v state.View) {
@@ -129,8 +133,8 @@ func claimSpans(s *state.State, before engine.Reader) error {
 	return claim(s, before, owned)
 }
 
-// claimLate records the spans that a freeze has failed to record, because of a crash or under an older release. It cannot find the runs
-// that the mark has passed since the freeze.
+// claimLate records the spans that a freeze did not record, because the process crashed or ran an older release. It cannot find content
+// that the checkpoint has passed since the freeze.
 func claimLate(s *state.State, publishers []peer.ID) error {
 	unclaimed := slices.DeleteFunc(slices.Clone(publishers), func(pub peer.ID) bool {
 		p := s.Known(pub)
@@ -142,17 +146,19 @@ func claimLate(s *state.State, publishers []peer.ID) error {
 	return claim(s, snapshot, unclaimed)
 }
 
-// hasTail reports whether a frozen store owns a publisher, and may have content beyond its checkpoint.
+// hasTail reports whether the store owns a publisher, and may have content beyond the publisher's checkpoint. The result is meaningful
+// only while the store is frozen.
 func hasTail(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner && len(p.Assignment.Above) > 0 && p.Progress.Multihashes > 0
 }
 
-// maxTailAtHandoff limits the tail that is scanned while the assigner waits for a handoff.
+// maxTailAtHandoff is the maximum number of ads in a tail that is recorded as spans during a handoff. The limit exists because the
+// assigner waits while the tail is scanned.
 const maxTailAtHandoff = 1 << 16
 
-// claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. Normally it
-// need not, because the next owner fetches that tail from the publisher or merges it from this store. If this store has only part of
-// the chain, such a merge is impossible, so the tail must be described as spans.
+// claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. Normally that
+// is unnecessary, because the next owner fetches that tail from the publisher or merges it from this store. If this store has only part
+// of the chain, such a merge is impossible, so the tail must be described as spans.
 func claimsAtHandoff(p *state.Publisher) bool {
 	a := p.Assignment
 	isDivided := len(a.Loans)+len(a.Spans) > 0 || !a.Whole() && p.Info.LastError != ""
@@ -172,8 +178,8 @@ func claim(s *state.State, r engine.Reader, publishers []peer.ID) error {
 	return s.Syncer.Sync()
 }
 
-// claimRuns records as spans the runs that a snapshot shows beyond the mark, and those of state.Resumed. The store must accept no more
-// content of the publisher.
+// claimRuns records a publisher's content beyond the reported checkpoint as spans. That content consists of the runs that EachRun finds
+// in the snapshot r, and the runs in state.Resumed. The store must already have stopped accepting the publisher's content.
 func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 	runs, complete, err := largestRuns(s, r, pub, rows.MaxPosition)
 	if err != nil {
@@ -201,11 +207,12 @@ func claimRuns(s *state.State, r engine.Reader, pub peer.ID) error {
 	return err
 }
 
-// largestRuns returns the maxClaimed largest of the runs that EachRun finds. complete is false if they omit some content.
+// largestRuns returns the longest runs that EachRun finds, but at most maxClaimed of them. The result complete is false if the returned
+// runs omit some content.
 //
-// It omits the runs that have only removals. A walk applies removals before the other ads, so in a backlog each removal is a run of
-// its own. As spans, those runs would cut the next owner's content into many ranges, which a repair would copy one by one. The newest
-// run is kept even if it has only removals, because the next owner may be stuck there if the publisher fails.
+// largestRuns omits the runs that have only removals. A walk applies removals before the other ads, so in a backlog each removal is a run
+// of its own. As spans, those runs would cut the next owner's content into many ranges, which a repair would copy one by one. The newest
+// run is kept even if it has only removals, because the next owner may be stuck at that run if the publisher fails.
 func largestRuns(s *state.State, r engine.Reader, pub peer.ID, upTo rows.Position) (runs []Run, complete bool, err error) {
 	complete = true
 	err = EachRun(s, r, pub, upTo, func(run Run) error {
@@ -234,7 +241,8 @@ func withRuns(p *state.Publisher, runs []Run, stand rows.Stand) rows.Assignment 
 		if run.Last <= max(stand.Pos, p.Progress.Epoch) {
 			continue
 		}
-		if run.First <= stand.Pos { // the mark has moved since the snapshot
+		if run.First <= stand.Pos {
+			// The checkpoint has advanced into the run since the run was found. Keep only the ads beyond the checkpoint.
 			run.From, run.First = stand.Ad, stand.Pos+1
 		}
 		a.Spans = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool {
@@ -245,7 +253,8 @@ func withRuns(p *state.Publisher, runs []Run, stand rows.Stand) rows.Assignment 
 	return a
 }
 
-// lendable returns the ranges beyond a holder's checkpoint that the next owner need not store: its own spans, and those of earlier owners.
+// lendable returns the ranges beyond a holder's checkpoint that the next owner can borrow instead of storing them. These are the holder's
+// own spans, and the ranges that the holder has itself borrowed from earlier owners.
 func lendable(a rows.Assignment) []rows.Range {
 	var ranges []rows.Range
 	for _, s := range a.Spans {
@@ -262,8 +271,9 @@ func lendable(a rows.Assignment) []rows.Range {
 	return ranges[:min(len(ranges), storeapi.MaxBorrowed)]
 }
 
-// borrow returns the loans that the store has after it takes a publisher over at the given position. They consist of the offered
-// ranges, and of the store's earlier loans beyond that position, whose content it has already skipped.
+// borrow returns the store's borrowed ranges after it takes a publisher over at the given position. The result consists of the ranges
+// that the previous owner offers, and of the ranges beyond that position that the store had borrowed earlier. The latter must stay
+// borrowed, because the store has already skipped their content.
 func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Position) ([]rows.Loan, error) {
 	pub, epoch := a.Publisher, t.Progress(a.Publisher).Epoch
 	loans := slices.DeleteFunc(slices.Clone(a.Loans), func(l rows.Loan) bool { return l.Last <= max(at, epoch) })

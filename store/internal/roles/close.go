@@ -17,7 +17,7 @@ import (
 // Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 type Closed struct {
 	Publisher  peer.ID
-	rows.Stand           // the progress at the handoff; Stand.Ad is undefined if no ad is done
+	rows.Stand           // the reported checkpoint at the handoff; Stand.Ad is undefined if there is none
 	Applied    []cid.Cid // always empty; see Spans
 	Err        error     // ErrNotFound if the store is neither the current nor a former owner of the publisher
 	// Spans lists the ranges after Stand.Ad that this store or an earlier owner has; see Takeover.Spans.
@@ -31,8 +31,8 @@ func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error)
 		if err := claimLate(c.s, publishers); err != nil {
 			return err
 		}
-		// Wait for running Puts before changing the roles. Any ad that is skipped because of the handoff is then newer
-		// than the reported progress, and is logged after the role change.
+		// Wait for running Puts before changing the roles. Any ad that is skipped because of the handoff is then newer than the reported
+		// checkpoint, and is logged after the role change.
 		var lenders []peer.ID
 		before, err := updateWithSnapshot(c.s, func(t *state.Tx) error {
 			result := engine.ErrStop
@@ -91,8 +91,8 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	if err := t.Assign(a); err != nil {
 		return a, err
 	}
-	// The store will ingest no more content from this publisher, so cancel any request to fetch skipped ads or to
-	// fill. The other requests also apply removals and updates, which a holder still needs.
+	// The store will ingest no more content from this publisher, so cancel any request to fetch skipped ads or to fill. Keep the other
+	// requests, because they also apply removals and updates, which a holder still needs.
 	w := t.Requests(pub)
 	if w.IsEmpty() {
 		return a, nil
@@ -101,9 +101,9 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	return a, t.SetRequests(pub, w.Restarted())
 }
 
-// noteAbove updates Assignment.Above when the store freezes or unfreezes, if the store owns the publisher. On a freeze,
-// it records whether any applied ad is newer than the reported progress. This cannot be determined later, because the
-// progress mark keeps advancing over skipped ads during the freeze. On an unfreeze, it clears the field.
+// noteAbove updates Assignment.Above when the store freezes or unfreezes, if the store owns the publisher. On a freeze, it records
+// whether any applied ad is newer than the reported checkpoint. This cannot be determined later, because the checkpoint keeps advancing
+// over skipped ads during the freeze. On an unfreeze, it clears the field.
 func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if a.Role != rows.RoleOwner {
 		return nil
@@ -119,8 +119,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// appliedBeyondCheckpoint returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported progress is applied,
-// it treats the ad as applied.
+// appliedBeyondCheckpoint returns the value of Assignment.Above. If it cannot tell whether an ad beyond the reported checkpoint is
+// applied, it treats the ad as applied.
 func appliedBeyondCheckpoint(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Publisher(pub).OnlySkipped && t.Requests(pub).Skipped != nil {
 		return nil, nil
@@ -135,7 +135,8 @@ func appliedBeyondCheckpoint(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error
 	}
 	limit := 1
 	if t.Requests(pub).Skipped != nil {
-		// Some done ads may have been skipped, so the first one is not enough. Search for one that was applied.
+		// Some of the processed ads beyond the checkpoint may have been skipped, so examining only the first is not enough. Search for an
+		// ad that was applied.
 		limit = maxCountedAds
 	}
 	done, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, limit)

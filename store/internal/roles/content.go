@@ -56,8 +56,8 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 //   - ErrTaken if the ad's content was skipped, but the store accepts content again. The store searches for
 //     skipped ads only when it resumes accepting content, so it would miss this one.
 //
-// ErrTaken is not returned if a previous owner has the ad's content. That is the case for borrowed ads, for those of a rows.FollowRequest,
-// and for those at or below the progress mark that are not queued for reprocessing.
+// ErrTaken is not returned if a previous owner has the ad's content. That is the case for borrowed ads, for the ads that a
+// rows.FollowRequest covers, and for ads at or below the checkpoint that are not queued for reprocessing.
 func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 	pub := ad.Publisher
 	takes := t.Takes(pub)

@@ -22,8 +22,8 @@ func (c Fills) DisclaimRanges(publisher peer.ID, at time.Time) error {
 		if err := cancelFill(t, publisher); err != nil {
 			return err
 		}
-		// Cancel a request to reprocess all ads. It would make the store fetch the whole chain again after a takeover, and reject all
-		// fills until then.
+		// Cancel any request to reprocess all ads. Such a request would make the store fetch the whole chain again after a takeover.
+		// Until that takeover, the request would also make the store refuse to fill any range.
 		if w := t.Requests(publisher); w.All != nil {
 			w.All = nil
 			if err := t.SetRequests(publisher, w.Restarted()); err != nil {

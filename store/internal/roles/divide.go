@@ -37,7 +37,8 @@ func (c Fills) Divide(publisher peer.ID, at []cid.Cid) (sections []storeapi.Sect
 	return sections, err
 }
 
-// placedRanges returns those of Assignment.Ranges whose ads are known to be at their own positions.
+// placedRanges returns the elements of Assignment.Ranges together with their first and last positions. It omits a range unless the
+// content of its ads is known to be stored at the positions of those ads.
 func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) {
 	a := p.Assignment
 	if !a.InPlace || a.HasPartsWithoutRange(p.Runs) {
@@ -49,7 +50,8 @@ func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) 
 		}
 		preceding := a.Preceding(i)
 		before, startErr := c.positionOr(a.Publisher, preceding, p.Progress.Epoch)
-		// An open range gets an end one position above its newest ad, so that it can be divided at that ad too.
+		// A range cannot be divided at its last position. Treat an open range as ending one position above its newest ad, so that it can
+		// also be divided at the newest ad.
 		last, endErr := c.positionOr(a.Publisher, r.To, c.endOfOpenRange(p)+1)
 		if err := errors.Join(startErr, endErr); err != nil {
 			return nil, err
@@ -61,7 +63,7 @@ func (c Fills) placedRanges(p *state.Publisher) (placed []rows.Span, err error) 
 	return placed, nil
 }
 
-// positionOr returns the position of an ad, which is 0 if it is unknown. It returns the fallback if the ad is undefined.
+// positionOr returns the position of an ad, or 0 if the position is unknown. It returns the fallback if the CID is undefined.
 func (c Fills) positionOr(publisher peer.ID, ad cid.Cid, fallback rows.Position) (rows.Position, error) {
 	if !ad.Defined() {
 		return fallback, nil
@@ -103,8 +105,9 @@ func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Po
 	return sections
 }
 
-// splitAt divides the closed range or the span that has the given ad in its middle, so that the older part ends at that ad. It reports
-// false if there is no such range or span, or if the store cannot tell which content belongs to each part.
+// splitAt finds the closed range or span that includes the given ad, and divides it in two, so that the older range ends at that ad. It
+// reports false if no range or span includes the ad before its end. It also reports false if the store cannot tell which content belongs
+// on each side of the ad.
 func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	a := t.Publisher(pub).Assignment
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
@@ -123,8 +126,8 @@ func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	}
 	abandoned := a.Abandoned(t.Publisher(pub).Runs)
 	for i, r := range a.Ranges {
-		// An abandoned range is not divided. It is identified by a name that depends on its ends, and Runs would not list the names of
-		// its parts.
+		// An abandoned range is not divided. It is identified by a name that depends on its ends, so the two resulting ranges would have
+		// new names. rows.Runs would not list those names, and the ranges would no longer count as abandoned.
 		_, isAbandoned := abandoned[r]
 		if !r.To.Defined() || !a.InPlace || isAbandoned || a.IsRewind(i) {
 			continue
@@ -142,7 +145,8 @@ func splitAt(t *state.Tx, pub peer.ID, ad cid.Cid) (split bool, err error) {
 	return false, nil
 }
 
-// isInChainOrder reports whether the store has processed an ad at its own position. Fills and merges record ads at other positions.
+// isInChainOrder reports whether the store has processed an ad, and the ad's position reflects its order in the chain. That need not be
+// so for an ad that a fill or a merge has recorded.
 func isInChainOrder(a rows.Assignment, entry chains.AdState) bool {
 	isProcessed := entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded
 	isFilled := slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Filled && s.Has(entry.Pos) })

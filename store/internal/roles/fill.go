@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of Store, because
-// store.Store exposes all of those as public API.
+// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of this package's Store,
+// because store.Store exposes every method of that type as public API.
 type Fills struct{ s *state.State }
 
 // FillsOn returns the Fills for s.
@@ -58,8 +58,8 @@ func (c Fills) Hold(publisher peer.ID, from storeapi.ReadPoint, addrs []string, 
 		if err != nil {
 			return err
 		}
-		// takeOver has recorded the ad as MarkedDone, which would claim that a previous owner has processed the chain up to that ad. A
-		// holder has only skipped it.
+		// takeOver has recorded the ad as MarkedDone, which would claim that a previous owner has processed the chain up to that ad. This
+		// holder has only skipped the ad, so record it as skipped.
 		if prior.Verdict == rows.MarkedDone {
 			err = chains.SetLedger(t, publisher, rows.AdRef{Ad: from.Ad, Pos: prior.Pos}, rows.SkippedFrozen, "", prior)
 		}
@@ -82,8 +82,8 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 			request.Stops = rows.OffChainStops(request.Top, request.Stops)
 			return requestFill(t, publisher, request)
 		}
-		// The store may already have the requested range as part of a larger one, which the assigner can see only if both ranges have
-		// the same end. In that case, dividing the larger range at the requested end replaces the fill.
+		// The store may already have the requested range within a larger range. The assigner can recognize that only if both ranges end
+		// at the same ad. Dividing the larger range at the requested end therefore makes the fill unnecessary.
 		if split, err := splitAt(t, publisher, request.Top); split || err != nil {
 			return err
 		}
@@ -111,8 +111,8 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		return err
 	}
 	top := rows.AdRef{Ad: request.Top, Pos: entry.Pos}
-	// The store knows every ad between its takeover and its mark. If the top is below the mark but unknown, it is therefore older than
-	// the takeover, and gets a slot.
+	// The store knows every ad between the point of its takeover and its checkpoint. If request.Top is older than the checkpoint but
+	// unknown, it must therefore be older than the takeover, and gets a slot as its position.
 	isReportedOlder := request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
 	precedesCheckpoint := progress.Height >= request.Height || isReportedOlder
 	var slot rows.Position
@@ -132,8 +132,8 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 		if top.Pos, err = positionUnread(t, pub, request.Top, *request.Order); err != nil {
 			return err
 		}
-		// The range may reach back beyond this store's checkpoint without the assigner knowing. Add the checkpoint as a stop, so that
-		// the copy starts there.
+		// The range may start before this store's checkpoint without the assigner knowing. Add the checkpoint to request.Stops, so that
+		// the copy includes only the ads after the checkpoint.
 		if progress.Mark.Ad.Defined() {
 			request.Stops = append([]cid.Cid{progress.Mark.Ad}, request.Stops[:min(len(request.Stops), rows.MaxStops-1)]...)
 		}
@@ -141,8 +141,8 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom, Slot: slot}
 	next := w.Add(rows.RequestFill(top, rows.FromIndexer))
 	if w.Skipped != nil {
-		// Add has restarted the walk for the skipped ads. Undo that, because a copy needs no walk, and the publisher may be unable to
-		// serve the chain again.
+		// Requests.Add has restarted the walk for the skipped ads. Undo that, because a copy needs no walk, and the publisher may be
+		// unable to serve the chain again.
 		next.Phase = w.Phase
 	}
 	return errors.Join(t.Assign(a), t.SetRequests(pub, next))

@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A store that has taken a publisher over does not know the older ads. If the chain forks at one of those, a walk of the new branch
-// would continue to the first ad, and the pool would store the whole chain again. The walking store therefore asks another store for
-// the fork point, and stops its walk there.
+// A store that has taken a publisher over does not know the ads before the takeover. If the chain forks at one of those ads, a walk of
+// the new branch would continue to the first ad, and the pool would store the whole chain again. The walking store therefore asks another
+// store for the fork point, and stops its walk there.
 
 // FindForkPoint implements storeapi.Spans.
 func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint, err error) {
@@ -53,8 +53,8 @@ func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) 
 	return storeapi.ReadPoint{}, nil
 }
 
-// isOnChainWithoutHeights reports whether the store knows no heights, as after a skipped gap, and has read the ad at pos on the current
-// branch.
+// isOnChainWithoutHeights reports whether the ad at pos is on the current branch of a chain whose heights are unknown, as they are after
+// a skipped gap. The store must have read the ad itself.
 func isOnChainWithoutHeights(p *state.Publisher, pos rows.Position) bool {
 	hasHeights := p.Runs.At(p.Progress.Mark.Pos).Height > 0
 	return !hasHeights && pos >= p.Progress.Epoch+resetStride && !p.Runs.LeftAmong(pos, pos)

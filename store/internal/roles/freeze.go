@@ -68,8 +68,9 @@ func (c *Store) Unfreeze() error {
 
 // setFrozen runs changeFn as a transaction, and makes the result durable. changeFn must freeze or unfreeze the store.
 //
-// It waits for running Puts, and later Puts see the new state only after the transaction has been logged. An ad that the freeze causes to
-// be skipped is therefore newer than Provider.FrozenAt, and its commit follows the freeze in the log.
+// setFrozen waits for running Puts, and later Puts see the new state only after the transaction has been logged. An ad that is skipped
+// because of the freeze is therefore newer than the checkpoint that the freeze saves (rows.Publisher.Frozen), and the ad's commit follows
+// the freeze in the log.
 func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx) error) error {
 	s := c.s
 	return s.Administer(operation, func() error {

@@ -14,9 +14,9 @@ import (
 // FetchLacking migrates a data directory that contains rows.Lack entries. These list ads whose content is missing from
 // the store's ranges. store.Open calls FetchLacking after opening the store.
 //
-// FetchLacking requests the missing ads in the same way as skipped ads. Until they are applied, the store reports a
-// lower progress for the publisher: the start of the newest contiguous part of the chain that the store has. Frontends
-// therefore know that content is missing, and do not mistake an empty result for a definite "not found".
+// FetchLacking requests the missing ads in the same way as skipped ads. Until they are applied, the store reports a lower checkpoint for
+// the publisher: the start of the newest contiguous part of the chain that the store has. Frontends therefore know that content is
+// missing, and do not mistake an empty result for a definite "not found".
 func FetchLacking(s *state.State) error {
 	return s.Administer("request the ads that are listed as missing", func() error {
 		_, err := s.Update(func(t *state.Tx) error {

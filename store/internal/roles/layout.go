@@ -14,8 +14,8 @@ import (
 )
 
 // This file describes a store's content of a chain as closed ranges. The start of each range must be an ancestor of its end, because
-// other members infer the order of advertisements from that. Positions do not prove it: if the chain forks beyond the checkpoint, the
-// new branch directly follows the abandoned one.
+// other members infer the order of advertisements from the ranges. Increasing positions do not prove that one ad is an ancestor of
+// another: if the chain forks beyond the checkpoint, the positions of the new branch directly follow those of the abandoned branch.
 
 // Layout has the same fields as admin.Layout.
 type Layout struct {
@@ -51,7 +51,7 @@ type chainRows struct {
 	runEnds    *state.RunEnds
 }
 
-// layout returns the value of RoleState.Layout. stand and passed are the values of RoleState.Stand and RoleState.Passed.
+// layout returns the value of RoleState.Layout. The last two arguments are the values of RoleState.Stand and RoleState.Passed.
 func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*Layout, error) {
 	a := c.assignment
 	frozen, err := engine.Has(c.r, []byte(rows.KeyFrozen))
@@ -76,8 +76,8 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	case !ingests:
 		l.Complete = len(a.Above) == 0 || a.Claimed || c.progress.Multihashes == 0
 	case c.request.Skipped != nil:
-		// Some done ads were skipped, and finding them would require reading the ledger. The tail is therefore not listed, and the layout
-		// is complete only if the store has no content.
+		// Some of the processed ads were skipped, and finding them would require reading the ledger. The tail is therefore not listed,
+		// and the layout is complete only if the store has no content.
 		l.Complete = c.progress.Multihashes == 0
 	default:
 		l.Runs, l.Complete, err = c.appendTailRuns(l.Runs)
@@ -87,8 +87,8 @@ func (c chainRows) layout(known *state.Publisher, stand, passed rows.Stand) (*La
 	return l, err
 }
 
-// appendTailRuns appends a range for each sequence of done ads beyond the mark. A sequence ends at a pending, unread or borrowed ad,
-// and at the end of a branch. complete is false if the ranges omit some content.
+// appendTailRuns appends a range for each sequence of processed ads beyond the checkpoint. A sequence ends at a pending, unread or
+// borrowed ad, and at the end of a branch. The result complete is false if the ranges omit some content.
 func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete bool, err error) {
 	a := c.assignment
 	complete = true
@@ -130,11 +130,12 @@ func (c chainRows) appendTailRuns(runs []rows.Range) (_ []rows.Range, complete b
 	return runs, complete, nil
 }
 
-// minCachedRun is the number of ads from which the end of a run is cached.
+// minCachedRun is the minimum number of consecutive ads for which endOfRun caches its result.
 const minCachedRun = 64
 
-// endOfRun follows the done ads from first for as long as each is the successor of the previous one, and returns the last of them. It
-// considers only positions below limit. A tail can have millions of ads, so it skips the parts that earlier calls have followed.
+// endOfRun returns the last ad in the sequence of consecutive processed ads that starts at the given ad. It considers only positions
+// below the given limit. A tail can have millions of ads, so endOfRun uses the cache c.runEnds to skip the sequences that earlier calls
+// have scanned.
 func (c chainRows) endOfRun(first rows.AdRef, limit rows.Position) (last rows.AdRef, err error) {
 	pub := c.assignment.Publisher
 	last = first
@@ -185,9 +186,9 @@ func (c chainRows) nextMissing(after rows.Position) (rows.Position, error) {
 	return next, err
 }
 
-// heights returns the value of Layout.Heights: the heights of the handoff point and of the ends of the spans. newest is the position
-// of the newest ad in the report. Ads above it are omitted, because other members assume that each listed ad is an ancestor of that
-// newest ad.
+// heights returns the value of Layout.Heights: the heights of the handoff point and of the ends of the spans. The parameter newest is the
+// position of the newest ad in the report. Ads at higher positions are omitted, because other members assume that each listed ad is an
+// ancestor of the report's newest ad.
 func (c chainRows) heights(places rows.Runs, newest rows.Position) map[cid.Cid]uint64 {
 	heights := make(map[cid.Cid]uint64)
 	heightAt := func(pos rows.Position) uint64 {

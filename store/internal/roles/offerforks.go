@@ -9,11 +9,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// divideAtForks divides each of c.Spans at the ads from which a newer branch continues. The next owner recognizes a borrowed range only
-// when it reads the range's newest ad, and it never reads an abandoned ad. Without the division, it would store the part before the
-// fork again.
+// divideAtForks divides each element of c.Spans at any fork point within it. The next owner recognizes a borrowed range only when it
+// reads the range's newest ad, and it never reads an abandoned ad. If a range ended on an abandoned branch, the next owner would
+// therefore store all of it again, including the ads before the fork point.
 //
-// The ranges beyond the checkpoint do not record forks. A fork shows as a span whose previous ad is in the middle of an older range.
+// The store does not record the forks beyond its checkpoint. It detects such a fork by finding a span whose preceding ad (Range.From) is
+// in the middle of an older span or borrowed range.
 func (c *Closed) divideAtForks(t *state.Tx) error {
 	a := t.Publisher(c.Publisher).Assignment
 	older := slices.Clone(a.Spans)

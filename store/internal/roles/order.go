@@ -16,8 +16,8 @@ import (
 //	genesis ──A──► M1 ─────────C────────► growing
 //	genesis ──────B──────► M2 ─────A────► growing
 //
-// The content has two replicas only if M1 precedes M2. Indexer A therefore reports the order of the two ads. Without that order, the
-// pool would have to copy A's older range.
+// Here, indexer A owned the publisher up to the ad M1, and later took it over from B at the ad M2. The content has two replicas only if
+// M1 precedes M2. Indexer A therefore reports the order of the two ads. Without that order, the pool would have to copy A's older range.
 
 // order returns the value of Layout.Order. It is nil unless the store has content from before its last takeover.
 func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, error) {
@@ -47,8 +47,8 @@ func (c chainRows) order(s *state.State, known *state.Publisher) ([]cid.Cid, err
 	for _, pos := range positions {
 		ordered = append(ordered, byPosition[pos])
 	}
-	// A span normally starts directly after the ad Span.From. Another ad in between is on a branch that the publisher has abandoned
-	// beyond the checkpoint, and does not precede the span.
+	// A span normally starts directly after the ad Span.From. If another listed ad has a position between the two, the chain has forked
+	// beyond the checkpoint. That ad is then on the abandoned branch, and is not an ancestor of the span, so no order is reported.
 	followsFork := func(span rows.Span) bool {
 		next := slices.Index(ordered, span.From) + 1
 		return !span.Filled && 0 < next && next < len(positions) && positions[next] < span.First

@@ -84,7 +84,8 @@ func indexOfSpan(a rows.Assignment, r rows.Range) int {
 	return slices.IndexFunc(a.Spans, func(s rows.Span) bool { return s.Range == r })
 }
 
-// isOld reports whether a span is below the store's progress, so that no successor can be about to borrow it.
+// isOld reports whether a span is older than the store's checkpoint. A next owner borrows only ranges beyond the checkpoint, so no
+// handoff depends on such a span.
 func isOld(p *state.Publisher, s rows.Span) bool {
 	return s.Last <= p.Assignment.Tail || s.Filled && s.Last <= p.Progress.Mark.Pos
 }

@@ -38,8 +38,9 @@ func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
 	})
 }
 
-// release ends the store's role for a publisher, and resets the publisher's progress. It removes each of the given providers if isGone
-// returns true for all of the provider's publishers. It also requests reprocessing of the publishers that depend on the released content.
+// release ends the store's role for a publisher, and resets the publisher's progress. It removes each of the given providers, but only if
+// isGone returns true for all of that provider's publishers. It also requests reprocessing of the publishers that depend on the released
+// content.
 func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
 	for _, p := range providers {
 		if err := records.RetireProvider(t, p, isGone); err != nil {
@@ -105,7 +106,6 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRequests(pub, rows.Requests{}))
 }
 
-// resetStride is the number of positions to leave unused when a publisher's progress is reset, so that older ads can be
-// added later. The unused positions lie between Progress.Epoch and the next progress mark. Package ingest leaves the
-// same gap between two chain walks.
+// resetStride is the number of positions to leave unused when a publisher's progress is reset, so that older ads can be added later. The
+// unused positions lie between Progress.Epoch and the next checkpoint. Package ingest leaves the same gap between two chain walks.
 const resetStride = rows.Position(1) << 32

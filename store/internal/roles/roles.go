@@ -111,20 +111,22 @@ func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
 type RoleState struct {
 	Assignment
 	rows.Stand
-	Pending int // number of ads that are known but not done
+	Pending int // number of ads that have been read but not processed
 	Gaps    int // number of chain walks that are blocked by a failure
 	Walks   int // number of unfinished chain walks, including the blocked ones
 	Filling bool
-	// Following is true if the store has yet to apply removals and updates that are older than Stand; see rows.FollowRequest.
+	// Following is true if the store has yet to apply removals and updates that are older than the reported checkpoint (Stand); see
+	// rows.FollowRequest.
 	Following bool
-	// Behind is true if the store has skipped ads and still has to reprocess them. Stand is then older than those ads.
+	// Behind is true if the store has skipped ads and still has to reprocess them. The reported checkpoint (Stand) is then older than
+	// those ads.
 	Behind bool
 	// FailedSkipped lists the skipped ads that are still missing, oldest first, once the store has failed to fetch each of them.
 	// Pending then includes them.
 	FailedSkipped []rows.AdRef
-	// Top and Unsure are set only if the store is frozen and owns the publisher. Stand is then the progress at the time
-	// of the freeze. Ads finish out of order, so some ads newer than Stand may already be applied. Top is an upper
-	// bound on the height of those ads, or 0 if there are none. Unsure is true if Top is not final yet.
+	// Top and Unsure are set only if the store is frozen and owns the publisher. Stand is then the checkpoint at the time of the freeze.
+	// Ads finish out of order, so some ads beyond that checkpoint may already be applied. Top is an upper bound on the height of those
+	// ads, or 0 if there are none. Unsure is true if Top is not final yet.
 	Top    uint64
 	Unsure bool
 	// LeftOut is the number of ads whose content was skipped because the store is frozen. Passed is how far the store
@@ -139,21 +141,24 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AlsoHeight is the height of the newest ad that a former owner has beyond its ranges; see Also. It is 0 if there is no such ad, if
-	// Stand has not reached it, or if its height is unknown.
+	// AlsoHeight is the height of the newest ad that a former owner has beyond its ranges; see Assignment.Also. It is 0 if there is no
+	// such ad, if the reported checkpoint has not reached the ad, or if the ad's height is unknown.
 	AlsoHeight uint64
-	// AppliedAbove is the number of applied advertisements that are newer than Stand. It is only an upper bound if Uncounted returns true,
-	// and for a former owner. A former owner sets it only if Also is not empty and AlsoHeight is 0.
+	// AppliedAbove is the number of applied advertisements beyond the reported checkpoint. It is only an upper bound if the method
+	// Uncounted returns true, or if the store is a former owner. A former owner sets it only if Assignment.Also is not empty and
+	// AlsoHeight is 0.
 	AppliedAbove uint64
-	// BeyondGap is the newest applied advertisement after Stand. It is set only while a chain walk is unfinished, or the oldest pending
-	// advertisement has failed.
+	// BeyondGap is the newest applied advertisement beyond the reported checkpoint. It is set only if a chain walk is unfinished, or if
+	// an attempt to apply the oldest pending advertisement has failed.
 	BeyondGap cid.Cid
-	// AboveHeight is the height of the newest applied advertisement between Stand and the first unread one, or 0 if it is unknown.
+	// AboveHeight is the height of the newest applied advertisement between the reported checkpoint and the first unread advertisement.
+	// It is 0 if that height is unknown.
 	AboveHeight uint64
-	// Unordered is true if the store has skipped some ads beyond Stand, and so applies the chain in another order than other replicas.
-	// AppliedAbove excludes those ads, and can be compared with the counts of other replicas only while the publisher is unreachable.
+	// Unordered is true if the store has skipped some ads beyond the reported checkpoint, and so applies the chain in a different order
+	// than other replicas. AppliedAbove then excludes the skipped ads, and can be compared with the counts of other replicas only while
+	// the publisher is unreachable.
 	Unordered bool
-	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
+	// Ahead is the number of advertisements beyond the reported checkpoint that the store knows, whether or not it has their content.
 	Ahead uint64
 	// Spans lists the closed ranges that the store has in addition to Ranges, in no particular order. Filled is true if the store has
 	// obtained one of the spans by a fill, to restore a replica.
@@ -260,8 +265,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			st.Passed, st.Stand = st.Stand, at
 		}
 		if len(a.Above) > 0 {
-			// Some ads newer than st.Stand were applied. When no ad is pending any more, the progress mark has passed
-			// all of these ads. The height of the mark is then an upper bound on their heights.
+			// Some ads newer than st.Stand were applied. When no ad is pending any more, the checkpoint has passed all of these ads. The
+			// height of the checkpoint is then an upper bound on their heights.
 			st.Top, st.Unsure = w.Height, w.Pending > 0 || w.Scans > 0
 		}
 		st.LeftOut = known.LeftOut
@@ -312,8 +317,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	return st, err
 }
 
-// addSpans sets the fields Spans, Filled and Borrowed. It omits each loan that no walk has reached, because the store's counts include
-// none of its ads.
+// addSpans sets the fields Spans, Filled and Borrowed. It omits each borrowed range that no walk has reached, because the counts in
+// RoleState include none of that range's ads.
 func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.ChainID) {
 	for _, s := range a.Spans {
 		_, isAbandoned := abandoned[s.Range]
@@ -327,8 +332,9 @@ func (st *RoleState) addSpans(a rows.Assignment, abandoned map[rows.Range]rows.C
 	}
 }
 
-// newestBeyondGap returns the value of st.BeyondGap. The field is set for a stuck tail even if the heights of the tail are known. The
-// publisher may fork within that tail, and equal heights at two replicas then no longer mean equal ads.
+// newestBeyondGap returns the value of st.BeyondGap. If a failed ad blocks the checkpoint, the field is set even if the heights of the
+// tail are known. Heights are not enough to compare such tails: the publisher may fork within the tail, and two replicas can then have
+// different ads at the same height.
 func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Progress) (cid.Cid, error) {
 	if st.AppliedAbove == 0 || w.Scans == 0 && st.AboveHeight == 0 {
 		return cid.Undef, nil
@@ -341,7 +347,7 @@ func (st *RoleState) newestBeyondGap(s *state.State, r engine.Reader, w rows.Pro
 	return chains.NewestApplied(s, r, st.Publisher, w)
 }
 
-// alsoHeight returns the value of RoleState.AlsoHeight for a former owner that has read the chain up to stand.
+// alsoHeight returns the value of RoleState.AlsoHeight for a former owner that reports the given checkpoint.
 func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.Stand) (uint64, error) {
 	if len(a.Above) != 2 || a.HasFilledSpans() {
 		return 0, nil
@@ -357,19 +363,22 @@ func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.S
 		return 0, err
 	}
 	if p.Runs.At(stand.Pos).Height != stand.Height {
-		// The height of stand is only an estimate, so the exact height of the newest ad could not be compared with it.
+		// The height of the reported checkpoint is only an estimate, so it could not be compared with the exact height of the former
+		// owner's newest ad.
 		return 0, nil
 	}
 	return p.Runs.At(newest.Pos).Height, nil
 }
 
-// subtractSkipped corrects the counts of an owner that has yet to fetch skipped ads, as far as the missing ads can be determined.
+// subtractSkipped removes the skipped ads that an owner has yet to fetch from st.AppliedAbove. If it cannot determine which ads are
+// missing, st.AppliedAbove remains an upper bound.
 func (st *RoleState) subtractSkipped(s *state.State, r engine.Reader, w rows.Progress, request rows.Requests) error {
 	failed, err := chains.FailedSkipped(r, st.Publisher, w, request, maxCountedAds)
 	if err != nil {
 		return err
 	}
-	// After a fork, the difference of two heights is not a number of ads.
+	// st.AppliedAbove includes the difference between the heights of the real and the reported checkpoint. That difference is a number of
+	// ads only if both checkpoints are on the same branch.
 	onSameBranch := !st.Behind || s.Known(st.Publisher).Runs.At(st.Pos).Height == st.Height
 	switch {
 	case len(failed) > 0 && onSameBranch && uint64(len(failed)) <= st.AppliedAbove:
@@ -379,7 +388,9 @@ func (st *RoleState) subtractSkipped(s *state.State, r engine.Reader, w rows.Pro
 	case st.Behind:
 	case w.Above > maxCountedAds:
 		st.Behind = true
-	default: // the skipped ads are all beyond a gap in the chain, so Stand does not show that their content is missing
+	default:
+		// A gap in the chain has stopped the checkpoint before all of the skipped ads. The reported checkpoint therefore does not lag
+		// behind the real one, and only the ledger shows which content is missing.
 		skipped, err := chains.CountSkippedAbove(s, r, st.Publisher, w)
 		st.AppliedAbove -= skipped
 		st.Unordered = skipped > 0

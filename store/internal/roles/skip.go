@@ -64,8 +64,8 @@ func checkMaySkip(p *state.Publisher) error {
 	return nil
 }
 
-// checkpointPosition returns the position of the ad to which an owner skips. It returns 0 if the owner does not know the ad, and can
-// safely start a new epoch at that ad.
+// checkpointPosition returns the position of the ad to which an owner skips. It returns 0 if the ad is unknown and the owner can safely
+// start a new epoch at that ad.
 //
 // A new epoch is not safe for an owner with content beyond its checkpoint. The owner would read those ads again, at positions above
 // all of its content, so each removal among them would also delete content that is newer than the removal.
@@ -82,7 +82,8 @@ func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Ord
 	return positionUnread(t, pub, ad, order)
 }
 
-// skipAhead implements SkipAhead. a is the owner's assignment, with the spans that it keeps. pos is the result of checkpointPosition.
+// skipAhead implements SkipAhead. The parameter a is the owner's assignment, including the spans that the owner keeps. pos is the result
+// of checkpointPosition.
 func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) error {
 	pub, reported, isEmpty := a.Publisher, t.Stand(a.Publisher), t.Progress(a.Publisher).Multihashes == 0
 	known := pos != 0
@@ -93,7 +94,8 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 	w := t.Requests(pub)
 	lacksOnlyContent := w.Skipped != nil && w.Follow == nil
 	if known && lacksOnlyContent && !isEmpty {
-		// The store has applied the removals among the ads that it has skipped, and now leaves their content to the pool.
+		// The store has applied the removals among the ads that it has skipped, so only their content is missing. Stop requesting that
+		// content from the publisher. The pool will have the missing range copied.
 		at := rows.Stand{Ad: o.Mark.Ad, Pos: pos, Height: o.Height}
 		if err := chains.AbandonSkipped(t, pub, at); err != nil {
 			return err
@@ -103,8 +105,8 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 			return t.Assign(chains.Settled(a.WithRange(rows.Range{From: at.Ad}, pos), t.Stand(pub).Pos, t.Progress(pub).Epoch))
 		}
 	} else if !known || w.Skipped != nil {
-		// Skip ahead as if the store took the publisher over from itself. A store without content has nothing to which the skipped
-		// removals could apply, so it first resets its progress.
+		// Skip ahead as if the store took the publisher over from itself. A takeover normally requests the removals in the ads that it
+		// jumps over. A store without content does not need those removals, so it first resets its progress.
 		if isEmpty {
 			if err := resetProgress(t, pub); err != nil {
 				return err

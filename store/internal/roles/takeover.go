@@ -112,8 +112,9 @@ func takeOver(t *state.Tx, o Takeover) error {
 	return t.Assign(a)
 }
 
-// withoutAbandoned omits the ranges that end on a branch that the checkpoint has left. A loan of such a range would end one of the store's
-// own ranges on that branch, whose content the store never fetches.
+// withoutAbandoned returns the offered ranges, except those that end on an abandoned branch from which the checkpoint has already moved
+// away. If the store borrowed such a range, it would close one of its own ranges where the borrowed range starts. It would then claim
+// content of the abandoned branch, which it never fetches.
 func withoutAbandoned(t *state.Tx, pub peer.ID, ranges []rows.Range) (kept []rows.Range, _ error) {
 	mark := t.Progress(pub).Mark.Pos
 	for _, r := range ranges {
@@ -128,8 +129,7 @@ func withoutAbandoned(t *state.Tx, pub peer.ID, ranges []rows.Range) (kept []row
 	return kept, nil
 }
 
-// continueAt sets the progress mark of a publisher that is being taken over, and returns the start of the publisher's
-// new range.
+// continueAt sets the checkpoint of a publisher that is being taken over, and returns the start of the publisher's new range.
 func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	pub, at := o.Publisher, rows.Stand{Ad: o.Mark.Ad, Pos: o.Mark.Pos, Height: o.Height}
 	knows, until := t.Progress(pub).Chain(), t.Progress(pub).Mark.Ad
@@ -147,12 +147,14 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		if known && !precedesUnreadAds(t, pub, entry.Pos) && !isUnordered(t, pub, entry) {
 			return continueAtKnown(t, o, at, entry.Pos)
 		}
-		// A store that has read the whole chain knows every older ad, so an unknown one with a lower height is on another branch.
+		// The store may have filled a range that is newer than the handoff point if its checkpoint is higher than that point. This
+		// reasoning does not apply to a store that has read the whole chain. Such a store knows every older ad, so an unknown handoff
+		// point with a lower height must be on another branch.
 		a := t.Publisher(pub).Assignment
 		hasFilledBeyond := a.HasFilledSpans() && t.Progress(pub).Height > at.Height && !a.Whole()
 		if known || hasFilledBeyond {
-			// The store's content already reflects the removals up to the handoff point, so the Follow request need not reach further
-			// back.
+			// The store's content already reflects the removals up to the handoff point, so the rows.FollowRequest below need not include
+			// any older ads.
 			until = at.Ad
 		}
 		if w := t.Requests(pub); w.Follow != nil {
@@ -171,7 +173,8 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	t.ChangeProgress(pub).Height = at.Height
 	chains.SetPlace(t, pub, at.Pos, o.Place)
 	if !knows {
-		// A store that has started over without reading anything can still have content of an earlier epoch.
+		// The store knows no ads of the chain, but it may still have content from before its progress was reset. That content needs the
+		// removals and updates up to the handoff point.
 		older := t.Publisher(pub).Assignment.Ended(rows.Stand{})
 		if len(older.Ranges)+len(older.Spans) == 0 {
 			return at, nil
@@ -183,23 +186,23 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 	return at, chains.AddRequests(t, pub, rows.RequestFollow(rows.AdRef{Ad: at.Ad, Pos: at.Pos}, rows.AdRef{Ad: until}))
 }
 
-// precedesUnreadAds reports whether unread ads may lie between pos and the point from which the store follows the chain. That is the case
-// if the store knows the ad at pos only from an older, filled range. No walk would read the ads in between, so a takeover at pos needs a
-// new epoch.
+// precedesUnreadAds reports whether unread ads may lie between pos and the point from which the store has been reading the chain. That is
+// the case if the store knows the ad at pos only because it has filled an older range. No walk would read the ads in between, so a
+// takeover at pos needs a new epoch.
 func precedesUnreadAds(t *state.Tx, pub peer.ID, pos rows.Position) bool {
 	epoch := t.Progress(pub).Epoch
 	return pos < epoch+resetStride && t.Publisher(pub).Assignment.HasSpanInSlot(epoch)
 }
 
-// isUnordered reports whether the store cannot tell which of its skipped ads follow the one of a ledger entry. That is the case if the
-// checkpoint has jumped over the ad in a merge, which can give several ads one position.
+// isUnordered reports whether the store cannot tell which of its skipped ads are newer than the ad of the given ledger entry. That is the
+// case if a merge has moved the checkpoint over that ad, because a merge can give several ads the same position.
 func isUnordered(t *state.Tx, pub peer.ID, entry rows.Ledger) bool {
 	p := t.Publisher(pub)
 	mark := p.Progress.Mark.Pos
 	return entry.Verdict == rows.SkippedFrozen && entry.Pos < mark && p.Runs.HasLeft(entry.Pos, mark)
 }
 
-// continueAtKnown implements continueAt when the store already knows the ad in o.Mark. pos is the position of that ad.
+// continueAtKnown implements continueAt when the store already knows the handoff point, o.Mark. pos is the position of that ad.
 func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) (rows.Stand, error) {
 	pub := o.Publisher
 	at.Pos = pos

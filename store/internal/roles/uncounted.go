@@ -40,7 +40,7 @@ func (c chainRows) uncounted(known *state.Publisher) (uncounted []rows.Range, er
 	return uncounted, nil
 }
 
-// includesMissingAds reports whether a span is a copy that includes pending or unread ads.
+// includesMissingAds reports whether a span was copied from another indexer, and includes ads that are pending or unread in this store.
 func (c chainRows) includesMissingAds(s rows.Span) (bool, error) {
 	if !s.Copied || s.Last <= c.progress.Mark.Pos {
 		return false, nil
@@ -50,8 +50,8 @@ func (c chainRows) includesMissingAds(s rows.Span) (bool, error) {
 	return missing <= s.Last || slices.ContainsFunc(c.scans, hidesStart), err
 }
 
-// mayFollowCheckpoint reports whether a span of an earlier epoch may end after the checkpoint. That is the case until the checkpoint
-// has passed the span's last ad again.
+// mayFollowCheckpoint reports whether a span of an earlier epoch may end beyond the checkpoint. That is possible until the checkpoint has
+// passed the span's last ad in the current epoch.
 func (c chainRows) mayFollowCheckpoint(s rows.Span) (bool, error) {
 	entry, _, err := engine.GetRow(c.r, c.secret.LedgerKey(s.To), rows.Decode[rows.Ledger])
 	return entry.Pos <= c.progress.Epoch || entry.Pos > c.progress.Mark.Pos, err

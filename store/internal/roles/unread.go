@@ -80,8 +80,8 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 	if err != nil || at == 0 {
 		return order, err
 	}
-	// A landmark that this store has not seen gets no order. It is probably newer than the ad, but it may be on an abandoned branch, whose
-	// removals must not affect the ad.
+	// A landmark that this store has not seen is listed as neither older nor newer. Such a landmark is probably newer than the ad.
+	// However, it may be on an abandoned branch, and the removals of that branch must not affect the ad.
 	for _, landmark := range landmarks {
 		pos, err := orderedPosition(t, pub, landmark, scans)
 		switch {
@@ -96,8 +96,8 @@ func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order s
 	return order, nil
 }
 
-// orderedPosition returns the position of an ad, or 0 if the store has not seen the ad, or may have got its ledger entry from a copy or a
-// merge. Such entries are not in the order of the chain.
+// orderedPosition returns the position of an ad, or 0 if the store has not seen the ad. It also returns 0 if a copy or a merge may have
+// written the ad's ledger entry, because the positions in such entries are not in the order of the chain.
 func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (rows.Position, error) {
 	if i := slices.IndexFunc(scans, func(scan rows.Scan) bool { return scan.Next == ad }); i >= 0 {
 		return scans[i].Pos, nil
@@ -124,7 +124,8 @@ func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) 
 	if err != nil {
 		return 0, err
 	}
-	// The ad is newer than the landmark in the variable low, and belongs to the unread section that ends at the position high.
+	// Find the unread section that should contain the ad. The variable low becomes the landmark just before that section, and high the
+	// position at which the section ends.
 	low, high := w.Mark, rows.MaxPosition
 	for _, scan := range slices.Backward(scans) {
 		if t.State.KeySecret.SameAd(scan.Next, ad) {
@@ -146,8 +147,8 @@ func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) 
 	floor := max(low.Pos, w.Epoch)
 	pos := floor + (high-floor)/2
 	if high == rows.MaxPosition {
-		// The ad is newer than all that the store has read. Leave many positions free below it, because each later fill of an older
-		// range halves this section again.
+		// The ad is newer than all ads that the store has read. Leave many positions free below the ad, because each later fill of an
+		// older range takes the middle of these free positions, and so halves them.
 		pos = floor + resetStride<<16
 	}
 	if _, isCut := storeapi.KeyOfAd(ad); isCut {
@@ -160,9 +161,10 @@ func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) 
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
 }
 
-// positionCut is like positionUnread for a range that ends where an earlier copy was cut short. The ad at the cut is known only by its
-// ledger key, so no walk can resume there. The range shares the position of the earlier copy instead. That is safe because the source
-// has already applied the removals of both ranges.
+// positionCut is like positionUnread, but for the remainder of a range whose earlier copy was shortened. The remainder ends at the ad
+// after which the earlier copy starts. That ad is known only by its ledger key, not by its CID, so no walk can resume there. The
+// remainder shares the position of the earlier copy instead. That is safe because the source has already applied the removals of both
+// ranges.
 func positionCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
 	for _, s := range t.Publisher(pub).Assignment.Spans {
 		if s.Copied && s.From == ad && s.Last > t.Progress(pub).Mark.Pos {
