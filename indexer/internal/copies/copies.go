@@ -38,11 +38,11 @@ const Path = "/signpost/v1/copy"
 const (
 	// stallTimeout is how long the source or the target of a copy waits for the other side before it gives up.
 	stallTimeout = 2 * time.Minute
-	// maxRecords is the maximum number of record IDs that one request covers, unless it has Request.MapBytes. A larger copy takes
-	// several requests (passes).
+	// maxRecords is the maximum number of record IDs that one request covers, unless the request sets Request.MapBytes. A larger copy
+	// takes several requests (passes).
 	maxRecords = 8 << 20
-	// recordsAtOnce, postingsAtOnce and providersAtOnce are the approximate numbers of items per frame. The number of
-	// providers is small because each can be as large as an advertisement. maxFrame and maxRequest are in bytes.
+	// recordsAtOnce, postingsAtOnce and providersAtOnce are the approximate numbers of items per frame. providersAtOnce is small, because
+	// one provider record can be as large as an advertisement. maxFrame and maxRequest are in bytes.
 	recordsAtOnce   = 1 << 10
 	postingsAtOnce  = 1 << 16
 	providersAtOnce = 16
@@ -57,15 +57,19 @@ type Part struct {
 	Top       cid.Cid     // newest ad to copy; if undefined, the source indexer uses its checkpoint
 	Pos       uint64      // the target's position of Top
 	Since     store.AdRef // the target's checkpoint
-	Opened    time.Time   // when the target got its role
-	OnlyLeft  bool        // copy only content that the publisher no longer serves
-	Failing   []cid.Cid   // ads that the target had failed to fetch when its snapshot was taken
-	// OneRange is true if the extent of the target's transfer is storeapi.OneRange. Stops and KeepsRoom then come from that transfer.
+	Opened    time.Time   // when the target became an owner or holder of the publisher
+	OnlyLeft  bool        // copy only off-chain content, which the publisher no longer serves
+	// Failing is set by a target that was restored from a snapshot. It lists the ads that the target had failed to fetch when the snapshot
+	// was taken. The source may lack those ads too, and still count as up to date; see CurrentFor.
+	Failing []cid.Cid
+	// OneRange is true if the target wants one range of the chain (storeapi.OneRange), and not all ads up to Top. Stops and KeepsRoom then
+	// have the same meaning as in storeapi.FillRequest.
 	OneRange  bool
 	Stops     []cid.Cid
 	KeepsRoom bool
-	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content. If Top is defined, the entry also says which of Since and
-	// the Landmarks are older or newer than Top. All Landmarks must be defined, because gob cannot decode an undefined CID in a list.
+	// WantsReadPoint asks for an entry in Answer.ReadPoints instead of content. If Top is defined, that entry also says whether the ad
+	// Since, and each ad in Landmarks, is older or newer than Top. Landmarks lists other ads that the target knows. All of them must be
+	// defined, because gob cannot decode an undefined CID in a list.
 	WantsReadPoint bool
 	Landmarks      []cid.Cid
 	// Walked lists the ads that the target has read in a walk, newest first. If it is set, the source sets ReadPoint.Fork in its answer.
@@ -80,7 +84,8 @@ type Part struct {
 	storeapi.ChainPart
 	Multihashes uint64
 	Read        uint64 // the number of the chain's ads that the source has read
-	// CatchingUp is true if the source is Behind, but is reading the chain. Older releases omit it.
+	// CatchingUp is true if the source has missed removals that the target has applied (ChainPart.Behind), but is still reading the chain,
+	// and so is expected to get them. Older releases omit the field.
 	CatchingUp bool
 }
 
@@ -91,23 +96,25 @@ type Request struct {
 	Parts []Part
 	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
-	// MapBytes limits the size of the target's idMap. Unless it is 0, it applies instead of Most. Older releases ignore it.
+	// MapBytes limits the memory that the target needs to map the record IDs of this request (idMap). If MapBytes is not 0, it replaces
+	// the limit in Most. Older releases ignore it.
 	MapBytes uint64
-	// Room limits the answer to the parts that fit into that many bytes; see measure.go. Zero means no limit. Any other value requires
-	// Ask.
+	// Room limits the answer to the parts that fit into that many bytes; see measure.go. Zero means no limit. A nonzero value may be used
+	// only together with Ask.
 	Room int64
 	// KeepAlive is the interval at which the source sends empty frames while it makes progress with the Answer. Zero means that it sends
-	// none. Any other value requires Ask. Older releases ignore the field.
+	// none. A nonzero value may be used only together with Ask. Older releases ignore the field.
 	KeepAlive time.Duration
-	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
-	// each publisher to the chain position up to which the target indexer now has that content.
+	// Taken acknowledges an earlier copy of off-chain content (see Part.OnlyLeft). It maps each publisher to the position, in the source's
+	// store, up to which the target now has that content.
 	//
-	// After the acknowledgement, the source stops reporting that content as off-chain. The target therefore sends Taken only as a
-	// fallback, if the names of its own off-chain parts do not already show that it has the content.
+	// After the acknowledgement, the source stops reporting that content as off-chain, so the pool can no longer count its replicas. The
+	// target therefore sends Taken only as a fallback. Normally, both indexers report the content under the same names, which already
+	// shows that the target has it.
 	Taken map[peer.ID]uint64
-	// Lost asks for the hashes in some ranges instead of a copy; see lost.go. It is nil otherwise.
+	// Lost asks for the postings that a damaged target has lost, instead of a copy; see lost.go. It is nil in all other requests.
 	Lost *Lost
-	// Merge asks for a step of a merge instead of a copy; see merge.go. It is nil otherwise.
+	// Merge asks for a step of a merge instead of a copy; see merge.go. It is nil in all other requests.
 	Merge *MergeRequest
 	Place
 }
@@ -123,26 +130,29 @@ type Place struct {
 type Answer struct {
 	Postings uint64 // total number of postings in the source's store
 	Parts    []Part // the requested parts that are available
-	// Empty lists the requested publishers of which the source has nothing to copy, although its replica is up to date. Only the
+	// Empty lists the requested publishers for which the source has nothing to copy, although the source's replica is up to date. Only the
 	// fields Publisher, Top and CurrentFor are set.
 	Empty []Part
 	// Bytes is the space that the source's whole store takes up. Older releases omit it and the following fields.
 	Bytes int64
-	// TooLarge has the estimated bytes of the available parts that exceed Request.Room.
+	// TooLarge has, by publisher, the estimated size in bytes of each available part that does not fit into Request.Room.
 	TooLarge   map[peer.ID]int64
 	ReadPoints []ReadPoint
-	// Checkpoints has the offers for publishers that the source owns, but for which it has no content that ends at its own checkpoint.
+	// Checkpoints lists publishers that the source owns, but for which it cannot supply a part that ends at its checkpoint. Only the
+	// fields Publisher and Offer are set, so the target can still resume those chains from the source's checkpoint.
 	Checkpoints []Part
 }
 
-// ReadPoint tells a new holder from where to follow a chain.
+// ReadPoint answers a Part with WantsReadPoint. It names the newest ad of a chain that the source has read, from which a new holder can
+// follow the chain.
 type ReadPoint struct {
 	Publisher peer.ID
 	Addrs     []string
 	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
 	storeapi.ReadPoint
 	Order storeapi.Order // which of Part.Since and Part.Landmarks are older or newer than Part.Top
-	// Fork is the first ad in Part.Walked that is older than Part.Since, if there is one.
+	// Fork is the newest ad in Part.Walked that is older than the target's checkpoint (Part.Since). The chain has forked at that ad. Fork
+	// is zero if the source knows no such ad.
 	Fork storeapi.ReadPoint
 }
 

@@ -32,9 +32,9 @@ type Copy struct {
 	Find   string    // base URL of the source's find API
 	Parts  []Part    // the chain parts to copy, as the source first reported them
 	Begun  bool      // the source indexer has sent its first response
-	Room   int64     // the bytes that the target had left at the start
-	// HasLedger is true once the ledger has started to arrive. All postings are durable by then, and the store may have ledger entries of
-	// the parts.
+	Room   int64     // the target's free space in bytes when the copy was planned
+	// HasLedger is true once the target has started to receive the ledger. All postings are durable by then, and the target's store may
+	// already have ledger entries for the ads of Parts.
 	HasLedger bool
 }
 
@@ -69,7 +69,7 @@ const (
 // indexer's find API.
 //
 // The timeout limits the time without progress, not the whole call, because a busy indexer needs several milliseconds for each publisher.
-// Giving up on an indexer that is merely slow could mean fetching a whole index from the publishers.
+// If the caller gave up on a source that is merely slow, it might have to fetch a whole index from the publishers instead.
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, timeout time.Duration) (a Answer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxAskTimeouts*timeout)
 	defer cancel()
@@ -150,8 +150,8 @@ const loadName = "copy"
 // Run copies content until all of it is durable. After an error, calling Run again resumes the copy. Parts that the
 // source no longer has are dropped from cp, and Run returns ErrNothing if none remain.
 func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
-	// Before a new copy starts, end any unfinished earlier bulk load. Resuming that load could omit content: a load
-	// skips every provider that was removed after the load started, even if the provider has since returned.
+	// Before a new copy starts, end any unfinished earlier bulk load. Resuming that load could omit content: a load skips every provider
+	// that was removed after the load started, even if the provider has since returned.
 	if !cp.Begun {
 		if err := c.End(); err != nil {
 			return err
@@ -206,12 +206,13 @@ type incoming struct {
 	load            storeapi.Loader
 	at              Place
 	p               *Progress
-	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
+	tops            map[peer.ID]cid.Cid // the newest ad to copy, by publisher; nil before the first frame
 	removalsApplied map[peer.ID]uint64  // the values of LoadRecord.RemovalsApplied, by publisher
 	postingsFlushed bool                // all postings of the pass have been received and flushed
-	hasRecords      bool                // the first postings have arrived, so ids is complete
-	ids             idMap
-	ps              []postings.Posting
+	// hasRecords is true once the first postings have arrived. All records precede the postings, so the field ids is then complete.
+	hasRecords bool
+	ids        idMap
+	ps         []postings.Posting
 }
 
 func (in *incoming) take(f frame) (last bool, err error) {
@@ -262,8 +263,8 @@ func (in *incoming) updateParts(a Answer) error {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
 			startsElsewhere := has.From.Defined() && has.From != p.From
-			// A source that has fallen behind this indexer during the copy was restored from a snapshot, and may again have content that
-			// the publisher has removed.
+			// If the source was not behind this indexer at the start of the copy but is now, it must have been restored from a snapshot.
+			// It may then have content again that the publisher has removed.
 			wasRestored := has.Behind && !p.Behind
 			return !ok || has.Life != p.Life || startsElsewhere || wasRestored
 		})
@@ -290,9 +291,11 @@ func (in *incoming) updateParts(a Answer) error {
 	return in.c.Save(cp)
 }
 
-// replaceUnknownMark handles off-chain content whose source has missed a later fork, so that this store has never read the source's
-// checkpoint. It sets p.Mark to the start of the part, if the store knows that ad. Otherwise the store would apply all removals of the
-// chain to the copy, including those that are older than its content.
+// replaceUnknownMark corrects p.Mark, the source's checkpoint, for a part with off-chain content. If the source has missed a later fork,
+// its checkpoint is on a branch that this store has never read. The store then cannot tell which removals the source has applied, and
+// would apply all removals of the chain to the copy, even those that are older than the copied content.
+//
+// To prevent that, replaceUnknownMark sets p.Mark to the ad just before the part (p.From), provided that this store knows that ad.
 func (c *Client) replaceUnknownMark(p *Part) error {
 	if p.Left == 0 || !p.Behind || !p.From.Defined() {
 		return nil
@@ -317,8 +320,8 @@ func (c *Client) positionOf(publisher peer.ID, ad cid.Cid) (pos uint64, known bo
 // removalsAppliedBySource returns the position in this store up to which the source of a part is known to have applied the removals. It
 // returns 0 for a part without off-chain content, because the position of such a part already orders it correctly among the removals.
 //
-// Off-chain content is loaded at a position below all ads of the chain. Without the returned bound, a removal from before the fork would
-// seem to be newer than the abandoned branch, and would suppress what that branch has added to the same context.
+// Off-chain content is loaded at a position below all ads of the chain, so every removal seems to be newer than that content. Without the
+// returned bound, a removal from before the fork would therefore delete what the abandoned branch has later added to the same context ID.
 func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	if p.Left == 0 {
 		return 0, nil
@@ -335,9 +338,9 @@ func (c *Client) removalsAppliedBySource(p Part) (uint64, error) {
 	return uint64(p.Since.Pos), nil
 }
 
-// records stores a frame's providers and records. It ignores the policy, which was checked when this indexer took over the chain, and
-// lookups hide the records of providers that have been blocked since. If the copy omitted those records, this indexer would claim a range
-// without its content, and lookups would return "not found" once such a provider is unblocked.
+// records stores a frame's providers and records, even those that the policy now blocks. The policy was checked when this indexer took
+// over the chain, and lookups hide the records of providers that have been blocked since. If the copy omitted those records, this indexer
+// would report a range without having all of its content. Lookups would then return "not found" once the provider is unblocked.
 func (in *incoming) records(f frame) error {
 	for _, p := range f.Providers {
 		removed, err := in.load.Removed(p.ID)
@@ -366,7 +369,8 @@ func (in *incoming) records(f frame) error {
 
 const postingBytes = len(postings.Hash{}) + 8
 
-// appendPostings appends the frame's postings to dst, with local IDs. It omits those whose IDs the map does not have.
+// appendPostings appends the frame's postings to dst, and replaces the source's record IDs with local ones. It omits the postings whose
+// record has no local ID in ids.
 func (f frame) appendPostings(dst []postings.Posting, ids *idMap) ([]postings.Posting, error) {
 	if len(f.Next) != len(postings.Hash{}) || len(f.Postings)%postingBytes != 0 {
 		return nil, errFrame
@@ -385,8 +389,8 @@ func (in *incoming) postings(f frame) (err error) {
 		return err
 	}
 	next := postings.Hash(f.Next)
-	// The zero hash marks the end of the postings. Store the maximum hash instead, so that a pass that is interrupted
-	// now does not restart from zero.
+	// The source sends the zero hash to signal the end of the postings. As a resume point, however, the zero hash means the start. Store
+	// the maximum hash instead, so that a pass that is interrupted now does not repeat all postings.
 	if in.at.Hash = next; next == (postings.Hash{}) {
 		in.at.Hash = postings.Hash(bytes.Repeat([]byte{0xff}, len(next)))
 	}

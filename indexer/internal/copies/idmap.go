@@ -5,15 +5,16 @@ import (
 	"math/bits"
 )
 
-// Each pass of a copy scans the source's whole index. To need few passes, the target must map as many record IDs as possible in its
-// memory. The IDs are divided into blocks. A block with many selected IDs becomes an array with 4 bytes per ID, and all other blocks share
-// a Go map.
+// Each pass of a copy scans the source's whole index, and covers only as many records as the target can map in memory. A compact map of
+// record IDs therefore saves passes. The IDs are divided into blocks of consecutive values. A block in which many IDs belong to the copy
+// is stored as an array with 4 bytes per ID. The IDs of all other blocks share one Go map.
 const (
 	blockIDs   = 256
 	blockBytes = 4 * blockIDs
 	// idBytes is the memory for one entry of the Go map.
 	idBytes = 40
-	// denseIDs is the number of selected IDs in a block from which an array needs less memory than their entries in the Go map.
+	// denseIDs is the threshold at which a block becomes an array. With this many IDs, the array needs less memory than the entries in the
+	// Go map.
 	denseIDs = blockBytes/idBytes + 1
 	// maxBlocks limits the length of idMap.blocks. IDs beyond the last block stay in the Go map.
 	maxBlocks = 1 << 24
@@ -23,10 +24,11 @@ const (
 type idMap struct {
 	sparse map[uint64]uint64
 	blocks []*[blockIDs]uint32
-	counts []uint8 // the number of IDs in each block that has no array
+	// counts has the number of mapped IDs in each block. A block's count is updated only until the block gets an array.
+	counts []uint8
 }
 
-// set maps one of the source's IDs to a local ID. A local ID of 0 means that the record has none.
+// set maps one of the source's IDs to a local ID. If local is 0, the target has not stored the record.
 func (m *idMap) set(id, local uint64) {
 	if array := m.arrayFor(id); array != nil && local <= math.MaxUint32 {
 		array[id%blockIDs] = uint32(local)

@@ -12,10 +12,11 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// This file transfers the postings that a damaged store has lost. The response has frames with Hashes, and a last one with End.
+// This file transfers the postings that a damaged store has lost. The response consists of frames with the field Hashes, followed by one
+// frame with the field End.
 
-// maxSpans limits the length of Lost.Spans. A store tracks its losses in this many pieces of the hash space, so a valid request never has
-// more.
+// maxSpans limits the length of Lost.Spans. A store divides the hash space into this many intervals to track its losses, so a valid
+// request never has more spans.
 const maxSpans = 2048
 
 // Lost describes the postings that the target indexer needs.

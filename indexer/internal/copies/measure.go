@@ -12,8 +12,8 @@ import (
 )
 
 // This file selects the content that fits into the target. The source assumes that a posting needs as much space in the target as the
-// average posting does in the source's store. That overestimates the size, because the average includes the space of the ledger of the
-// whole chain.
+// average posting does in the source's store. That overestimates the size, because the average is computed from the size of the whole
+// store, which also includes the ledger entries of ads that are not copied.
 
 // Fit asks the source which of the parts fit into the given number of bytes. Answer.Parts has those that fit, and Answer.TooLarge the
 // others. The source may shorten the last part by adding an ad to Part.Stops. The call can take minutes, because the source scans its
@@ -57,8 +57,8 @@ func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
 		}
 	}
 	has.Parts = fitting
-	// Try to shorten one of the parts that are too large, so that it fits into the remaining room. That costs two more scans, so only one
-	// part is tried.
+	// Try to shorten one of the parts that are too large, so that it fits into the remaining room. Only one part is tried, because each
+	// attempt scans the records and the ledger.
 	i := slices.IndexFunc(others, func(p Part) bool { return p.Divisible && !p.OnlyLeft })
 	if i < 0 {
 		return nil
@@ -108,7 +108,8 @@ func (c *Client) limitMerge(ctx context.Context, base string, merge storeapi.Mer
 	return nil
 }
 
-// measureSelected returns the value of mergeFrame.SelectedBytes. It scans the records, and calls keepAlive regularly.
+// measureSelected estimates the size in bytes of the postings that a merge has selected, by publisher (mergeFrame.SelectedBytes). It scans
+// the records, and calls keepAlive regularly.
 func (h *Handler) measureSelected(
 	ctx context.Context, selections []storeapi.Selection, keepAlive func() error,
 ) (map[peer.ID]int64, error) {

@@ -16,14 +16,15 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// This file transfers the data of a merge (storeapi.Merger). A merge takes up to four requests, and each response ends with an End frame:
+// This file transfers the data of a merge (storeapi.Merger). A merge needs up to four requests, each of which sets one field of
+// MergeRequest. Each response ends with a frame that has frame.End set.
 //
 //  1. Summarize: the source's summaries of some chains.
-//  2. Describe: what the source has beyond the target's summaries.
+//  2. Describe: the ads that the source has, relative to the state in the target's summaries.
 //  3. Measure: the size of the selected content, unless the target has room for the source's whole store (measure.go).
 //  4. Selections: the records, their providers and their postings, and then the summaries again.
 
-// MergeRequest is one of these requests.
+// MergeRequest asks the source for one step of a merge. Exactly one field is set; the list above describes the response to each.
 type MergeRequest struct {
 	Summarize  []peer.ID
 	Describe   []storeapi.ChainSummary
@@ -31,10 +32,10 @@ type MergeRequest struct {
 	Selections []storeapi.Selection
 }
 
-// mergeFrame is a part of the response.
+// mergeFrame is one message in the response to a MergeRequest.
 type mergeFrame struct {
-	// Process identifies the source's process, so that the target detects a restart during the merge. The summaries would not show one,
-	// although a restart can lose content.
+	// Process identifies the source's process, so that the target detects a restart during the merge. The source can lose content in a
+	// restart, and its summaries would not show that loss.
 	Process   string
 	Summaries []storeapi.ChainSummary
 	// StoreBytes is the size of the source's store. It is 0 if the source runs a release that cannot measure selections.
@@ -44,7 +45,8 @@ type mergeFrame struct {
 	// Withheld lists the selected chains whose postings the target needs, but which the source cannot supply because it is damaged.
 	// Summaries omits those chains.
 	Withheld []peer.ID
-	// Chain starts the description of a chain, whose lists follow in the fields below.
+	// Chain starts the description of a chain. Its lists Tail, Passed and Applied can be long, so they are sent in later frames, in the
+	// fields of the same names.
 	Chain        *storeapi.Chain
 	Tail, Passed []storeapi.ChainAd
 	Applied      []uint64
@@ -61,7 +63,7 @@ const (
 	maxScanPause = time.Second
 )
 
-// damagedSource is the obstacle to merging a chain in mergeFrame.Withheld.
+// damagedSource is the value of MergeResult.Obstacle for a chain that the source has listed in mergeFrame.Withheld.
 const damagedSource = "the other replica is damaged, and may have lost some of the content that this one needs"
 
 var errOlderRelease = errors.New("the indexer runs an older release, which cannot merge replicas")
@@ -76,7 +78,7 @@ func pacer(ctx context.Context) func() error {
 	}
 }
 
-// processID returns the value of mergeFrame.Process.
+// processID returns a random string that stays the same until the indexer restarts; see mergeFrame.Process.
 func (h *Handler) processID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -88,9 +90,11 @@ func (h *Handler) processID() string {
 
 // sendMerge answers a MergeRequest.
 //
-// A source that has lost postings still has its records, so it can supply removals and updates. It has to supply them, because its own
-// repair needs a replica that has applied them. It cannot supply content, however. If the target selects new content of a chain, the
-// source therefore withholds the final summary of that chain, which makes the target abandon the chain's merge.
+// A damaged source, which has lost postings, still has its records. It can therefore supply removals and metadata updates. It must do so,
+// because it can later restore its postings only from a replica that has applied the same removals and updates.
+//
+// A damaged source cannot supply content, however. If the target selects new content of a chain, such a source omits that chain from its
+// final summaries, which makes the target abandon the merge of that chain.
 func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
 	publishers, damaged := q.Merge.Summarize, h.isDamaged()
 	last := &mergeFrame{Process: h.processID(), StoreBytes: h.storeBytes()}
@@ -131,7 +135,8 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 		}
 		if damaged {
 			// Make the summary differ from the one that this store will send once it is repaired. The target repeats a merge only if a
-			// summary has changed, and it must do so after the repair.
+			// summary has changed. Without this difference, the target would never ask again for the content that the damaged store has
+			// withheld.
 			summary.Other++
 		}
 		if keeps {
@@ -142,7 +147,7 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 }
 
 func (h *Handler) sendChains(ctx context.Context, theirs []storeapi.ChainSummary, send func(frame) error) error {
-	// The empty frames keep the target waiting during a long scan.
+	// Send empty frames during the scan, which can be long, so that the target does not time out.
 	chains, err := storeapi.Of(h.Store).Merger.Describe(ctx, theirs, func() error { return send(frame{}) })
 	if err != nil {
 		return err
@@ -169,8 +174,8 @@ func (h *Handler) sendChains(ctx context.Context, theirs []storeapi.ChainSummary
 	return nil
 }
 
-// sendSelected sends the selected records and their postings, and returns the publishers of the records that need postings. A damaged
-// store omits those records.
+// sendSelected sends the selected records and their postings. It returns the publishers for which any postings were selected. If the store
+// is damaged, sendSelected omits the records with selected postings, because some of those postings may be lost.
 func (h *Handler) sendSelected(
 	ctx context.Context, selections []storeapi.Selection, damaged bool, p *Progress, send func(frame) error,
 ) (withContent map[peer.ID]bool, err error) {
@@ -271,7 +276,9 @@ func (c *Client) Merge(
 	results := merge.Results()
 	for i, r := range results {
 		if slices.Contains(after.Withheld, r.Publisher) {
-			results[i].Obstacle, results[i].Err = damagedSource, nil // Err would cause a retry, which would fail in the same way
+			// Report an obstacle instead of an error. An error would make the caller retry, and the damaged source would withhold the
+			// chain again.
+			results[i].Obstacle, results[i].Err = damagedSource, nil
 		}
 	}
 	return results, nil
@@ -302,7 +309,8 @@ func (d *describedChains) add(f frame) error {
 	chain.Applied = append(chain.Applied, part.Applied...)
 	d.ads += len(part.Tail) + len(part.Passed)
 	d.compared += len(part.Applied)
-	// The source keeps to these limits only by estimates when it chooses the chains, so allow four times as much.
+	// The source chooses the chains by estimates of their sizes, so a valid response can exceed the limits. Reject the response only if it
+	// is more than four times as large as a limit.
 	if d.ads > 4*storeapi.MaxMergedAds || d.compared > 4*storeapi.MaxComparedAds {
 		return fmt.Errorf("%w: it describes too many advertisements", errFrame)
 	}
@@ -318,7 +326,8 @@ func (c *Client) loadSelected(
 		return last, err
 	}
 	end := sync.OnceValue(load.End)
-	defer end() // if End fails after an error, the next load ends this one
+	// On an error path, the result of end is ignored. If the load stays unfinished, the next copy or merge ends it.
+	defer end()
 	ids := make(map[uint64]uint64)
 	var received []postings.Posting
 	last, err = c.request(ctx, base, MergeRequest{Selections: selections}, func(f frame) (err error) {

@@ -23,7 +23,7 @@ func (h *Handler) isDamaged() bool {
 }
 
 // isRestoring reports whether an operator has deleted content of a publisher, and a resync has yet to restore it. The source then offers
-// nothing of that publisher, because the target would claim the ranges without having the deleted content.
+// nothing of that publisher, because the target would report the copied ranges as complete, although they lack the deleted content.
 func (h *Handler) isRestoring(publisher peer.ID) (bool, error) {
 	request, _, err := h.Store.Revisit(publisher)
 	if err != nil || !request.All || request.Lost {
@@ -126,8 +126,8 @@ func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) 
 	bulk := storeapi.Of(h.Store).Bulk
 	if !p.OneRange && len(p.Stops) == 0 {
 		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
-		// A target that sends no Pos runs an older release, or has not stored a backfill request yet. Neither can use a section of the
-		// chain.
+		// If p.Pos is 0, the target runs an older release, or has not stored a backfill request yet. In both cases, the target cannot
+		// store the result of SectionTo, so it gets only the result of PartTo.
 		acceptsSections := !p.OnlyLeft && p.Pos != 0
 		if ok && !part.Branched || err != nil || !acceptsSections {
 			return part, ok, err
@@ -161,12 +161,12 @@ func (h *Handler) addReadPoint(a *Answer, p Part) error {
 
 // mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
 //
-// That applies if the off-chain content consists only of advertisements that the target could not fetch. A copy of those includes all
-// records of the publisher, so it would restore any record whose removal the source has missed. If the publisher is dead, neither store
-// could then get that removal again.
+// The source does so if the off-chain content consists only of advertisements that the target could not fetch from the publisher. A copy
+// of such content includes all records of the publisher. If the source has missed a removal that the target has applied, the copy would
+// therefore restore the removed record. If the publisher is dead, neither store could then get that removal again.
 //
-// Other off-chain content is not withheld, because that would be a deadlock: the source catches up by a merge, and a merge requires that
-// such content has been copied first.
+// Other off-chain content is not withheld, because that would cause a deadlock. The source catches up by merging the target's replica, and
+// that merge requires that the target already has a copy of the source's off-chain content.
 func mustCatchUpFirst(p Part) bool {
 	isOther := func(name [16]byte) bool { return !offchain.IsUnserved(name) }
 	hasOnlyUnserved := len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
@@ -176,9 +176,9 @@ func mustCatchUpFirst(p Part) bool {
 // maxUnfetched limits the pending advertisements that hasAllRemovalsUpTo examines.
 const maxUnfetched = 1024
 
-// hasAllRemovalsUpTo reports whether the source has missed no removal up to the given advertisement, although its checkpoint is lower.
-// That is the case if the source has read the whole chain up to there, and lacks only entries that it cannot fetch. Such a source may
-// never reach the target's checkpoint, so the copy must not wait for that.
+// hasAllRemovalsUpTo reports whether the source has applied every removal up to the given advertisement, even though the source's
+// checkpoint has not reached that advertisement. That is the case if the source has read the whole chain up to there, and lacks only
+// entries that it cannot fetch. Such a source may never reach the target's checkpoint, so a copy must not wait for it to catch up.
 func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error) {
 	state, known, err := h.Store.AdState(ad)
 	if err != nil || !known || state.Publisher != publisher {

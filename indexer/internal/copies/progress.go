@@ -20,11 +20,11 @@ type Progress struct {
 	mu    sync.Mutex // guards the fields below
 	now   admin.Copy
 	began float64 // fraction done at the first update; -1 until that update
-	// The current pass covers the fractions of the copy from passStart to passEnd.
+	// passStart and passEnd are the fractions of the whole copy that are complete at the start and at the end of the current pass.
 	passStart, passEnd float64
 
-	beganAt    time.Time // of the first update
-	advancedAt time.Time // of the last update that increased the fraction done
+	beganAt    time.Time // the time of the first update
+	advancedAt time.Time // the time of the last update that increased the fraction done
 }
 
 // NewProgress returns a Progress for a copy that is starting or resuming.

@@ -20,13 +20,13 @@ import (
 const (
 	// minParallelPostings is the size of the smallest index that is scanned by several workers.
 	minParallelPostings = 1 << 28
-	// A range of hashes has between rangePostings/2 and rangePostings postings. A worker buffers rangeFrames frames, which is about one
-	// range.
+	// Each range of hashes contains between rangePostings/2 and rangePostings postings. A worker buffers up to rangeFrames frames, which
+	// is enough for about one range.
 	rangePostings = 1 << 19
 	rangeFrames   = rangePostings/postingsAtOnce + 1
 	// maxScanWorkers limits the memory of the buffers to about 80 MiB.
 	maxScanWorkers = 8
-	// maxRangeBits is the length of the longest prefix at which the store can start a scan efficiently.
+	// maxRangeBits is the length in bits of the longest hash prefix at which the store can start a scan efficiently.
 	maxRangeBits = 32
 )
 
@@ -61,7 +61,7 @@ type scanner struct {
 }
 
 func (s scanner) read(dst []postings.Posting, from postings.Hash, limit int) ([]postings.Posting, postings.Hash, error) {
-	// Each call is short, so it needs no cancellation.
+	// One call of PostingsFrom reads only one page and returns quickly, so it needs no cancelable context.
 	return s.bulk.PostingsFrom(context.Background(), dst, from, limit, s.ids.lowest, s.ids.has)
 }
 
@@ -88,7 +88,8 @@ func appendEncoded(dst []byte, ps []postings.Posting) []byte {
 	return dst
 }
 
-// scanInParallel is like scan. Each range consists of the hashes that have the same first rangeBits bits.
+// scanInParallel is like scan, but divides the hashes into ranges, which the workers read in rotation. Each range consists of the hashes
+// that have the same first rangeBits bits.
 func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit func(frame) error) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -96,7 +97,7 @@ func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit
 	defer cancel(nil)
 
 	first, ranges := from.Prefix()>>(64-rangeBits), uint64(1)<<rangeBits
-	// startOf returns the first hash to scan in a range. After the last range, that is the zero hash.
+	// startOf returns the first hash to scan in range number n. If n is one past the last range, the result is the zero hash.
 	startOf := func(n uint64) (start postings.Hash) {
 		if n == first {
 			return from

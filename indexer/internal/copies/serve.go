@@ -34,11 +34,12 @@ type Handler struct {
 	Offers func() func(peer.ID) *admin.Offer
 	// CurrentFor returns the value of the field Part.CurrentFor for a requested part. The function may be nil.
 	CurrentFor func(Part) time.Duration
-	// Incomplete reports the value of admin.Coverage.Incomplete. The function may be nil.
+	// Incomplete reports whether the store has lost content, although an operator has marked it as complete; see
+	// admin.Coverage.Incomplete. The function may be nil.
 	Incomplete func() bool
-	// Bytes returns the value of Answer.Bytes. The function may be nil.
+	// Bytes returns the size of the whole store, for Answer.Bytes. The function may be nil.
 	Bytes func() int64
-	// Silence returns the value of ReadPoint.Silent. The function may be nil.
+	// Silence returns how long a publisher has been unresponsive, for ReadPoint.Silent. The function may be nil.
 	Silence func(publisher peer.ID) time.Duration
 	Log     *slog.Logger
 	// Ended is closed when the indexer stops.
@@ -114,10 +115,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// admit registers a copy that is served to the given indexer, and returns the function that unregisters it. If a copy
-// to that indexer is already running, admit aborts it. An indexer runs one copy at a time, so it must have abandoned
-// the earlier copy, perhaps on a dropped connection. The abandoned copy would otherwise count toward maxServed until a
-// write times out.
+// admit registers a copy that is served to the given target indexer, and returns the function that unregisters the copy.
+//
+// If an earlier copy to the same target is still running, admit aborts that copy. A target runs one copy at a time, so it must have
+// abandoned the earlier one, perhaps after losing the connection. The abandoned copy would otherwise count toward maxServed until a write
+// times out.
 func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
