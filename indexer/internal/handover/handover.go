@@ -28,8 +28,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Position is the position that an indexer gives to the ad from which it takes over a chain. That ad becomes the
-// chain's checkpoint, and newer ads get higher positions.
+// Position is the position that an indexer gives to the ad from which it takes over a chain. That ad becomes the chain's checkpoint, and
+// newer ads get higher positions. If the store has started the chain over, it uses a position above its epoch instead.
 const Position = store.Position(1) << 32
 
 // MaxImportedAddrs is the maximum number of addresses that are imported for a publisher.
@@ -94,10 +94,12 @@ type Contact struct {
 	Silent time.Duration // how long the publisher has been unresponsive
 }
 
-// maxSilence limits the silence that another member reports, so that adding to it cannot overflow.
+// maxSilence limits the time for which another member may report a publisher as unresponsive (Contact.Silent). This indexer adds its own
+// measurement to that duration, and the sum must not overflow.
 const maxSilence = 100 * 365 * 24 * time.Hour
 
-// NewChains returns the set of the given publishers of which the indexer has no advertisements, and so no record of their silence.
+// NewChains reports, for each of the given publishers, whether the indexer has none of its advertisements. For such a publisher, the
+// indexer has not measured how long it has been unresponsive, so it may adopt another member's measurement.
 func (h *Handover) NewChains(publishers []peer.ID) map[peer.ID]bool {
 	isNew := make(map[peer.ID]bool, len(publishers))
 	for _, id := range publishers {
@@ -130,13 +132,14 @@ func (h *Handover) TakeOver(batch []store.Takeover, contacts []Contact) []error 
 
 // Follow starts to sync a publisher from the checkpoint that the store has just received.
 func (h *Handover) Follow(publisher peer.AddrInfo) {
-	// Cancel any sync that started earlier. That sync would give the ads that it finds lower positions than the checkpoint. The ads
-	// would then be skipped as already done.
+	// Cancel any sync that started before the store received the checkpoint. Such a sync would give the ads that it finds lower positions
+	// than the checkpoint, so the store would treat those ads as already processed, and skip them.
 	h.cfg.Ingester.Forget(publisher.ID)
 	h.cfg.Liveness.Sync(publisher)
 }
 
-// SkipAhead is like TakeOver for a publisher that the indexer already owns. Its range then starts at the new checkpoint.
+// SkipAhead is like TakeOver, but for a publisher that the indexer already owns. The indexer's open range ends at its old checkpoint, and
+// a new range starts at the checkpoint in t.
 func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, contact Contact) error {
 	h.cfg.Ingester.Forget(t.Publisher)
 	defer h.Follow(contact.AddrInfo)
@@ -190,7 +193,7 @@ func (h *Handover) ParseOffer(from peer.ID, o admin.Offer) (t store.Takeover, in
 	return t, info, nil
 }
 
-// parseSpans converts the value of admin.Offer.Spans.
+// parseSpans parses the ranges that earlier owners store beyond the offered checkpoint (admin.Offer.Spans).
 func parseSpans(spans []admin.Range) (parsed []store.Range, err error) {
 	for _, s := range spans {
 		var r store.Range
@@ -206,9 +209,10 @@ func parseSpans(spans []admin.Range) (parsed []store.Range, err error) {
 	return parsed, nil
 }
 
-// ConvertProviders converts the provider records that another indexer has for a publisher to their stored form. It also
-// returns the publisher's addresses, and the checkpoint from which to resume the chain. The checkpoint is zero if the
-// whole chain must be ingested. forbidden is the same as in admin.Offer.
+// ConvertProviders converts the provider records that another indexer has for a publisher to their stored form. It also returns the
+// publisher's addresses, and the checkpoint from which to resume the chain. The checkpoint is zero if the whole chain must be ingested.
+// The argument forbidden lists the providers that the other indexer's policy rejects too. They are accepted despite this indexer's policy;
+// see admin.Offer.Forbidden.
 func (h *Handover) ConvertProviders(
 	publisher peer.ID, infos []find.ProviderInfo, forbidden []peer.ID,
 ) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
@@ -231,9 +235,9 @@ func (h *Handover) ConvertProviders(
 				p.Extended = new(extendedSet(false, x.Providers, x.Metadatas))
 			}
 			for _, c := range x.Contextual {
-				// Omit a context whose ID exceeds the size limit. This happens if the other indexer sends a binary ID
-				// as a JSON string, where each invalid byte becomes the three bytes of U+FFFD. No content has the
-				// mangled ID, and rejecting the whole record would block the handoff forever.
+				// Omit a context whose ID exceeds the size limit. This happens if the other indexer sends a binary ID as a JSON string,
+				// where each invalid byte becomes the three bytes of U+FFFD. Omitting the context is harmless, because no content has the
+				// mangled ID. Rejecting the whole provider record instead would block the handoff forever.
 				if len(c.ContextID) > store.MaxContextIDBytes {
 					h.cfg.Log.Warn("omitting the extended providers of a context: the other indexer did not send its binary ID intact",
 						"provider", p.ID)

@@ -13,7 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
-// checkWaitsFor is how long a release waits for the check of one publisher's records. It must be well below the assigner's timeout.
+// checkWaitsFor is how long awaitCheck waits for the store to read the records of one publisher's providers. It must be well below the
+// timeout of the assigner's request to release the publisher.
 const checkWaitsFor = time.Second
 
 var errChecking = fmt.Errorf("%w: it is checking whether other publishers share the records; try again in a minute", admin.ErrBusy)
@@ -85,9 +86,12 @@ func (h *Handover) release(ctx context.Context, id peer.ID, candidates []peer.ID
 	}
 }
 
-// awaitCheck makes the store read the records of a publisher's providers, so that the next call of ServedOnlyBy is quick. If that takes too
-// long, it returns errChecking, and the check continues until it is complete or the store is closed. The release itself must not follow in
-// the background, because the assigner's evidence of the other replicas would be outdated.
+// awaitCheck makes the store read the records of a publisher's providers, to find out whether other publishers share them. That makes the
+// next call of liveness.ServedOnlyBy quick. If the check takes longer than checkWaitsFor, awaitCheck returns errChecking. The check then
+// continues in the background, until it is complete or the store is closed.
+//
+// Only the check may run in the background, not the release. The assigner requests a release after verifying that enough other replicas
+// exist, and that may no longer be true when a long check ends.
 func (h *Handover) awaitCheck(ctx context.Context, id peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
 	if err := ctx.Err(); err != nil {
 		return err

@@ -11,11 +11,14 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// An operator's deletion leaves ranges without their content, and a resync makes that content live again. An indexer that cannot
-// restore the content itself gives up those ranges, and the pool then fetches them as after the loss of an indexer.
+// When an operator deletes a provider's content, the indexer keeps reporting the ranges that contained it. A later resync of the publisher
+// asks for that content to be restored. An indexer that cannot restore the content itself stops reporting those ranges. The pool then
+// fetches the ranges again, as it does after the loss of an indexer.
 
-// PrepareResync gives up the ranges of a publisher if an operator has deleted content from them, unless the indexer is an owner with
-// other content. It reports whether the caller still has to reprocess the chain.
+// PrepareResync prepares the resync of a publisher, and reports whether the caller still has to reprocess the chain.
+//
+// If an operator has deleted content of the publisher, the indexer gives up its ranges of the chain. The exception is an owner that still
+// has other content of the publisher: it keeps its ranges, and restores the deleted content by reprocessing the chain.
 func (h *Handover) PrepareResync(ctx context.Context, publisher peer.ID, role store.Role) (reprocess bool, err error) {
 	byPublisher, err := h.cfg.Store.ProvidersByPublisher()
 	if err != nil {
@@ -41,7 +44,8 @@ func (h *Handover) PrepareResync(ctx context.Context, publisher peer.ID, role st
 	return false, errs[publisher]
 }
 
-// AbandonResync gives up the ranges of a publisher that the indexer has handed off before a resync has restored their deleted content.
+// AbandonResync handles a publisher that the indexer has handed off while a resync was still pending. The indexer can then no longer
+// restore content that an operator has deleted. If there is such content, AbandonResync gives up the publisher's ranges.
 func (h *Handover) AbandonResync(publisher peer.ID, providers []peer.ID) error {
 	request, _, err := h.cfg.Store.Revisit(publisher)
 	if err != nil || !request.All {
