@@ -18,7 +18,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Reasons why a source offers no checkpoint, or why a target cannot move to it.
+// These constants are the obstacles to a merge (storeapi.MergeResult.Obstacle). Each says why the source offers no checkpoint, or why the
+// target cannot merge everything that the source has.
 const (
 	tooLarge       = "the replicas differ by too many advertisements"
 	sharedAds      = "the chain shares advertisements with that of another publisher"
@@ -64,7 +65,8 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 	}, true, nil
 }
 
-// contentEndOf returns the point up to which the store has a publisher's content.
+// contentEndOf returns the point in the chain up to which the store has a publisher's content. That point can be older than the store's
+// checkpoint, because a holder or a frozen store keeps advancing its checkpoint without storing content.
 func (c Store) contentEndOf(p *state.Publisher) rows.Stand {
 	stand := rows.StandOf(p.Progress, p.Requests)
 	switch {
@@ -124,8 +126,8 @@ func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pau
 	return described, nil
 }
 
-// describe returns everything that needs no scan of the ledger, and estimates the number of ads in the complete description.
-// It returns nil if the store does not keep the publisher.
+// describe builds the portion of a chain's description that needs no scan of the ledger, and estimates the number of ads in the complete
+// description. It returns nil if the store does not keep the publisher.
 func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, 0, err
@@ -160,7 +162,8 @@ func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *descri
 	if snapshot == nil {
 		return d, 0, err
 	}
-	defer snapshot.Close() // it fails only if it is closed twice
+	// The error is ignored, because Close fails only if it is called twice.
+	defer snapshot.Close()
 	return d, ads + tail, cmp.Or(err, c.addTail(snapshot, d))
 }
 
@@ -168,24 +171,27 @@ func (c Store) chainAd(row tailRow) storeapi.ChainAd {
 	return storeapi.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
 }
 
-// offerCheckpoint sets d.Checkpoint if the target can catch up with this store, and estimates by how many ads it is behind.
+// offerCheckpoint sets d.Checkpoint if the target can catch up with this store. It returns an estimate of the number of ads by which the
+// target is behind.
 func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.ChainSummary) (ads uint64, err error) {
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
 	stand, floorAd := c.contentEndOf(p), target.Stand
-	// A target that accepts no content needs only removals and updates. Both stores have applied those up to their marks.
+	// A target that accepts no content needs only removals and metadata updates. Each store has applied those up to its checkpoint (Mark),
+	// so compare the checkpoints instead of the points up to which the stores have content (Stand).
 	if !target.Takes {
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
 	}
-	// Even if both stores have content up to the same ad, a catch-up can bring removals: those that the target has requested, and
-	// those that the source has read since it handed the publisher off. The latter requires that the source has the whole chain,
-	// because only then does a missing record show that it was removed.
+	// Even if both stores have content up to the same ad, a catch-up can bring removals in two cases. Either the target still has to apply
+	// some older removals (target.Follows), or the source has read removals since it handed the publisher off. The second case requires
+	// that the source has the whole chain, because only then does a record's absence at the source prove that it was removed.
 	hasLaterRemovals := p.Assignment.Role == rows.RoleHolder && p.Assignment.Whole() && mark.Pos > stand.Pos
 	hasNews := stand.Ad != floorAd || target.Follows || hasLaterRemovals
 	if !stand.Ad.Defined() || !hasNews {
 		return 0, nil
 	}
-	// Content that is loaded below the target's mark must reflect all removals up to that mark.
+	// The target has forgotten the removals up to its checkpoint (target.Mark), so it cannot apply them to the content that it loads.
+	// Offer a catch-up only if this store has reached that checkpoint too, and so has applied those removals itself.
 	theirCheckpoint, theirsIsKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
 	hasPassedTheirs := !target.Mark.Defined() || theirsIsKnown && theirCheckpoint.Pos <= stand.Pos
 	if err != nil || !hasPassedTheirs {
@@ -225,8 +231,8 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
 }
 
-// isInPlaceAbove reports whether the content of each ad above a position is stored at that ad's own position. Copies, merges, resets and
-// forks put content elsewhere.
+// isInPlaceAbove reports whether the content of each ad after the position floor is stored at that ad's own position. That is not certain
+// after a copy, a merge, a reset of the chain's progress or a fork, because those can put content at other positions.
 func isInPlaceAbove(p *state.Publisher, floor rows.Position) bool {
 	isMerged := slices.ContainsFunc(p.Assignment.Merges, func(m rows.Merge) bool { return m.Last > floor })
 	isCopied := !p.Assignment.InPlace || p.Assignment.HasFilledSpans()
@@ -234,8 +240,8 @@ func isInPlaceAbove(p *state.Publisher, floor rows.Position) bool {
 	return !(isMerged || isCopied || wasReset || hasOffChain)
 }
 
-// lacksContentBefore reports whether the store has left the content of an ad to other stores, if that ad is between the start of the
-// store's last range and stand.
+// lacksContentBefore reports whether the store has left the content of some ad to other stores. It considers only the ads from the start
+// of the store's last range up to the argument stand.
 func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	if !a.Open() {
 		return a.Ranges[len(a.Ranges)-1].To != stand.Ad
@@ -243,12 +249,14 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last != 0 && l.First <= stand.Pos })
 }
 
-// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is safe if all of those
-// removals follow the target's checkpoint, which is the case if the source has copied its older content from the target. The removals then
-// concern only content that the target already has, and the target inherits the request to apply them.
+// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. The argument request describes
+// those removals. The catch-up is safe if all of them are newer than the target's checkpoint, which is the case if the source has copied
+// its older content from the target. The removals then concern only content that the target already has. The target inherits the request,
+// and applies the removals later.
 //
-// While the target has that request, it cannot merge content from this source. A target that currently accepts no content therefore
-// must not inherit the request, unless it has already skipped content, in which case the later merge is impossible anyway.
+// While the inherited request is pending, the target cannot merge content from this source. A target that currently accepts no content
+// must therefore not inherit the request, because it may need such a merge once it accepts content again. The exception is a target that
+// has already skipped content (its Stand differs from its Mark), for which that later merge is impossible anyway.
 func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
@@ -259,7 +267,8 @@ func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	return target.Stand != target.Mark
 }
 
-// addTail appends the rows above the mark to d.Tail, and adds the outcomes.
+// addTail appends the ads and gaps beyond this store's checkpoint to d.Tail. It then fills in the outcome of each entry of d.Tail, and of
+// d.Checkpoint.
 func (c Store) addTail(r engine.Reader, d *description) error {
 	var mark rows.Position
 	if len(d.Tail) > 0 {
@@ -280,8 +289,8 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 	return c.addOutcome(r, &d.Checkpoint.ChainAd)
 }
 
-// withoutUnreadCopies omits each gap that only marks the end of a copied range. The store has read no ad that follows such a gap, so a
-// target could not tell where it belongs.
+// withoutUnreadCopies omits each gap that only records the end of a range that the store has copied without reading it. The store has not
+// read the ad that follows such a gap, so a target could not tell where in the chain the gap belongs.
 func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []storeapi.ChainAd) {
 	for i, ad := range tail {
 		isFollowed := i+1 < len(tail) && !tail[i+1].Gap
@@ -301,7 +310,8 @@ func (c Store) addOutcome(r engine.Reader, ad *storeapi.ChainAd) error {
 	return err
 }
 
-// addLedgers completes the descriptions of the chains that have a checkpoint, with one scan of the ledger.
+// addLedgers sets the fields Applied, Passed and Lossless in the descriptions that offer a checkpoint. It scans the ledger once for all of
+// them.
 func (c Store) addLedgers(ctx context.Context, ahead map[peer.ID]*description, pause func() error) error {
 	return c.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
 		d := ahead[publisher]
@@ -314,7 +324,8 @@ func (c Store) addLedgers(ctx context.Context, ahead map[peer.ID]*description, p
 		} else if pos <= d.Checkpoint.Pos {
 			d.Lossless = false
 		}
-		// All ads of a copy have the same position, so some at the floor may be newer than the target's checkpoint.
+		// Include the ads at the position d.Floor itself, which is that of the target's checkpoint. All ads of a copied range share one
+		// position, so some of the ads at d.Floor may be newer than the target's checkpoint.
 		if d.Floor <= pos && pos <= d.Checkpoint.Pos {
 			ad := storeapi.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
 			d.Passed = append(d.Passed, ad)

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// pageBytes is the size at which a page of provider rows is sent. A count would not limit the size, because one row can be as large as
-// an ad.
+// pageBytes is the size at which a page of provider rows is sent. A limit on the number of rows would not bound the size of a page,
+// because one row can be as large as an ad.
 const pageBytes = 1 << 20
 
 // exporter holds the state of one call to Export.
@@ -62,7 +62,8 @@ func (e *exporter) endPage() error {
 	return err
 }
 
-// addRecord adds each selected publisher's part of a record to the page.
+// addRecord adds a record to the current page. Several publishers can contribute to one record, so addRecord adds a separate MergedRecord
+// for each selected publisher, with only that publisher's content.
 func (e *exporter) addRecord(r engine.Reader, id uint64, rec rows.Record) error {
 	var parts []*storeapi.MergedRecord
 	partOf := func(publisher peer.ID) *storeapi.MergedRecord {

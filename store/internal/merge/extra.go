@@ -14,11 +14,13 @@ import (
 
 // This file compares the advertisements that a holder has applied beyond its ranges with the ledger of another store.
 
-// extraSearch collects one publisher's storeapi.ExtraAds. They are at the positions in the interval (after, last].
+// extraSearch collects the ads of one publisher that a holder has applied beyond its ranges. It looks for them at the positions p with
+// after < p <= last.
 type extraSearch struct {
 	storeapi.ExtraAds
 	after, last rows.Position
-	// filled has the holder's filled spans. Their ads are collected too, even outside that interval.
+	// filled has the closed ranges that the holder has copied or fetched to restore a replica (rows.Span.Filled). Their ads are collected
+	// too, even if their positions are not between the fields after and last.
 	filled []rows.Span
 }
 
@@ -42,7 +44,8 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		}
 		search := &extraSearch{after: a.Stop.Pos}
 		search.filled = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool { return !s.Filled })
-		// After states that the holder has content up to its handoff point, which is untrue if it has only filled spans.
+		// Setting search.After tells other stores that the holder has content up to its checkpoint at the handoff (a.Stop). That is untrue
+		// if all of the holder's content is in search.filled, so the field stays undefined in that case.
 		if len(a.Ranges) > 0 || len(search.filled) == 0 {
 			search.After = a.Stop.Ad
 		}
@@ -82,12 +85,13 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 	return lists, nil
 }
 
-// lastExtraPosition returns an upper bound of the positions at which a holder has content. Beyond it, the holder has applied only
-// removals and updates.
+// lastExtraPosition returns an upper bound of the positions at which a holder has content. Beyond that position, the holder has applied
+// only removals and updates.
 func (c Store) lastExtraPosition(publisher peer.ID, a rows.Assignment) (last rows.Position, err error) {
 	last = rows.MaxPosition
 	if len(a.Above) < 2 {
-		return last, nil // an older release has not recorded the newest advertisement
+		// An older release has written a.Above, without the second element, which names the newest applied ad. No tighter bound is known.
+		return last, nil
 	}
 	err = c.s.ReadSnapshot("find the newest content of", publisher, func(r engine.Reader) error {
 		entry, known, err := c.currentEntry(r, publisher, c.s.KeySecret.LedgerKey(a.Above[1]))
@@ -111,7 +115,8 @@ func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has boo
 		}
 		for _, key := range theirs.Keys {
 			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
-			// A borrowed ad counts here, because the comparison of replicas checks separately that other stores have its content.
+			// A borrowed ad counts as applied, although this store lacks its content. That is safe, because the comparison of replicas
+			// checks separately that other stores have each borrowed range.
 			isDone := tookEffect(entry.Verdict) || entry.Outcome() == storeapi.OutcomeBorrowed
 			if err != nil || !known || !isDone {
 				return err

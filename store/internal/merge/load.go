@@ -21,8 +21,8 @@ func (p *plan) inTail(pos uint64) rows.Position {
 	return p.tail[i].pos
 }
 
-// valuePosition returns the position at which the target applies a value, such as metadata, that was written at a position of
-// the source. It returns 0 if the target does not need the value.
+// valuePosition converts the position at which the source has written a value, such as metadata, to the position at which the target
+// applies that value. It returns 0 if the target does not need the value.
 func (p *plan) valuePosition(pos uint64) rows.Position {
 	if own := p.inTail(pos); own != 0 || p.checkpoint == nil || pos == 0 {
 		return own
@@ -33,7 +33,8 @@ func (p *plan) valuePosition(pos uint64) rows.Position {
 	return 0
 }
 
-// contentPosition returns the position at which the target loads a generation, or 0.
+// contentPosition returns the position at which the target loads a generation of the source. It returns 0 if the target does not load that
+// generation.
 func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 	if !p.expected.Takes {
 		return 0
@@ -41,14 +42,16 @@ func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 	if p.checkpoint != nil && !p.hasContent && gen.First <= p.checkpoint.Pos {
 		return p.checkpoint.pos
 	}
-	// A generation of the tail has one ad, unless the source has made progress since it described the chain.
+	// Look for a wanted ad anywhere between gen.First and gen.Last. A generation of the tail normally has only one ad, but it can have
+	// several if the source's checkpoint has advanced since the source described the chain.
 	if i, _ := slices.BinarySearch(p.wanted, gen.First); i < len(p.wanted) && p.wanted[i] <= gen.Last {
 		return cmp.Or(p.unfetched[p.wanted[i]], p.inTail(p.wanted[i]))
 	}
 	return 0
 }
 
-// inBatches calls apply for each item of an active plan, in transactions.
+// inBatches calls apply for each item whose publisher has an active plan, and ignores the other items. It groups the calls into
+// transactions.
 func inBatches[T any](m *merge, items []T, publisherOf func(T) peer.ID, apply func(*state.Tx, *plan, T) error) error {
 	byPlan := make(map[*plan][]T)
 	for _, item := range items {
@@ -64,7 +67,8 @@ func inBatches[T any](m *merge, items []T, publisherOf func(T) peer.ID, apply fu
 	return nil
 }
 
-// updateEach calls apply for each item, in transactions of one plan.
+// updateEach calls apply for each item, in transactions of up to batchSize items. The transactions run through m.update, so they stop if
+// the plan p is abandoned.
 func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) error) error {
 	for batch := range slices.Chunk(items, batchSize) {
 		err := m.update(p, func(t *state.Tx) error {
@@ -85,8 +89,8 @@ func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) er
 // AddRecords implements storeapi.Merge.
 func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) error {
 	for _, r := range page {
-		// If the policy forbids a record, the merge of the whole chain is abandoned. Skipping only that record would not be safe,
-		// because its ads would still be recorded as applied.
+		// If the policy forbids a record, the merge of the whole chain is abandoned. Skipping only that record would not be safe, because
+		// the target would still record the ads that added the record as applied, without having their content.
 		if p := m.active[r.Publisher]; p != nil && len(r.Generations) > 0 && !m.mayPublish(r.Publisher, r.Provider) {
 			m.abandon(p, nil)
 			p.result.Obstacle = differentRules
@@ -109,19 +113,23 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 	})
 }
 
-// replacesOlderContent reports whether the target's content of a record up to the floor is obsolete. That is the case if the source
-// has only newer content for the record, which shows that the older content was removed.
+// replacesOlderContent reports whether the content that the target had for a record before the merge is obsolete. That is the case if all
+// of the source's content for the record is newer than the target's checkpoint (p.source.Floor). The publisher must then have removed the
+// record, and added it again.
 func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
-	floor := p.source.Floor + 1 // a copy puts content one position above its ledger entries
+	// Add 1, because content that the source has copied is stored one position above the ledger entries of its ads.
+	floor := p.source.Floor + 1
 	if !p.expected.Takes {
-		// A copy or a merge can have put old content above the floor at the source, where it would seem to be new. A target that
-		// accepts no content would then delete that content without loading it again.
+		// After a copy or a merge, the source can have old content at positions up to FloorContent, where that content seems newer than
+		// the target's checkpoint. The target would then delete its own replica of that content as obsolete. A target that accepts content
+		// loads it again, but this target would lose it.
 		floor = max(floor, p.source.FloorContent)
 	}
 	return r.First > floor && !p.hasContent
 }
 
-// addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0.
+// addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0 if the target does not
+// store the record.
 func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map[uint64]uint64) (uint64, error) {
 	ad := records.Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
 	if err := records.CheckRecord(ad); err != nil {
@@ -194,7 +202,8 @@ func (p *plan) addProvider(t *state.Tx, ad records.Ad, encoded []byte, registere
 	case ad.Pos != 0:
 		return records.MergeProvider(t, ad, records.ProviderUpdate{Addrs: row.Addrs, Time: row.LastAdTime})
 	case !registered:
-		// The target needs no ad of this provider, but must still register it, because lookups return its addresses.
+		// The merge brings no new ad for this provider. The target must still register the provider, because lookups return the provider's
+		// addresses with its records.
 		return records.TakeOverProvider(t, records.Provider{ID: ad.Provider, Addrs: row.Addrs, Publisher: ad.Publisher}, 0)
 	}
 	return nil
@@ -212,9 +221,12 @@ func (p *plan) addExtended(t *state.Tx, ad records.Ad, encoded []byte) (err erro
 		written = max(written, row.Pos)
 	}
 	ad.Pos = p.valuePosition(uint64(written))
-	// The source has no position for a set that was deleted long ago, or that came with a copy.
+	// The source has no position for a set of extended providers that was deleted long ago, or that came with a copy. During a catch-up,
+	// the target applies such a set, or its deletion, at the position of the offered checkpoint.
 	isOwnSet := row.Held() && row.Publisher == ad.Publisher
-	isDeleted := !row.Held() && p.source.Lossless // a source that has rejected ads may never have had the set
+	// A missing set proves a deletion only if the source has applied every ad. Otherwise, the source may have rejected the ad that added
+	// the set.
+	isDeleted := !row.Held() && p.source.Lossless
 	if written == 0 && p.checkpoint != nil && (isOwnSet || isDeleted) {
 		ad.Pos = p.checkpoint.pos
 	}

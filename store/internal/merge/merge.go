@@ -53,7 +53,7 @@ func (c Store) Begin(
 	return m, m.findUnconfirmed(ctx)
 }
 
-// activate completes a new plan, and adds it to the active ones if it has work to do.
+// activate computes a new plan, and adds the plan to m.active if it has work to do.
 func (m *merge) activate(p *plan) {
 	p.result.Err = m.makePlan(p)
 	hasWork := p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)
@@ -75,15 +75,17 @@ func (m *merge) OmitContent(publisher peer.ID) {
 	m.activate(p)
 }
 
-// findUnconfirmed sets plan.unconfirmed, with one scan of the ledger.
+// findUnconfirmed finds the content that the target has and that the source may never have had, so that prune does not mistake it for
+// removed content. It stores the positions in plan.unconfirmed, and scans the ledger once for all plans.
 func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// The scan finds unconfirmed content by its ledger entries, but a copied span may have none, because a copy omits the entries of
-	// the ads that a walk has yet to read. The source may never have had such a span, if it has skipped or rejected ads, or if the
-	// span is on an abandoned branch. The span then counts as unconfirmed, unless the scan finds that the source has applied one of its
-	// ads.
+	// The scan finds unconfirmed content by its ledger entries. A range that the target has copied (a rows.Span) may have no entries,
+	// because a copy omits the entries of the ads that a walk has yet to read.
+	//
+	// The source may never have had such a range. That is possible if the source has skipped or rejected ads, or if the range is on an
+	// abandoned branch. In those cases, the range counts as unconfirmed, unless the scan finds that the source has applied one of its ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {
@@ -112,7 +114,8 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 			}
 		}
 		if p.before.Runs.At(entry.Pos).Height == 0 {
-			// The ad may have been copied, and its content is then at the next position.
+			// The ad's height is unknown, so the ad may have come with a copy. A copy stores content one position above the ledger
+			// entries, so protect that position too.
 			p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos)+1)
 		}
 	}, m.pause)
@@ -125,13 +128,15 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	return err
 }
 
-// sourceHasApplied reports whether the source has applied an ad. The source lists those ads only if it offers a checkpoint.
+// sourceHasApplied reports whether the source has applied an ad. The result is always false if the source offers no checkpoint, because
+// the source then does not list its applied ads.
 func (m *merge) sourceHasApplied(p *plan, ad cid.Cid) bool {
 	_, found := slices.BinarySearch(p.source.Applied, keyPrefix(m.s.KeySecret.LedgerKey(ad)[1:]))
 	return found
 }
 
-// catchUpOf returns a publisher's plan if it is active and has a checkpoint, and nil otherwise.
+// catchUpOf returns a publisher's plan if that plan is active and includes a catch-up to the source's checkpoint. Otherwise, it returns
+// nil.
 func (m *merge) catchUpOf(publisher peer.ID) *plan {
 	if p := m.active[publisher]; p != nil && p.checkpoint != nil {
 		return p
@@ -139,7 +144,7 @@ func (m *merge) catchUpOf(publisher peer.ID) *plan {
 	return nil
 }
 
-// catchingUp returns the active plans that have a checkpoint.
+// catchingUp returns the active plans that include a catch-up to the source's checkpoint.
 func (m *merge) catchingUp() (plans []*plan) {
 	for _, p := range m.active {
 		if p.checkpoint != nil {
@@ -175,8 +180,8 @@ func (m *merge) Results() (all []storeapi.MergeResult) {
 	return all
 }
 
-// update runs one transaction of an active plan. If the target's chain has changed since the plan's previous transaction, other than
-// by gaining newer ads, update abandons the plan and returns nil.
+// update runs one transaction of an active plan. If the target's replica has changed since the plan's previous transaction, update
+// abandons the plan and returns nil. The only change that a plan can tolerate is the arrival of newer ads; see newer.go.
 func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	publisher := p.source.Publisher
 	if m.active[publisher] == nil {

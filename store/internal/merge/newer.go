@@ -15,18 +15,19 @@ import (
 //	target   ✓ ✓ ? ? ? ✓ ✓|✓ ✓ · ·        The plan ends at the bar.
 //	source   ✓ ✓ ✓ ✓ ✓ ✓ ✓|
 //
-// Those ads have higher positions than anything that the merge writes, so they take precedence. They are also above the mark, so the
-// target remembers their removals.
+// The new ads have higher positions than anything that the merge writes, so they take precedence over the merged content. They are also
+// beyond the target's checkpoint, so the target remembers their removals, and applies them to the content that the merge loads.
 
-// newerRows counts the target's rows above an ad. Subtracting them from a summary shows whether anything else has changed.
+// newerRows counts the target's processed ads, pending ads and gaps that follow a given ad. If two summaries are equal once these counts
+// are subtracted, the target has changed only by reading or applying such newer ads.
 type newerRows struct {
-	// after is the ad above which rows are counted. Its position is 0 if the plan tolerates no new ads.
+	// after is the ad after which the counting starts. after.Pos is 0 if the plan tolerates no new ads.
 	after               rows.AdRef
 	done, pending, gaps uint64
 }
 
-// countNewer counts the rows that follow an ad. The rows must be sorted by position. It returns the zero value, which tolerates no new
-// ads, if the rows include a fork, because a walk along another branch can reach the ads of the plan.
+// countNewer counts the rows that follow an ad. The rows must be sorted by position. If the rows include a fork, countNewer returns the
+// zero value, which tolerates no new ads. The reason is that a walk along another branch can reach the ads of the plan, and change them.
 func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
 	n, previous := newerRows{after: after}, after.Ad
 	for _, row := range sorted {
@@ -77,7 +78,7 @@ func (p *plan) isCurrent(r engine.Reader, now storeapi.ChainSummary) (bool, erro
 	if err != nil || newer.after.Pos == 0 || newer.removeFrom(now) != p.newer.removeFrom(p.expected) {
 		return false, err
 	}
-	// Done ads do not change, so the next call need not read them again.
+	// Ads that already have an outcome do not change. Move newer.after past them, so that the next call need not read them again.
 	for ; len(sorted) > 0 && sorted[0].done; sorted = sorted[1:] {
 		newer.after = sorted[0].AdRef
 		newer.done--

@@ -12,9 +12,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// When a holder takes a publisher over, it may reset its progress to an ad that is older than its own spans. Those spans keep their
-// positions, which are then below the epoch, and so seem older than every ad that a merge brings. This file finds their true order, so
-// that older removals do not delete their content.
+// A span (rows.Span) is a closed range that a store has in addition to the ranges that lead to its checkpoint. When a holder takes a
+// publisher over, it may start the chain over at an ad that is older than its own spans. Those spans keep their positions, which are then
+// below the new epoch. They therefore seem older than every ad that a merge brings. This file finds the true order of such spans in the
+// chain, so that removals that precede a span do not delete its content.
 
 // oldSpan is a span of the target that has positions below the epoch.
 type oldSpan struct {
@@ -23,8 +24,9 @@ type oldSpan struct {
 	end rows.Position
 }
 
-// positionOldSpans sets p.oldSpans. If an old span may be newer than the checkpoint, the merge prunes nothing below the epoch. If it is
-// unknown whether an old span precedes or follows the ads of the tail, the tail is not merged.
+// positionOldSpans sets p.oldSpans. If an old span may be newer than the offered checkpoint, the source may never have had its content, so
+// the merge deletes nothing below the epoch. The source's tail is not merged if the positions of both an old span and a borrowed range are
+// unknown, because the span may then precede or follow the ads of that tail.
 func (m *merge) positionOldSpans(p *plan) error {
 	own, epoch := p.before.Assignment, p.before.Progress.Epoch
 	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }
@@ -50,7 +52,7 @@ func (m *merge) positionOldSpans(p *plan) error {
 	return nil
 }
 
-// recordedPosition returns the position of an ad in the target's ledger, or 0.
+// recordedPosition returns the position of an ad in the target's ledger, or 0 if the ledger does not have the ad.
 func (m *merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err error) {
 	if err := m.s.Enter(); err != nil {
 		return 0, err
@@ -66,8 +68,8 @@ func (m *merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err er
 	return pos, err
 }
 
-// plannedPosition returns the position of an ad of the tail, or that of the checkpoint if the catch-up passes the ad.
-// Otherwise it returns 0.
+// plannedPosition returns the position that the plan gives to an ad at the target. An ad of the source's tail has its own position. An ad
+// that the catch-up passes counts as being at the offered checkpoint. For any other ad, the result is 0.
 func (m *merge) plannedPosition(p *plan, ad cid.Cid) rows.Position {
 	key := m.s.KeySecret.LedgerKey(ad)[1:]
 	matches := func(s step) bool { return bytes.Equal(s.Key, key) }
@@ -80,7 +82,8 @@ func (m *merge) plannedPosition(p *plan, ad cid.Cid) rows.Position {
 	return 0
 }
 
-// spansReflecting is like chains.SpansReflecting, for a removal in the tail.
+// spansReflecting returns the old spans that end at or after the removal at position pos in the merged tail. Their content already
+// reflects that removal, so the removal must not be applied to them. It is the counterpart of chains.SpansReflecting for a merge.
 func (p *plan) spansReflecting(pos rows.Position) (spans []rows.Span) {
 	for _, s := range p.oldSpans {
 		if pos <= s.end {

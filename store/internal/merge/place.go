@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// walkStride is how far above the highest position in use package ingest places a new head when it starts a walk.
+	// walkStride is the distance between the highest position in use and the position that package ingest gives to a new head when it
+	// starts a walk.
 	walkStride rows.Position = 1 << 32
 	// minGap is the least number of positions that is left for the unread ads of a gap.
 	minGap rows.Position = 1 << 20
@@ -20,10 +21,10 @@ const (
 type step struct {
 	storeapi.ChainAd
 	known bool         // the target has read the ad, or has a gap at the same ad
-	own   rows.Verdict // its outcome at the target; 0 if the target has not read it
+	own   rows.Verdict // the ad's outcome at the target; 0 if the target has not read it
 	// pos is the ad's position at the target. It is 0 if the target does not know the ad, and no position fits.
 	pos rows.Position
-	// reserve is the number of positions that must stay free below pos, for older ads that have no step.
+	// reserve is the number of positions that must stay free below pos, for older ads that are not among the steps being placed.
 	reserve rows.Position
 	// borrowed is true if the target leaves the ad's content to a previous owner.
 	borrowed bool
@@ -34,9 +35,9 @@ func (s step) isUnapplied() bool { return s.own == 0 || s.own == rows.Pending ||
 
 // layout describes the positions that the target uses.
 type layout struct {
-	// mark is the position of the target's mark, or the epoch if the target has no mark.
+	// mark is the position of the target's checkpoint, or the epoch if the target has no checkpoint.
 	mark rows.Position
-	tail []tailRow // sorted by position
+	tail []tailRow // the target's ads and gaps beyond its checkpoint, sorted by position
 }
 
 // above returns the rows above a position.
@@ -44,15 +45,15 @@ func (l layout) above(pos rows.Position) []tailRow {
 	return l.tail[sort.Search(len(l.tail), func(i int) bool { return l.tail[i].Pos > pos }):]
 }
 
-// place gives positions to the steps that the target does not know. The steps are in the order of the chain, and each one
-// directly follows the previous one unless it is a gap. base is the position of the ad before the first step, which is 0 if that
-// ad is unknown. place reports whether all steps have a position.
+// place gives positions to the steps that the target does not know, and reports whether all steps then have a position. The steps are in
+// the order of the chain. Each step directly follows the previous one, unless the step is a gap. base is the position of the ad before the
+// first step, or 0 if the target does not know that ad.
 //
-// Consecutive unknown steps form a piece. The order of a piece among the target's own ads is known in three cases:
+// A series of consecutive unknown steps is called a piece. The order of a piece among the target's own ads is known in three cases:
 //
-//  1. It ends where one of the target's walks resumes.
-//  2. It directly follows a known ad, after which the target has a gap or nothing.
-//  3. The source knows the target's ads on both sides of it. The piece is then in a gap of the target, or is an abandoned branch.
+//  1. The piece ends at the ad at which one of the target's unfinished walks resumes.
+//  2. The piece directly follows an ad that the target knows, and the target has a gap or nothing after that ad.
+//  3. The source knows the target's ads on both sides of the piece. The piece then fills a gap of the target, or is an abandoned branch.
 func (l layout) place(steps []step, base rows.Position) (complete bool) {
 	shared := make(map[rows.Position]bool)
 	gapsLeft := rows.Position(0)
@@ -121,8 +122,9 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			continue
 		}
 		if endsCopy(piece[end-1]) {
-			// The content of the copy is at the position of the gap. The ad takes that position, so that newer removals affect the
-			// content.
+			// The piece ends with the newest ad of a range that the target has copied. The content of that range is stored at the position
+			// of the target's gap. Shift the piece so that its last ad gets that position. Removals in newer ads then get higher
+			// positions, and so apply to the copied content.
 			gap = before - after - rows.Position(len(piece)) - 1
 		}
 		for i := range piece {
@@ -133,9 +135,9 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 	return complete
 }
 
-// positionSkipped gives positions to the passed ads that a target without content does not know. Like a walk, it numbers them downward
-// from the next newer ad, because a later takeover or fill relies on their order. Ads that share a position at the source share one here
-// too.
+// positionSkipped is used if the target accepts no content. It gives positions to the ads in p.passed that the target does not know. Like
+// a walk, it numbers them downward from the next newer ad, because a later takeover or copy relies on their order. Ads that share a
+// position at the source also share one at the target.
 func (p *plan) positionSkipped() {
 	slices.SortFunc(p.passed, func(a, b step) int { return cmp.Compare(b.Pos, a.Pos) })
 	newer := *p.checkpoint
@@ -151,7 +153,9 @@ func (p *plan) positionSkipped() {
 	}
 }
 
-// hasRoomAfter implements the cases 2 and 3 of place. shared has the positions of the ads that both stores know.
+// hasRoomAfter reports whether a piece of unknown ads is known to belong between position pos and the target's next row. It implements the
+// cases 2 and 3 in the comment of layout.place. afterGap is true if the piece starts with a gap. shared has the positions of the ads that
+// both stores know.
 func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.Position]bool) bool {
 	newer := l.above(pos)
 	if len(newer) == 0 {
@@ -162,7 +166,8 @@ func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.P
 	}
 	isFollowed := len(newer) > 1 && !newer[1].gap
 	if afterGap && newer[0].endsCopy && !isFollowed {
-		return false // the piece can be on either side of the copied range
+		// The piece may be older or newer than the range that the target has copied, so its order is unknown.
+		return false
 	}
 	next := slices.IndexFunc(newer, func(row tailRow) bool { return !row.gap })
 	return !afterGap || next < 0 || shared[newer[next].Pos]

@@ -19,55 +19,64 @@ import (
 const (
 	// batchSize is the number of ads or records in one transaction.
 	batchSize = 256
-	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all. It also limits the queued
-	// ads that a catch-up drops in a target that accepts no content.
+	// maxRejected limits the number of rejected ads that a catch-up passes, because one transaction records them all. If the target
+	// accepts no content, maxRejected also limits the ads that the catch-up drops from the target's reprocessing queue.
 	maxRejected = 1 << 16
 )
 
-// plan is the merge of one chain.
+// plan describes the merge of one chain, and holds its state. A plan can have two stages. In a catch-up, the target moves its checkpoint
+// to the one that the source offers. The target then merges the source's tail, which consists of the ads beyond the source's checkpoint.
 type plan struct {
 	source storeapi.Chain
 	result storeapi.MergeResult
 	// omitsContent is true if the target has no room for the source's content; see storeapi.Merge.OmitContent.
 	omitsContent bool
 
-	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
+	// before is the target's state when the plan was made. expected is the target's summary after the last transaction of the merge.
 	before   *state.Publisher
 	expected storeapi.ChainSummary
 	newer    newerRows
 	layout   layout
-	// floor is the position of the target's checkpoint before the merge.
+	// floor is the position of the target's checkpoint before the merge. If the target accepts content, that is the reported checkpoint,
+	// up to which the target has all content (see contentEndOf).
 	floor       rows.Position
 	incarnation uint64
 
-	tail   []step      // the source's ads above checkpoint, or else above its mark
-	wanted []uint64    // the source's positions of the single ads whose content the target needs, sorted
-	moved  []step      // the target's ads that must first make room, newest first; see room.go
-	loans  []rows.Loan // the ranges that the target starts to borrow
+	// tail has the ads of the source's tail that the target merges one by one, oldest first.
+	tail []step
+	// wanted has the source's positions of the individual ads whose content the target needs. It is sorted.
+	wanted []uint64
+	// moved has the target's ads that must move to higher positions before the source's tail fits, newest first; see room.go.
+	moved []step
+	loans []rows.Loan // the ranges that the target starts to borrow
 
 	oldSpans []oldSpan // see oldspans.go
 
-	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
+	// checkpoint is the checkpoint that the source offers, and passed has the older ads that the target passes to reach it. checkpoint is
+	// nil if the plan has no catch-up. All following fields are set only if checkpoint is not nil.
 	checkpoint *step
 	passed     []step
-	// loadsAfter is the position above which the catch-up can replace the target's content. It is normally the floor.
+	// loadsAfter is the position above which the catch-up can replace the target's content. It normally equals the field floor.
 	loadsAfter rows.Position
-	// hasContent is true if the target has already applied or borrowed the ads up to the checkpoint. It then loads only the postings of
-	// the ads in unfetched, and its content keeps its positions.
+	// hasContent is true if the target has already applied or borrowed the ads up to the offered checkpoint, apart from those in the field
+	// unfetched. The target then loads postings only for the unfetched ads, and its existing content keeps its positions.
 	hasContent bool
-	// unfetched describes the ads whose entries the target could not fetch. It maps the source's position of each to the target's.
+	// unfetched describes the ads whose entries the target could not fetch. It maps each ad's position at the source to its position at
+	// the target.
 	unfetched map[uint64]rows.Position
-	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. Their content is not pruned.
+	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. The method prune keeps their
+	// content, because its absence at the source does not prove a removal.
 	unconfirmed []uint64
 	// keepBelow is the position up to which no content is pruned. That content has no ledger entries, so nothing shows whether the
 	// source ever had it.
 	keepBelow rows.Position
-	// remaining has the local IDs of the records that the source has too.
+	// remaining has the target's IDs of the records for which the source still has content.
 	remaining []uint64
-	// readded is the subset of remaining that the source has removed and added again, so that the target's older content is obsolete.
+	// readded lists those records in p.remaining that the publisher has removed and then added again, so that the target's older content
+	// for them is obsolete.
 	readded []uint64
-	// continued is the subset of remaining for which the source may have content that the target does not load. It is set only if the
-	// target has off-chain content or old spans.
+	// continued lists those records in p.remaining for which the source may have content that this merge does not load. It is set only if
+	// the target has off-chain content or oldSpans; see isMissingAtSource.
 	continued []uint64
 	// providers has the providers that are in the source's registry.
 	providers map[peer.ID]bool
@@ -144,8 +153,8 @@ func (m *merge) readOwnState(p *plan) error {
 			return err
 		}
 		if p.source.Checkpoint != nil && !sameCheckpoint(summary, p.source.Target) {
-			// The target has changed since the source described the chain, so the source's floor is outdated. Content that the target
-			// has above that floor would seem to have been removed.
+			// The target has changed since the source described the chain, so p.source.Floor is no longer the target's checkpoint. Content
+			// that the target has stored beyond that outdated checkpoint would seem to have been removed.
 			return errChanged
 		}
 		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
@@ -226,14 +235,16 @@ const givenUp rows.Verdict = 255
 
 func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
 
-// catchUpObstacle returns why the target cannot move its mark to the source's checkpoint, or "".
+// catchUpObstacle returns the reason why the target cannot move its checkpoint to the one that the source offers. It returns "" if the
+// target can.
 func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Requests
 	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
 	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere || p.floor == 0
-	// After a catch-up, the target does not remember the removals that its mark has passed, so an ad that is queued for reprocessing
-	// could bring back removed content. A catch-up is therefore possible only if it drops the queue, which it does if the ads were
-	// queued because they had been skipped, or only for their removals.
+	// After a catch-up, the target does not remember the removals that its checkpoint has passed. An ad in the reprocessing queue
+	// (Progress.Again) could then bring back removed content. If that queue is not empty, a catch-up is therefore possible only if it
+	// drops the queue. It does so if the ads were queued because their content had been skipped (request.Skipped), or only to apply their
+	// removals (request.Follow).
 	dropsQueue := request.All == nil && (request.Skipped != nil || request.Follow != nil)
 	switch {
 	case p.source.From.Defined() && needsWholeChain:
@@ -254,12 +265,13 @@ func (p *plan) catchUpObstacle() string {
 	return ""
 }
 
-// sourceHas reports whether the source has an off-chain part.
+// sourceHas reports whether the source has the off-chain content with the given name.
 func (p *plan) sourceHas(name rows.ChainID) bool {
 	return name != rows.ChainID{} && slices.Contains(p.source.OffChain, [16]byte(name))
 }
 
-// planCatchUp gives the source's checkpoint a position. If none fits, it records the obstacle.
+// planCatchUp plans the move of the target's checkpoint to the one that the source offers. It gives the offered checkpoint a position at
+// the target, and decides which content must be loaded. If a catch-up is impossible, it sets p.result.Obstacle instead.
 func (m *merge) planCatchUp(p *plan) error {
 	passed, err := m.stepsOf(p, append(slices.Clip(p.source.Passed), p.source.Checkpoint.ChainAd))
 	if err != nil {
@@ -277,7 +289,8 @@ func (m *merge) planCatchUp(p *plan) error {
 			shared[s.pos] = true
 		}
 		if s.known && s.pos <= p.floor && s.Pos > p.source.Floor {
-			// The ad is older than the floor, but the source has read it later. Its content therefore seems new, and is loaded again.
+			// At the target, the ad is at or before the checkpoint (p.floor). The source has read the ad later, and has given it a
+			// position beyond that checkpoint. The ad's content therefore seems new, and the catch-up loads it again.
 			p.source.FloorContent = max(p.source.FloorContent, s.Pos+1)
 			p.loadsAfter = min(p.loadsAfter, s.pos-1)
 		}
@@ -286,7 +299,8 @@ func (m *merge) planCatchUp(p *plan) error {
 		}
 	}
 	checkpoint := passed[len(passed)-1:]
-	// A later walk, which fetches skipped content or repeats removals, needs a position above the current mark for each passed ad.
+	// Leave one free position for each passed ad between the target's current checkpoint and the new one. A later walk needs those
+	// positions if it fetches skipped content, or applies removals again.
 	checkpoint[0].reserve = rows.Position(len(passed))
 	p.layout.place(checkpoint, newestKnown)
 	pos := checkpoint[0].pos
@@ -328,9 +342,10 @@ func (m *merge) planCatchUp(p *plan) error {
 	return nil
 }
 
-// findUnfetched sets p.unfetched, so that the target can load only the ads whose entries it could not fetch. This matters if the
-// target has borrowed content, because it may have no room for all content above the floor. The map stays empty if the source cannot
-// select single ads, or if the target may have missed a removal.
+// findUnfetched sets p.unfetched, so that the target can load only the ads whose entries it could not fetch. This matters if the target
+// has borrowed ranges, because it may have no room for all content between its checkpoint and the offered one.
+//
+// The map stays empty if the source cannot select the content of individual ads, or if the target may have missed a removal.
 func (m *merge) findUnfetched(p *plan, passed []step) error {
 	if !p.source.InPlace || len(p.before.Assignment.Loans) == 0 {
 		return nil
@@ -351,9 +366,9 @@ func (m *merge) findUnfetched(p *plan, passed []step) error {
 	})
 }
 
-// hasAppliedAll reports whether the target already has all of the source's content between the floor and the checkpoint. That is the
-// case if the source is ahead only because it has skipped or rejected an ad. passed ends with the checkpoint, and floorHeight is the
-// height of the floor.
+// hasAppliedAll reports whether the target already has all of the source's content between the target's checkpoint and the offered one.
+// That is the case if the source is ahead only because it has skipped or rejected an ad. The argument passed lists the ads in between, and
+// ends with the offered checkpoint. floorHeight is the height of the target's checkpoint.
 func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 	awaitsRemovals := p.source.Follows || p.before.Requests.Follow != nil
 	if !p.expected.Takes || awaitsRemovals || p.before.Progress.Again > 0 {
@@ -375,13 +390,15 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 			compared[string(s.Key)] = true
 		}
 	}
-	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge. The loop has not
-	// compared such ads, so the heights must show that there are none.
+	// The source can have the content of ads that are not in its ledger, for example after a crash during a merge. The loop above has not
+	// seen such ads. To rule them out, check that the compared ads account for the whole difference between the heights of the two
+	// checkpoints.
 	return floorHeight+uint64(len(compared)) >= p.source.Checkpoint.Height
 }
 
-// positionAtGaps gives each passed ad at which the target has a gap the position of that gap. It reports whether all passed ads then have
-// a position. Otherwise the content must be loaded again, because later copies select content by the positions in the ledger.
+// positionAtGaps finds the ads in p.passed at which the target has a gap, and gives each of them the position of that gap. It reports
+// whether all passed ads beyond the target's checkpoint then have a position. If some have none, the catch-up must load the content again,
+// because later copies select content by the positions in the ledger.
 func (m *merge) positionAtGaps(p *plan) (complete bool) {
 	gaps := m.gapsByKey(p)
 	for i, s := range p.passed {
@@ -401,7 +418,7 @@ func (m *merge) gapsByKey(p *plan) map[string]rows.Position {
 	return gaps
 }
 
-// loadsBody reports whether a catch-up loads all of the source's content between the floor and the checkpoint.
+// loadsBody reports whether a catch-up loads all of the source's content between the target's checkpoint and the offered one.
 func (p *plan) loadsBody() bool { return p.expected.Takes && !p.hasContent }
 
 // hasBorrowed reports whether the target has processed an ad, and has left its content to a previous owner.
@@ -409,5 +426,6 @@ func (p *plan) hasBorrowed(s step) bool {
 	return s.own == rows.MarkedDone && p.before.Assignment.Borrows(s.pos)
 }
 
-// offChainPosition returns the position at which a transfer of storeapi.OffChainParts loads its content.
+// offChainPosition returns the position at which the target stores the off-chain content that it copies from other stores (a transfer of
+// storeapi.OffChainParts).
 func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }

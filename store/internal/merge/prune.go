@@ -12,7 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// prune deletes the content that was removed between the target's mark and the source's checkpoint, with one scan of the records.
+// prune deletes the content that was removed between the target's checkpoint and the checkpoint that the source offers. It scans the
+// records once for all plans.
 func (m *merge) prune(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
@@ -34,8 +35,8 @@ func (m *merge) prune(ctx context.Context) error {
 			if err != nil || p == nil || !p.isMissingAtSource(id, gen) {
 				return err
 			}
-			// If the source does not know the provider, its operator may have removed that provider. The missing content is then no
-			// evidence of a removal by the publisher, so the target keeps it.
+			// If the source does not know the provider, an operator may have removed that provider from the source. The content's absence
+			// at the source then does not prove that the publisher has removed it, so the target keeps the content.
 			provider, err := m.s.Peers.Name(r, rec.Provider)
 			if p.providers[provider] && p.wasAtSource(gen) {
 				page = append(page, removal{publisher, id})
@@ -61,7 +62,8 @@ func (m *merge) prune(ctx context.Context) error {
 	})
 }
 
-// isMissingAtSource reports whether a generation is older than the checkpoint, and the source does not have its content.
+// isMissingAtSource reports whether a generation of the target is no newer than the offered checkpoint, and the source does not have its
+// content.
 func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, remains := slices.BinarySearch(p.remaining, record); !remains {
 		return gen.Last <= p.checkpoint.pos
@@ -69,8 +71,9 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// Off-chain content and old spans are stored at the lowest positions, so they seem obsolete although they can be newer than the
-	// floor. They are kept if the source may have content of the record that this merge does not load.
+	// Off-chain content and the content of p.oldSpans are stored at the lowest positions. Such content seems to precede the record's
+	// removal, although it can be newer than the target's checkpoint (p.floor). Keep it if the source may have content for the record that
+	// this merge does not load (p.continued), because nothing would replace it.
 	isOffChain := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
 	mayFollowFloor := slices.ContainsFunc(p.oldSpans, func(s oldSpan) bool {
 		return s.HasContentAt(gen.Last) && (s.end == 0 || s.end > p.floor)
@@ -79,7 +82,9 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 		return false
 	}
 	if p.expected.Takes {
-		return gen.Last < p.checkpoint.pos // all content that remains has been loaded at the checkpoint
+		// The catch-up has loaded all of the record's live content at the position of the offered checkpoint, so any content at a lower
+		// position is obsolete.
+		return gen.Last < p.checkpoint.pos
 	}
 	return gen.Last <= p.before.Progress.Mark.Pos
 }

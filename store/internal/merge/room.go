@@ -9,21 +9,23 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// If a chain forks above the mark, the abandoned branch stays in the tail, before the new branch. A store that reads the chain after
-// the fork never sees the abandoned branch, and so leaves no positions free for it:
+// If a chain forks beyond a store's checkpoint, the abandoned branch stays in that store's tail, before the new branch. Another store that
+// reads the chain only after the fork never sees the abandoned branch, and so leaves no positions free for it:
 //
 //	source   ✓ ? ? 1 a b 2 3        a and b are abandoned
 //	target   ✓ ? ? 1 2 3
 //
-// This file makes room for the branch by queuing 2 and 3 again, at higher positions. Their content stays in place. The next merge can then
-// insert a and b, and supplies 2 and 3 if the publisher has not.
+// This file makes room for the abandoned branch at the target. It queues the ads 2 and 3 as pending again, at higher positions, and leaves
+// their content in place. The next merge can then insert a and b. That merge also supplies 2 and 3, unless the target has fetched them
+// from the publisher by then.
 
 // branchRoom is the number of free positions that suffices for any branch that can be merged.
 const branchRoom = 8 * minGap
 
 var errMadeRoom = errors.New("the replica has made room for an abandoned branch of the chain")
 
-// planRoom sets p.moved to the ads that are in the way of the first step without a position, if there are any.
+// planRoom finds the first step for which layout.place has found no position. If the target's own ads leave too few free positions for
+// that step, planRoom sets p.moved to the ads that must move.
 func (p *plan) planRoom(steps []step, base rows.Position) {
 	first := slices.IndexFunc(steps, func(s step) bool { return s.pos == 0 })
 	if first < 0 || p.checkpoint != nil || !p.mayRequeue() {
@@ -38,7 +40,8 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 	}
 	movable := make(map[rows.Position]step)
 	for _, s := range steps[first:] {
-		// An ad may become pending only if the source can supply it again.
+		// Moving an ad makes it pending again. If the target has applied the ad, that is safe only if the source has applied it too, so
+		// that the next merge can supply the ad even without the publisher.
 		losesNothing := !tookEffect(s.own) || tookEffect(rows.Verdict(s.Verdict))
 		if s.known && !s.Gap && losesNothing {
 			movable[s.pos] = s
@@ -50,7 +53,8 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 		if !ok {
 			return
 		}
-		// The target keeps its own predecessor of the ad, which differs from the source's if an operator has skipped a gap.
+		// Keep the predecessor that the target has recorded for the ad. It differs from the source's predecessor if an operator has
+		// skipped a gap.
 		s.Prev = row.Prev
 		moved = append(moved, s)
 		if i+1 == len(newer) || newer[i+1].Pos-row.Pos >= 2*branchRoom {
@@ -61,10 +65,12 @@ func (p *plan) planRoom(steps []step, base rows.Position) {
 	p.moved = moved
 }
 
-// mayRequeue reports whether the target accepts content, and has no ads queued for reprocessing, whose positions must not change.
+// mayRequeue reports whether the target's ads may be moved. The target must accept content. Its reprocessing queue (Progress.Again) must
+// also be empty, because the positions of queued ads must not change.
 func (p *plan) mayRequeue() bool { return p.expected.Takes && p.before.Progress.Again == 0 }
 
-// makeRoom moves the ads. It starts with the newest one, so that they are in order after each transaction.
+// makeRoom moves the ads in p.moved to higher positions, and ends the plan with errMadeRoom, so that the merge is repeated. It starts with
+// the newest ad, so that the positions still follow the order of the chain after each transaction.
 func (m *merge) makeRoom(p *plan) error {
 	publisher := p.source.Publisher
 	err := updateEach(m, p, p.moved, func(t *state.Tx, s step) error {

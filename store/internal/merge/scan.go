@@ -78,11 +78,12 @@ func (c Store) scanRecords(ctx context.Context, visit records.Visitor, endPage f
 // keyPrefix returns the element of storeapi.Chain.Applied for a ledger key.
 func keyPrefix(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
 
-// tookEffect reports whether a store with this outcome has everything that remains of the ad.
+// tookEffect reports whether an ad with this outcome needs no further work: either the store has applied the ad, or the store has skipped
+// it because a newer ad removes its context.
 func tookEffect(v rows.Verdict) bool { return v == rows.Applied || v == rows.Superseded }
 
-// sharingAds returns the publishers whose chains have an ad in common with another chain. The ledger and the records name only
-// one publisher for such an ad, so they do not describe either chain.
+// sharingAds returns the publishers whose chains have an ad in common with another chain. The ledger and the records name only one
+// publisher for such an ad, so they describe neither chain completely, and those chains cannot be merged.
 func (c Store) sharingAds() (map[peer.ID]bool, error) {
 	sharing := make(map[peer.ID]bool)
 	return sharing, c.s.ReadSnapshot("find chains with shared ads", nil, func(r engine.Reader) error {
@@ -94,14 +95,15 @@ func (c Store) sharingAds() (map[peer.ID]bool, error) {
 	})
 }
 
-// tailRow is an ad above the mark, or the place where an unfinished walk resumes.
+// tailRow is an ad beyond the store's checkpoint, or a gap. A gap is the unread ad at which an unfinished walk resumes.
 type tailRow struct {
 	rows.AdRef
 	done, gap bool
-	endsCopy  bool // see state.Publisher.CopyEndsAt; set only in a plan
+	// endsCopy is true for a gap at the newest ad of a copied range; see state.Publisher.CopyEndsAt. It is set only in plan.layout.
+	endsCopy bool
 }
 
-// scanTail calls visit for each row above a publisher's mark, in no order.
+// scanTail calls visit for each of a publisher's ads and gaps whose position is higher than the argument mark. The order is unspecified.
 func scanTail(r engine.Reader, publisher peer.ID, mark rows.Position, visit func(tailRow) error) error {
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending, rows.PrefixScan} {
 		start, end := rows.PeerPosKey(prefix, publisher, mark+1), rows.KeyEnd(rows.PeerKey(prefix, publisher))

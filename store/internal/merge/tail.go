@@ -11,13 +11,15 @@ import (
 
 // This file plans the merge of the source's tail, and decides what happens to each of its ads.
 
-// positionTail sets p.tail from the steps of source.Tail.
+// positionTail gives the ads of the source's tail positions at the target, and stores the ads that the target can merge in p.tail. The
+// argument has one step for each entry of p.source.Tail.
 func (p *plan) positionTail(tail []step) {
 	base := rows.Position(0)
 	switch {
 	case !p.source.Mark.Defined() || len(tail) == 0:
 		if !p.before.Progress.Mark.Ad.Defined() {
-			base = p.layout.mark // the start of the chain
+			// Neither store has a checkpoint, so the source's tail starts at the beginning of the chain.
+			base = p.layout.mark
 		}
 	case p.checkpoint != nil && p.checkpoint.Ad == tail[0].Ad:
 		base, tail = p.checkpoint.pos, tail[1:]
@@ -40,7 +42,8 @@ func (p *plan) positionTail(tail []step) {
 	}
 }
 
-// flagBorrowed marks the ads of the tail whose content the target leaves to a previous owner, including those that it has yet to read.
+// flagBorrowed sets step.borrowed for each ad in p.tail that belongs to a range that the target has borrowed from a previous owner. That
+// includes the ads that the target has not read yet.
 func (p *plan) flagBorrowed() {
 	for _, loan := range p.before.Assignment.Loans {
 		for i, s := range slices.Backward(p.tail) {
@@ -53,9 +56,9 @@ func (p *plan) flagBorrowed() {
 	p.planLoans()
 }
 
-// planLoans makes the target borrow the ads that it lacks and that the source has borrowed. The source cannot supply their content,
-// but the loans show the pool which ranges the target's replica lacks, and the pool copies those from the indexers that have them. A
-// target without room also borrows the ads that the source has stored.
+// planLoans sets p.loans, so that the target borrows the ads that it lacks and that the source has borrowed. The source cannot supply
+// their content. However, the target's borrowed ranges show the pool what its replica lacks, and the pool copies those ranges from the
+// indexers that have them. A target without room also borrows the ads that the source has stored.
 func (p *plan) planLoans() {
 	if !p.expected.Takes {
 		return
@@ -80,8 +83,8 @@ func (p *plan) planLoans() {
 	}
 }
 
-// whyBehind returns the reason why the target's mark stays below the source's. theirCheckpoint is the target's position of the source's
-// mark, or 0 if the target has not read that ad.
+// whyBehind returns the reason why the target's checkpoint stays behind the source's, or "" if the target lacks nothing as a result.
+// theirCheckpoint is the position that the source's checkpoint has at the target, or 0 if the target has not read that ad.
 func (p *plan) whyBehind(theirCheckpoint rows.Position) string {
 	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirCheckpoint }
 	switch {
@@ -92,12 +95,13 @@ func (p *plan) whyBehind(theirCheckpoint rows.Position) string {
 	case theirCheckpoint == 0 || slices.ContainsFunc(p.layout.tail, unread):
 		return skippedContent
 	}
-	// The source has skipped the content of the ads up to its mark, and the target has read their removals too, so the target lacks
-	// nothing that the source has.
+	// The source's checkpoint is ahead only by ads whose content the source has skipped. The target has read those ads too, and so has
+	// applied their removals. It therefore lacks nothing that the source has.
 	return ""
 }
 
-// isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.
+// isAtOrBeyond reports whether the target's checkpoint will be at or beyond the position pos after the catch-up, if there is one. It
+// returns false if pos is 0, which stands for an unknown position.
 func (p *plan) isAtOrBeyond(pos rows.Position) bool {
 	mark := p.layout.mark
 	if p.checkpoint != nil {
@@ -106,7 +110,8 @@ func (p *plan) isAtOrBeyond(pos rows.Position) bool {
 	return pos != 0 && pos <= mark
 }
 
-// finishes reports whether the merge gives an ad of the target the outcome that the ad has at the source.
+// finishes reports whether the merge records the source's outcome of an ad at the target, so that the target need not process that ad
+// itself.
 func (p *plan) finishes(s step) bool { return p.needsOutcome(s) && !p.omits(s) }
 
 // omits reports whether the target needs the content of an ad, but has no room for it.
@@ -115,7 +120,7 @@ func (p *plan) omits(s step) bool {
 	return p.omitsContent && needsContent
 }
 
-// needsOutcome reports whether the source has processed an ad, and the target has yet to.
+// needsOutcome reports whether the source has processed an ad that the target still has to process.
 func (p *plan) needsOutcome(s step) bool {
 	theirs := rows.Verdict(s.Verdict)
 	switch {
@@ -133,7 +138,8 @@ func (p *plan) needsOutcome(s step) bool {
 
 // changes reports whether merging an ad of the tail would change the target.
 func (p *plan) changes(s step) bool {
-	// A target that accepts no content still needs the removals and updates.
+	// An ad that is pending at the target and applied at the source may be a removal or a metadata update. The target needs those even if
+	// it accepts no content.
 	mayUpdate := s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
 	return !s.known || p.finishes(s) || mayUpdate
 }
