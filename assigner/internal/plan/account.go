@@ -15,7 +15,7 @@ type Account struct {
 	// roles API has the publisher.
 	Whole int
 	Bound []peer.ID // indexers to which the publisher is pinned
-	// Waiting is the reason why a plan cannot do more. It is empty if nothing is left to do.
+	// Waiting is the reason why the planner cannot take the publisher's next step now. It is empty if the planner is waiting for nothing.
 	Waiting Reason
 }
 

@@ -88,7 +88,8 @@ func (t *tally) balance(steps []Step) []Step {
 	}
 	for made := 0; made != t.moves; made++ {
 		m := t.bestMove(participants, false)
-		if m.to == nil { // return a publisher to its previous owner only if no other move helps
+		if m.to == nil {
+			// Allow a publisher to return to its previous owner only if no other move helps.
 			m = t.bestMove(participants, true)
 		}
 		if m.to == nil {
@@ -135,7 +136,9 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 	now := source.imbalance(0) + dest.imbalance(0)
 	for n, o := range slices.Backward(source.owned) {
 		if dest.rates+o.rate > maxLoad*dest.loadCeiling {
-			return // the remaining publishers are larger, so they do not fit either
+			// source.owned is sorted by descending load, and this loop runs backward. The remaining publishers are therefore at least as
+			// large, and would overload dest too.
+			return
 		}
 		gain := now - source.imbalance(-o.rate) - dest.imbalance(o.rate)
 		isForbiddenReturn := !allowReturn && o.previousOwner == dest.ID
@@ -259,14 +262,17 @@ func (t *tally) movable(p peer.ID, from *entry) bool {
 	owners := 0
 	for _, c := range t.placements[p] {
 		if c.denied || c.blocked {
-			return false // the policy excludes the publisher, so it causes no load that a move could shift
+			// The policy excludes the publisher, so the publisher causes no load, and moving it would not help.
+			return false
 		}
 		isAbsentOwner := c.Role == admin.RoleOwner && (!c.on.Reachable || c.on.Lost)
 		if isAbsentOwner || c.on == from && c.Filling {
 			return false
 		}
 		if c.on == from && c.beyondGap != "" && t.fillsRanges(p) {
-			return false // the next owner would start at the checkpoint, and store the content beyond the gap again
+			// This owner has applied ads beyond a gap in the chain. After a move, the next owner would start at the checkpoint, and store
+			// the content of those ads a second time.
+			return false
 		}
 		if t.owns(c) {
 			owners++

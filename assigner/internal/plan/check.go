@@ -27,7 +27,7 @@ func Check(v View, steps []Step) error {
 	return nil
 }
 
-// check returns an error if the reports contradict themselves or each other.
+// check returns an error if an indexer's report is inconsistent, or contradicts the report of another indexer.
 func (t *tally) check() error {
 	for i := 1; i < len(t.indexers); i++ {
 		if id := t.indexers[i].ID; id == t.indexers[i-1].ID {

@@ -33,13 +33,15 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 	}
 }
 
-// SetBranches records which of the indexers that are about to delete content are on the same branch as ix. If it is not called, the
-// planner assumes that all of them are. It is a function and not a field, because Indexer is part of the exported API.
+// SetBranches records the results of comparing ix with the indexers that are about to delete content: known lists those that are on the
+// same branch of a chain as ix. If SetBranches is not called, the planner assumes that they all are. SetBranches is a function and not a
+// field, because Indexer is part of the exported API.
 func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
 
-// SetEarlier adds a report of the same content that a holder made a few seconds earlier. The holder may delete its replica if the owners
-// have caught up with either report. With only the latest report, a busy publisher could keep the holder ahead of the owners, and delay
-// the deletion for ever.
+// SetEarlier attaches an earlier report to the holder's latest report h. The holder made the earlier report a few seconds ago, when it
+// had the same content. The holder may delete its replica if the owners have caught up with either report. A holder's checkpoint keeps
+// advancing, so if only the latest report counted, a busy publisher could keep the holder ahead of the owners and delay the deletion for
+// ever.
 func SetEarlier(h *Held, earlier Held) { h.earlier = &earlier }
 
 // ReplicaOf converts one of an indexer's roles. The result includes no information about branches.
@@ -66,7 +68,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 	return r
 }
 
-// replica returns what c's indexer has reported. c must not be the result of a planned step.
+// replica returns what c's indexer has reported. c.reported must not be nil, as it is for a role that this plan has created.
 func (c placement) replica() holdings.Replica { return ReplicaOf(&c.on.Indexer, c.reported) }
 
 // replicas returns what the indexers have reported about publisher p, and ignores planned steps. It leaves out the indexer omit, which may
@@ -94,8 +96,9 @@ func (t *tally) addBranches(replicas []holdings.Replica) {
 func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
-	// The content must survive the loss of all but one of the owners' domains. If all owners are in one zone, that requires nothing: no
-	// other zone can accept the publisher, and the drain does not wait for one that can.
+	// The deletion must leave replicas that survive the loss of all but one of the failure domains that have an owner. If all owners are
+	// in one zone, this adds no condition. The owners share a zone only if no other zone can accept the publisher, and a drain does not
+	// wait for that to change.
 	result := t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
 	if result.Enough() && t.awaitsOffChainFill(c) {
 		return holdings.Result{Cause: holdings.OffChain}
@@ -103,8 +106,9 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 	return result
 }
 
-// compareForDeletion determines whether the others have enough replicas of c's content, and would still have acrossZones replicas after
-// the loss of a zone. If the others are merely behind, it compares them with c's earlier report too; see SetEarlier.
+// compareForDeletion determines whether the other replicas contain c's content often enough for c's indexer to delete it. They must have
+// the desired number of replicas, and must still have acrossZones replicas after the loss of any one zone. If the only obstacle is that
+// they lag behind c's latest report, they are compared with c's earlier report too; see SetEarlier.
 func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := t.compareAllContent(c, others, acrossZones)
 	if result.Cause != holdings.Behind || c.reported.earlier == nil {
@@ -117,7 +121,7 @@ func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acros
 	return result
 }
 
-// compareAllContent is like compareForDeletion, but uses only c.reported.
+// compareAllContent is like compareForDeletion, but ignores c's earlier report.
 func (t *tally) compareAllContent(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
 	if !result.Enough() {
@@ -131,10 +135,10 @@ func (t *tally) compareAllContent(c placement, others []holdings.Replica, across
 
 // compareForRestart determines whether lookups can do without the indexer in c; see lackingCopies.
 func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
-	// Frontends get no reports from an indexer without the roles API.
+	// Lookups cannot rely on an indexer without the roles API as a substitute, because frontends get no coverage reports from it.
 	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })
-	// Some differences between replicas disappear only through a repair. An indexer of an older release takes no part in repairs, so the
-	// restart that upgrades it must not wait for those differences.
+	// Some differences between replicas disappear only through a repair. An indexer of an older release (Indexer.Compares is false) takes
+	// no part in repairs, so the restart that upgrades it would wait for ever if it waited for those differences to disappear.
 	repairable := c.on.Compares
 	for i := range others {
 		r := &others[i]
@@ -144,6 +148,7 @@ func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) hol
 		}
 	}
 	needed := c.replica()
-	needed.OffChain = needed.OffChain && repairable && !c.Hidden // hidden content is not replicated
+	// Ignore off-chain content that the pool will not replicate, either because the indexer is too old or because it hides the content.
+	needed.OffChain = needed.OffChain && repairable && !c.Hidden
 	return holdings.Compare(others, needed, holdings.ConfirmedContent, copies)
 }

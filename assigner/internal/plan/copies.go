@@ -39,12 +39,13 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// mayStartCopy reports whether no copy of a publisher's content is running, and no indexer hides any of it.
+// mayStartCopy reports whether a copy of a publisher's content may start: no other copy is running, and no indexer hides any of the
+// content.
 func mayStartCopy(cs []placement) bool { return !isFilling(cs) && !isHidden(cs) }
 
-// backfill appends the Backfill steps that restore missing replicas. Normally, fillHoles does that one range at a time. If some member is
-// too old to fill single ranges, owners that lack the start of the chain backfill all older ads instead, and backfill plans as many of
-// those steps as are needed for enough replicas.
+// backfill appends the Backfill steps that restore missing replicas. Normally, it calls fillHoles, which restores one range at a time. If
+// some member is too old to fill single ranges, backfill instead tells owners that lack the start of the chain to fetch all older ads. It
+// tells only as many owners as are necessary to restore the replicas.
 func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
@@ -85,8 +86,11 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// backfillForMerge appends a Backfill step if an owner is stranded (admin.PublisherRole.Stranded). The step either lets the stranded owner
-// skip ahead (see strandedOwner), or gives another owner the whole chain, so that the stranded one can merge it (see mergeSource).
+// backfillForMerge appends a Backfill step if an owner is stranded: it can neither reach the publisher nor merge the newer content of
+// another member (admin.PublisherRole.Stranded). The step does one of two things:
+//
+//   - It tells the stranded owner to skip ahead to another owner's checkpoint; see strandedOwner.
+//   - It tells another owner to backfill the whole chain, so that the stranded owner can merge that replica; see mergeSource.
 func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 	if c := t.strandedOwner(s.publisher); c != nil && !s.stale {
 		c.Filling = true
@@ -101,8 +105,8 @@ func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonHole})
 }
 
-// mergeSource returns an owner that is ahead of a stranded owner, but lacks older ads, or nil. Once the returned owner has backfilled the
-// whole chain, the stranded owner can merge its replica.
+// mergeSource returns an owner that has applied more ads than a stranded owner, but lacks the older part of the chain. It returns nil if
+// there is none. Once the returned owner has backfilled the whole chain, the stranded owner can merge the returned owner's replica.
 func (t *tally) mergeSource(p peer.ID) *placement {
 	cs := t.placements[p]
 	i := slices.IndexFunc(cs, func(c placement) bool { return c.stranded && t.owns(c) })
@@ -110,7 +114,9 @@ func (t *tally) mergeSource(p peer.ID) *placement {
 		return nil
 	}
 	applied := cs[i].Height
-	if !cs[i].Unsure { // if Unsure, Above also counts ads that the owner skipped while it was frozen
+	// Add the ads that the stranded owner has applied beyond its checkpoint (Held.Above). If Held.Unsure is set, that number is unusable,
+	// because it also includes ads that the owner skipped while it was frozen.
+	if !cs[i].Unsure {
 		applied += cs[i].Above
 	}
 	for n, c := range cs {
@@ -167,9 +173,8 @@ func (t *tally) isDrainStuck(s *shortage, cause holdings.Cause) bool {
 	return cause == holdings.Damaged
 }
 
-// beginningLost reports whether the start of publisher p's chain is out of reach for all of p's indexers, ignoring lost
-// and draining ones. It is out of reach for an indexer that got p by a handoff and has no roles API, because a backfill
-// requires that API.
+// beginningLost reports whether none of publisher p's indexers can get the start of p's chain. It ignores lost and draining indexers. An
+// indexer cannot get the start if it took p over in a handoff and has no roles API, because a backfill requires that API.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool {
 		return c.countsAsReplica() && (!c.on.Plain || c.Continued == "")

@@ -11,21 +11,24 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 )
 
-// This file finds the indexers that have both duplicates of a publisher's content and content that a replica needs. Surplus cannot release
-// such an indexer, so relocate.go frees its duplicates instead. There are three kinds of duplicates:
+// This file finds the indexers on which only some of a publisher's content is redundant. Surplus cannot release the publisher from such
+// an indexer, because a replica depends on the rest of the content, so relocate.go frees the duplicates instead. There are three kinds of
+// duplicates:
 //
 //   - A range that no replica needs.
 //   - Content outside all ranges, such as a tail that the next owner has stored again, or the rest of an unfinished copy.
 //   - Content that a store has twice within one range, after a merge.
 //
-// Reports show only the first kind, and no sizes. The indexers therefore count their entries. An indexer's duplicates are its entries minus
-// the size of its needed ranges, and the size of a range is the lowest count of any indexer that has it.
+// Reports show only the first kind, and no sizes. The indexers therefore count their entries. The number of an indexer's duplicates is
+// the number of its entries, minus the size of those of its ranges that a replica depends on. The size of a range is the lowest count
+// that any indexer reports for that range.
 
 // maxCopiedPerFreed is the number of entries that a cleanup may copy for each duplicate entry that it frees. The duplicates that remain
 // are therefore at most an eighth of the content that the replicas need.
 const maxCopiedPerFreed = 8
 
-// Counts has, for each indexer, the number of entries in the parts that it stores completely.
+// Counts holds the results of counting entries, by indexer and by requested part of a chain. An indexer has a count only for the parts
+// that it stores completely.
 type Counts map[peer.ID]map[measure.Part]int64
 
 // Survey describes which content the pool needs on each indexer.
@@ -40,9 +43,11 @@ type Survey struct {
 type share struct {
 	on  *entry
 	all measure.Part
-	// The field needed has the ranges that the pool would still need on this indexer after the steps of Surplus. moved has the ranges that
-	// the pool needs here even while the surplus replicas exist, and essential is the indexer's role with only those ranges. A relocation
-	// runs before the steps of Surplus and copies only moved, so it does not copy what a surplus replica already has.
+	// These fields describe the content on this indexer that replicas depend on:
+	//   - share.needed lists the ranges that replicas would depend on after Surplus has released the surplus replicas.
+	//   - share.moved lists the ranges that replicas depend on even while the surplus replicas exist. A relocation runs before the steps
+	//     of Surplus, and copies only these ranges, so it does not copy what a surplus replica already has.
+	//   - share.essential is the indexer's role, reduced to the ranges in share.moved.
 	needed, moved []measure.Part
 	essential     Held
 }
@@ -65,7 +70,9 @@ func NewSurvey(v View) Survey {
 		var ranges []measure.Part
 		for _, c := range t.placements[p] {
 			if c.part().HasPartsWithoutRange() || c.Role == admin.RoleOwner && c.Mark == "" {
-				continue // its content has no range to compare
+				// Ranges do not describe all of this indexer's content, so its duplicates cannot be computed from the sizes of its
+				// ranges.
+				continue
 			}
 			own := shareOf(c)
 			for _, same := range withSurplus.placements[p] {
@@ -126,7 +133,7 @@ func shareOf(c placement) share {
 		switch last := len(s.needed) - 1; {
 		case part.From == part.To, c.part().IsRewind(r):
 		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r) && !c.OffChain:
-			// Join adjoining ranges, because a context with entries in both would otherwise be counted twice.
+			// Join adjoining ranges. If they were counted separately, a context ID with entries in both would be counted twice.
 			s.needed[last].To = part.To
 		default:
 			s.needed = append(s.needed, part)

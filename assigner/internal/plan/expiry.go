@@ -10,8 +10,8 @@ import (
 // forgetExpired returns the Release steps for the publishers that have expired in the whole pool, and marks those publishers as busy, so
 // that the plan has no other steps for them.
 //
-// Each plan releases a publisher from only one indexer. The indexers that vote expiry.Due are released last, because hasExpired requires
-// such a vote, and must still be true when the next plan is made.
+// Each plan releases a publisher from only one indexer. The indexers that vote expiry.Due are released last. hasExpired requires at least
+// one such vote, so releasing those indexers first would keep later plans from releasing the remaining ones.
 func (t *tally) forgetExpired() (steps []Step) {
 	if t.v.Unread > 0 {
 		return nil

@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file chooses the indexers that fill the holes of a chain (holes.go). The planner has only a rough estimate of a hole's size. The
-// target of the fill has the hole measured, stores what fits, and reports if nothing fits. Later plans then find the rest of the hole, and
-// choose a target again.
+// This file chooses the indexers that fill the holes of a chain. A hole is a range with too few replicas (holes.go), and a fill copies or
+// fetches such a range. The planner has only a rough estimate of a hole's size. The target of the fill finds out the real size, stores as
+// much as fits, and reports if nothing fits. Later plans then find the rest of the hole, and choose a target again.
 
 const (
-	// roomyFactor is how many times the estimated size of a range must fit into an owner's room before a repair relies on that owner
-	// alone. The margin is large because the estimate omits the reserve for compactions, and the owner also needs room for new ads.
+	// An owner is preferred as the target of a fill only if its free space is at least roomyFactor times the estimated size of the range.
+	// The margin is large because the estimate omits the reserve for compactions, and the owner also needs room for new ads.
 	roomyFactor = 4
 	// An indexer gets no range unless 1/minRoomDivisor of its capacity is free.
 	minRoomDivisor = 32
@@ -31,9 +31,9 @@ type Unfilled struct {
 	OtherZones []string
 }
 
-// SetFills records that an indexer can fill single ranges. refused lists the publishers whose last fill request it has rejected. If some
-// responding indexer cannot fill single ranges, owners copy whole chains instead. SetFills is a function and not a field, because Indexer
-// is part of the exported API.
+// SetFills records that an indexer can fill single ranges. refused lists the publishers for which the indexer has rejected the last fill
+// request. If some responding indexer cannot fill single ranges, owners copy whole chains instead. SetFills is a function and not a
+// field, because Indexer is part of the exported API.
 func SetFills(ix *Indexer, refused []peer.ID) { ix.fills, ix.refusedFills = true, refused }
 
 // FillOf returns the request of a Backfill step that asks for a single range, and nil for all other steps.
@@ -73,14 +73,15 @@ const (
 	fillLacksRoom
 )
 
-// fillOne returns a step for the first of a publisher's holes that has a target. If none fits anywhere, it updates t.unfilled.
+// fillOne returns a step that fills one of a publisher's holes: the first for which a target is available. If no indexer has room for any
+// of the holes, fillOne records that in t.unfilled.
 func (t *tally) fillOne(holes []hole, why Reason) (Step, fillOutcome) {
 	if len(holes) == 0 {
 		return Step{}, fillPostponed
 	}
-	// An indexer reports only the last range that has not fitted. If it were then asked for another hole, it would forget the first
-	// failure, and fail at each hole in turn for ever. An indexer that has failed at any of the holes is therefore excluded from all of
-	// them.
+	// An indexer reports only the most recent range for which it had no room. If it were then asked to fill another hole, the new failure
+	// would replace the old one in its report, and the planner would offer it each hole in turn for ever. An indexer that has had no room
+	// for one of the holes is therefore excluded as a target for all of them.
 	var tops []string
 	for _, h := range holes {
 		tops = append(tops, h.Top)
@@ -112,8 +113,9 @@ func (t *tally) noteUnfilled(p peer.ID, replicas int, others []holdings.Domain) 
 	t.unfilled.OtherZones = t.zonesOf(others)
 }
 
-// fillTarget returns the candidate that should fill a hole, or nil. The result may be an owner that cannot fill the hole at the moment.
-// The fill then waits for that owner, because a short absence or a rejection is no reason to spread the chain over one more indexer.
+// fillTarget returns the candidate that should fill a hole, or nil. The result may be an owner that is unreachable, or has recently
+// rejected a step. The fill then waits for that owner, because a temporary problem is no reason to spread the chain over one more
+// indexer.
 func (t *tally) fillTarget(h hole, candidates []*entry) *entry {
 	p, taken := h.publisher, t.domainsTakenBy(h)
 	candidates = slices.DeleteFunc(slices.Clone(candidates), func(e *entry) bool {
@@ -150,7 +152,7 @@ func (t *tally) domainsTakenBy(h hole) []holdings.Domain {
 	return nil
 }
 
-// adjoins reports whether the hole ends where the newest contiguous ranges of an indexer start.
+// adjoins reports whether the hole directly precedes indexer e's newest series of consecutive ranges.
 func (h hole) adjoins(e *entry) bool {
 	return slices.ContainsFunc(h.placements, func(c placement) bool {
 		return c.on == e && len(c.Ranges) > 0 && c.Ranges[lastRunStart(c.Ranges)].From == h.Top
@@ -162,7 +164,8 @@ func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
 	p := h.publisher
 	bytes, stops := t.holeBytes(p), h.stopsFor(target)
 	step := Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why}
-	// An owner that lacks all older content backfills it as a whole, which also brings the off-chain parts.
+	// If the target is an owner that lacks all older content and has ample room, leave step.fill nil. The owner then backfills the whole
+	// chain, and such a backfill copies the off-chain content too.
 	lacksAll := len(stops) == 0 && t.ownsNow(target, p) && h.adjoins(target)
 	if !lacksAll || !target.isRoomyFor(bytes) {
 		step.fill = &fill.Request{
@@ -211,19 +214,22 @@ func (e *entry) refusesFill(p peer.ID) bool {
 	return e.refused[p] || slices.Contains(e.refusedFills, p)
 }
 
-// isRoomyFor reports whether the indexer has ample room for some bytes, besides the ranges that this plan gives it.
+// isRoomyFor reports whether the indexer has ample room for the given number of bytes, in addition to the ranges that this plan has
+// already given it. It returns true if the indexer's free space is unknown.
 func (e *entry) isRoomyFor(bytes int64) bool {
 	return e.Room < 0 || e.Room >= roomyFactor*(e.promised+bytes)
 }
 
-// hasRoomFor reports whether the ranges of publisher p that end at the tops are worth an attempt at an indexer.
+// hasRoomFor reports whether indexer e may have room for some ranges of publisher p. tops lists the newest ad of each range. The result
+// is false if e is nearly full, or has reported that one of those ranges did not fit.
 func (t *tally) hasRoomFor(e *entry, p peer.ID, tops ...string) bool {
 	hasFailed := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == e && slices.Contains(tops, c.unfilledTo) })
 	return !hasFailed && (e.Room < 0 || e.Room > (e.Room+e.Stored)/minRoomDivisor)
 }
 
-// mustKeepRoom returns the value of fill.Request.KeepsRoom. A fill for a drain must leave room if the pool needs its target for ingest,
-// because a drain must not stop ingest. A fill that restores a lost replica is more urgent, and may use that room.
+// mustKeepRoom reports whether a fill of publisher p must leave room for new ads on its target e (fill.Request.KeepsRoom). That is the
+// case if the fill is for a drain and the pool depends on e for ingest, because a drain must not stop ingest. A fill that restores a lost
+// replica is more urgent, and may use all of the room.
 func (t *tally) mustKeepRoom(e *entry, p peer.ID) bool {
 	return t.isOnDrainingIndexer(p) && t.isNeededForIngest(e)
 }
@@ -239,8 +245,10 @@ func (t *tally) isNeededForIngest(e *entry) bool {
 	return others < t.v.Replication
 }
 
-// holeBytes estimates the size of the holes of publisher p. It uses the first of these that is known: the size reported by an indexer that
-// had no room for a hole, the content of the lost and draining indexers, and the largest content of any one indexer.
+// holeBytes estimates the size of the holes of publisher p. It returns the first nonzero value among these:
+//   - the size reported by an indexer that had no room for a hole,
+//   - the size of p's content on lost and draining indexers,
+//   - the size of p's content on the indexer that has the most of it.
 func (t *tally) holeBytes(p peer.ID) int64 {
 	var measured, leaving, largest int64
 	for _, c := range t.placements[p] {
@@ -257,7 +265,7 @@ func (c placement) bytes() int64 {
 	return int64(float64(c.on.Stored) * float64(c.multihashes) / float64(max(c.on.multihashes, 1)))
 }
 
-// mayCopyAll reports whether an owner can backfill the whole chain, which merges and off-chain parts require.
+// mayCopyAll reports whether an owner can backfill the whole chain. Such a backfill prepares a merge, or copies off-chain content.
 func (t *tally) mayCopyAll(owner placement) bool {
 	if !t.fillsRanges(owner.Publisher) {
 		return true
@@ -272,12 +280,13 @@ func (t *tally) mayCopyAll(owner placement) bool {
 	return owner.hasCompleteReplica() || owner.on.isRoomyFor(stored/int64(t.desiredReplicas(owner.Publisher)))
 }
 
-// strandedOwner returns an owner of publisher p that should skip ahead to the higher checkpoint of another owner, or nil. The stranded
-// owner cannot reach that checkpoint, because the publisher is unavailable, and the other replica spans several indexers and so cannot be
-// merged. The skipped range then becomes a hole.
+// strandedOwner returns an owner of publisher p that should skip ahead to the higher checkpoint of another owner, or nil. Such an owner
+// is stranded: it cannot fetch the ads up to that checkpoint, because the publisher is unavailable. Nor can it merge the other owner's
+// replica, because that replica spans several indexers or does not fit. The skipped range becomes a hole, which later plans fill.
 //
-// If the stranded owner has content, a merge is preferred, because a merge also applies the removals that this owner has missed. That is
-// possible only if the other owner has room to backfill the whole chain first; see mergeSource.
+// If the stranded owner has content, a merge is better than skipping, because a merge also applies the removals that the stranded owner
+// has missed. strandedOwner therefore returns nil if another owner can make a merge possible by backfilling the whole chain; see
+// mergeSource.
 func (t *tally) strandedOwner(p peer.ID) *placement {
 	cs := t.placements[p]
 	for i, c := range cs {
@@ -299,7 +308,8 @@ func (t *tally) strandedOwner(p peer.ID) *placement {
 	return nil
 }
 
-// hasSpans reports whether any of a publisher's indexers has spans, or has borrowed ranges from another indexer.
+// hasSpans reports whether any of a publisher's indexers has borrowed ranges, or has spans. A span is a closed range that comes from a
+// frozen tail or a copy (admin.PublisherRole.Spans).
 func hasSpans(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return len(c.spans)+len(c.borrowed) > 0 })
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file finds the ranges of a chain that are on too few indexers, and fill.go chooses the indexers that fill them.
+// This file finds holes: the ranges of a chain that are on too few indexers. fill.go chooses the indexers that fill them.
 //
-// Both decisions depend on the order of the ends of ranges, for which there are two kinds of evidence:
+// Finding a hole and choosing its target both require the order of the ads at which ranges start and end. There are two kinds of evidence
+// for that order:
 //
-//   - Proof is what the indexers that stay in the pool report. Only proof decides whether a chain has enough replicas, so the decision
-//     still holds when the other indexers have left.
-//   - Hints also include the heights, and the reports of all other indexers. They only help to choose a range and its target, so a wrong
-//     hint costs at most an unnecessary copy.
+//   - Proof is the order reported by the indexers that are neither lost nor draining. Only proof decides whether a chain has enough
+//     replicas, so that the decision still holds after the lost and draining indexers have left the pool.
+//   - Hints add the order implied by heights, and the order reported by lost and draining indexers. Hints only help to choose a range and
+//     its target, so a wrong hint costs at most an unnecessary copy.
 
 // unit says whether replicas are counted by indexer or by zone.
 type unit int
@@ -28,8 +29,8 @@ const (
 	byZone
 )
 
-// partsOf returns a part for each placement. Each part has the content that its indexer will store once the steps planned so far are done
-// and the owners have caught up. The part of a lost or draining indexer is empty.
+// partsOf returns a holdings.Part for each placement. Each Part has the content that its indexer will store once the steps planned so far
+// are done and the owners have caught up. The Part of a lost or draining indexer is empty.
 func partsOf(cs []placement, counted unit) []holdings.Part {
 	parts := make([]holdings.Part, len(cs))
 	for i, c := range cs {
@@ -55,14 +56,15 @@ func (h Held) part() holdings.Part {
 	return p
 }
 
-// hints returns parts without content that show all that the placements suggest about the order of advertisements.
+// hints returns all the evidence that the placements have about the order of advertisements, including unproven evidence. The evidence
+// has the form of holdings.Part values whose content does not count.
 func hints(cs []placement) (parts []holdings.Part) {
 	byHeight := make(map[uint64]string)
 	for _, c := range cs {
 		part := c.part().OrderOnly()
 		if c.layout != nil && !part.Forked {
 			for ad, height := range c.layout.Heights {
-				// Two branches can have different ads at one height. Taking the greater name makes the choice deterministic.
+				// Two branches can have different ads at one height. Choosing the greater CID string makes the result deterministic.
 				byHeight[height] = max(byHeight[height], ad)
 			}
 		}
@@ -80,7 +82,7 @@ func hints(cs []placement) (parts []holdings.Part) {
 	return append(parts, orderHint(ads...))
 }
 
-// orderHint returns a part without content that shows the order of some advertisements, which are listed oldest first.
+// orderHint returns a holdings.Part that has no content, and only states the order of the given advertisements, oldest first.
 func orderHint(ads ...string) holdings.Part {
 	return holdings.Part{Layout: &admin.Layout{Order: ads}}.OrderOnly()
 }
@@ -94,13 +96,13 @@ type hole struct {
 	chain      *holdings.Chain
 }
 
-// findHoles returns the holes of publisher p that should be filled next, the newest first. The oldest come last because publishers mostly
-// lose their oldest advertisements, and a fetch that is stuck at a lost one would delay all other holes.
+// findHoles returns the holes of publisher p that should be filled next, the newest first. Old holes come last because publishers mostly
+// lose their oldest advertisements. A fill that is stuck at a lost advertisement would delay the fills of all other holes.
 func (t *tally) findHoles(p peer.ID, wanted int, counted unit) (holes []hole) {
 	cs := t.placements[p]
 	parts := partsOf(cs, counted)
 	for i, c := range cs {
-		// Reports do not say which range an owner is filling, so assume that it will have the whole chain.
+		// Reports do not say which range an owner is filling, so assume that such an owner will have the whole chain.
 		if c.Filling && t.owns(c) {
 			parts[i].Ranges, parts[i].Borrowed = []admin.Range{{}}, nil
 		}
@@ -129,15 +131,17 @@ func (h hole) domains(indexes []int) (domains []holdings.Domain) {
 	return domains
 }
 
-// excludes reports whether indexer e must not fill the hole, because it might then store content twice. An indexer that may have the
-// hole's top in a closed range that it has ingested itself is not excluded, because a fill would only divide that range.
+// excludes reports whether indexer e must not fill the hole, because e might then store content twice. That is the case if e may already
+// have the hole's newest ad (h.Top). The exception is an indexer that is not among h.Keepers, and may have that ad only in a closed range
+// that it has ingested itself: a fill would then only divide the existing range.
 func (h hole) excludes(e *entry) bool {
 	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool { return h.placements[i].on == e && h.placements[i].filled })
 	return h.includes(h.Keepers, e) || h.includes(h.Growing, e) || mayHaveCopied
 }
 
-// stopsFor returns the value of fill.Request.Stops. The fill stops at content that the target has. It also stops at content that other
-// indexers in the target's zone have, unless that zone already has the hole's top.
+// stopsFor returns the ads at which the target must stop when it fills the hole from the newest ad backward (fill.Request.Stops). The
+// fill stops at content that the target has. If the target's zone lacks the hole's newest ad, the fill also stops at content that other
+// indexers in that zone have.
 func (h hole) stopsFor(target *entry) []string {
 	isNewZone := !slices.Contains(h.domains(h.Keepers), target.domain)
 	return h.chain.Stops(h.Hole, func(i int) bool {
@@ -146,8 +150,9 @@ func (h hole) stopsFor(target *entry) []string {
 	})
 }
 
-// maxHeight returns the value of fill.Request.Height, an upper bound of the height of the hole's top. The bound is the lowest height of an
-// owner that is known to have passed the hole. Without such an owner, it is the most ads that any indexer has read.
+// maxHeight returns an upper bound of the height of the hole's newest ad, for fill.Request.Height. The bound is the lowest height of any
+// owner that is known to have passed the hole. If there is no such owner, the bound is the largest number of ads that any indexer has
+// read.
 func (h hole) maxHeight() uint64 {
 	var bounds []uint64
 	var mostRead uint64
@@ -180,9 +185,9 @@ func (c placement) stored() []admin.Range {
 	return slices.Concat(c.Ranges, c.spans)
 }
 
-// overlappingSuccessors returns the other indexers that may already have some of the advertisements that a successor of the given owner
-// would ingest. If one of them became the successor, it would store those advertisements again without adding a replica. The owner is nil
-// for a successor that ingests the whole chain.
+// overlappingSuccessors returns the indexers that would be poor successors of the given owner, because they may already have some of the
+// advertisements that a successor would ingest. Such an indexer would store those advertisements again without adding a replica. The
+// result never includes the owner itself. If owner is nil, the successor is assumed to ingest the whole chain.
 func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*entry) {
 	cs := t.placements[p]
 	var source placement
@@ -197,7 +202,9 @@ func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*e
 		lent = append(lent, source.spans...)
 	}
 	isLent := func(r admin.Range) bool {
-		includes := func(loan admin.Range) bool { return order.IsAtOrBefore(loan.From, r.From) && order.IsAtOrBefore(r.To, loan.To) }
+		includes := func(loan admin.Range) bool {
+			return order.IsAtOrBefore(loan.From, r.From) && order.IsAtOrBefore(r.To, loan.To)
+		}
 		return slices.ContainsFunc(lent, includes)
 	}
 	for _, c := range cs {
@@ -224,7 +231,8 @@ func (h Held) heightOf(ad string) uint64 {
 	return h.layout.Heights[ad]
 }
 
-// overlapsSuccessor reports whether an indexer is among the overlappingSuccessors of previous. It is false if previous is nil.
+// overlapsSuccessor reports whether indexer e may already have some of the ads that it would ingest as the successor of the owner
+// previous; see overlappingSuccessors. It returns false if previous is nil.
 func (t *tally) overlapsSuccessor(e *entry, p peer.ID, previous *entry) bool {
 	hasContent := func(c placement) bool { return c.on == e && len(c.stored()) > 0 }
 	return previous != nil && slices.ContainsFunc(t.placements[p], hasContent) && slices.Contains(t.overlappingSuccessors(p, previous), e)

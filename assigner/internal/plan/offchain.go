@@ -15,8 +15,9 @@ import (
 // This file plans the replication of off-chain parts: abandoned branches of a chain, and imports. The publisher does not serve them, so
 // indexers can get them only from each other.
 //
-// Any indexer with room can fill such a part, like a hole of the chain. A part without a range, such as an import, is preferably copied by
-// an owner together with a backfill of the whole chain. If some member is too old to fill off-chain parts, all parts are copied that way.
+// If such a part has a range, any indexer with room can fill it, just as it would fill a hole of the chain. A part without a range, such
+// as an import, is preferably copied by an owner, together with a backfill of the whole chain. If some member is too old to fill
+// off-chain parts, owners copy all parts by such backfills.
 
 // SetFillsOffChain records whether an indexer can fill off-chain parts. It is a function and not a field, because Indexer is part of the
 // exported API.
@@ -33,22 +34,23 @@ func (t *tally) lacksOffChainReplicas(p peer.ID) bool {
 	return t.offChainTarget(p) != nil || t.findOffChainHole(p) != nil
 }
 
-// isFromFork reports whether r, which is one of h's ranges, is abandoned or a rewind. The count of a chain's replicas ignores both kinds.
+// isFromFork reports whether r, which is one of h's ranges, results from a fork. Such a range is either on an abandoned branch, or is the
+// empty range that leads from that branch back to the fork point (a rewind). The count of a chain's replicas ignores both kinds.
 func (h Held) isFromFork(r admin.Range) bool {
 	part := h.part()
 	return part.IsAbandoned(r) || part.IsRewind(r)
 }
 
-// offChainParts returns a part for each placement. The content of lost and draining indexers does not count, but their parts still show
-// which range each off-chain part has.
+// offChainParts returns a holdings.Part for each placement, for counting the replicas of off-chain content. The content of lost and
+// draining indexers does not count, but their reports still show which range belongs to each name of off-chain content.
 func offChainParts(cs []placement, counted unit) []holdings.Part {
 	parts := make([]holdings.Part, len(cs))
 	for i, c := range cs {
 		parts[i] = c.part()
 		parts[i].LacksContent = !c.countsAsReplica()
 		if last, ok := c.last(); ok && last.To == "" && c.Mark != "" && len(c.borrowed) == 0 && !c.OffChain {
-			// This owner may not have followed the fork yet. Its content up to the checkpoint can then include the abandoned branch, so
-			// count that content as a closed range.
+			// This owner may not have noticed the fork yet, in which case its open range includes the abandoned branch. Only closed
+			// ranges count as off-chain replicas, so add the content up to the owner's checkpoint as a closed range.
 			parts[i].Spans = append(slices.Clip(c.spans), admin.Range{From: last.From, To: c.Mark})
 		}
 		if counted == byZone {
@@ -65,9 +67,9 @@ type offChainHole struct {
 	counted unit
 }
 
-// findOffChainHole returns an off-chain part of publisher p that needs a fill, or nil. It examines the parts of lost and draining indexers
-// first, because their ranges are exactly what the pool lacks. Another replica may have divided the same branch into different ranges, and
-// a fill of one of those could copy more than is missing.
+// findOffChainHole returns an off-chain part of publisher p that has too few replicas and can be copied, or nil. It examines the parts of
+// lost and draining indexers first, because their ranges are exactly what the pool lacks. The remaining indexers may have divided the
+// same branch into different ranges, so copying one of their ranges could copy more than is missing.
 func (t *tally) findOffChainHole(p peer.ID) *offChainHole {
 	if h := t.findOffChainHoleOn(p, func(c placement) bool { return !c.countsAsReplica() }); h != nil {
 		return h
@@ -104,8 +106,9 @@ func offChainHoleOf(cs []placement, source, wanted int, counted unit) *offChainH
 	responds := func(i int) bool { return cs[i].on.Reachable && !cs[i].on.Lost }
 	for _, name := range parts[source].OffChain {
 		h, isShort := holdings.FindOffChainHole(parts, source, name, wanted)
-		// Indexers follow a fork one after another, so a part can seem to lack replicas only because the others have not named it yet.
-		// That is no reason for a copy. If the source stays in the pool, the weaker evidence of SeemsToLackOffChain therefore suffices.
+		// Indexers notice a fork one after another. An off-chain part can therefore seem to lack replicas only because other indexers
+		// have its content but do not report its name yet, and a copy would then be wasted. If the source stays in the pool, no content
+		// is at risk, so copy the part only if the more lenient SeemsToLackOffChain finds a shortage too.
 		if isShort && cs[source].countsAsReplica() {
 			isShort = holdings.SeemsToLackOffChain(parts, source, name, wanted)
 		}
@@ -158,8 +161,9 @@ func (t *tally) countStaying() (n int) {
 	return n
 }
 
-// offChainFillTarget returns the indexer that should fill an off-chain part, or nil, and the domains that have the part. It prefers an
-// owner with ample room, because two owners can later merge their replicas only if both have the same off-chain parts.
+// offChainFillTarget returns the indexer that should fill an off-chain part, or nil. It also returns the failure domains that already
+// have the part. It prefers an owner with ample room as the target, because two owners can later merge their replicas only if both have
+// the same off-chain parts.
 func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []holdings.Domain) {
 	p := h.source.Publisher
 	var keepers []*entry
@@ -188,8 +192,9 @@ func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []ho
 	}), domains
 }
 
-// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy that content. Only
-// one owner copies at a time, so that a later copy also includes the parts that its source has received in an earlier one.
+// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy that content.
+// Only one owner copies at a time. If the target of one copy becomes the source of the next, it can then pass on the parts that it has
+// just received.
 func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	if s.stale || isFilling(t.placements[s.publisher]) {
 		return steps
@@ -206,8 +211,8 @@ func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: target.on.ID, Why: why})
 }
 
-// offChainTarget returns an owner of publisher p that lacks an off-chain part with too few replicas, or nil. It prefers a
-// zone without that part.
+// offChainTarget returns an owner of publisher p that should copy an off-chain part, or nil. The owner lacks the part, and the part has
+// too few replicas. offChainTarget prefers an owner in a zone that does not have the part.
 func (t *tally) offChainTarget(p peer.ID) *placement {
 	if t.usesZones(p) {
 		target := t.findOffChainTarget(p, func(source placement, name string, target placement) bool {
@@ -220,8 +225,9 @@ func (t *tally) offChainTarget(p peer.ID) *placement {
 	return t.findOffChainTarget(p, func(source placement, name string, _ placement) bool { return t.needsAnotherReplica(source, name) })
 }
 
-// findOffChainTarget returns an owner of publisher p that lacks an off-chain part, and for which the predicate needs is true, or nil. It
-// prefers an owner with the complete chain, because any other owner would first have to backfill all older content.
+// findOffChainTarget returns an owner of publisher p that lacks an off-chain part of another indexer, or nil. It considers only the
+// combinations of source, part and owner for which the function needs returns true. It prefers an owner with the complete chain, because
+// any other owner would first have to backfill all older content.
 func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name string, target placement) bool) (target *placement) {
 	cs := t.placements[p]
 	for _, source := range cs {
@@ -251,8 +257,9 @@ func (t *tally) canCopyOffChain(c placement) bool {
 
 // desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have.
 //
-// One replica is enough while an indexer hides the publisher's content. A copy would omit content that the policy blocks,
-// and would bring back the content of an inactive publisher that some indexers have already deleted.
+// One replica is enough while an indexer hides some of the publisher's content, because a copy would then be wrong. If the policy is the
+// reason for hiding, the copy would omit the blocked content. If the publisher is inactive, the copy would bring back content that some
+// indexers have already deleted.
 func (t *tally) desiredOffChainReplicas(p peer.ID) int {
 	if isHidden(t.placements[p]) {
 		return 1
@@ -268,7 +275,8 @@ func (t *tally) needsAnotherReplica(source placement, name string) bool {
 	return isShort
 }
 
-// keepsOffChainReplicas reports whether each off-chain part of c has the desired replicas without c and the indexers that are gone.
+// keepsOffChainReplicas reports whether each off-chain part of c would have the desired number of replicas after a cleanup. The cleanup
+// deletes the publisher's content from c's indexer, and from the indexers in the set gone.
 func (t *tally) keepsOffChainReplicas(c placement, gone map[peer.ID]bool) bool {
 	cs, desired := t.placements[c.Publisher], t.desiredReplicas(c.Publisher)
 	parts := offChainParts(cs, byIndexer)
@@ -291,8 +299,8 @@ func (t *tally) hasOffChainPartIn(d holdings.Domain, source placement, name stri
 	})
 }
 
-// hasOffChainPart reports whether c's indexer is known to have the named off-chain part of source. Only the source is
-// known to have a part without a name.
+// hasOffChainPart reports whether c's indexer is known to have the off-chain part of source that has the given name. If the name is
+// empty, the part cannot be identified on other indexers, so the result is true only for the source itself.
 func (c placement) hasOffChainPart(source placement, name string) bool {
 	return c.on == source.on || name != "" && c.reported != nil && slices.Contains(c.reported.OffChainParts, name)
 }

@@ -10,9 +10,10 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up that
-// zone's space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits for room in
-// another zone, provided that some owner still ingests. The handoff does not wait for a zone that is lost.
+// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up
+// that zone's space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits until a
+// zone without an owner has room. It does not wait if the publisher has no active owner, or if all indexers of such zones are lost or
+// draining.
 
 // SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether the indexer was full, because a compaction can have
 // freed much space since the freeze. SetFrozenBy is a function and not a field, because Indexer is part of the exported API.
@@ -29,9 +30,9 @@ func (t *tally) keepsZonesApart(p peer.ID) bool {
 	return t.fillsRanges(p) && slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
 }
 
-// takenDomains returns the domains that should not get the next owner of publisher p, because they have or will have the advertisements
-// that this owner would ingest. previous is the source of the handoff, or nil. The result is empty if excluding those domains would leave
-// no indexer.
+// takenDomains returns the failure domains in which the next owner of publisher p should not be, because they have or will have the
+// advertisements that the next owner would ingest. previous is the source of the handoff, or nil. The result is empty if excluding those
+// domains would leave no indexer to choose from.
 func (t *tally) takenDomains(p peer.ID, previous *entry) []holdings.Domain {
 	if !t.keepsZonesApart(p) {
 		return nil
@@ -57,7 +58,8 @@ func (t *tally) takenDomains(p peer.ID, previous *entry) []holdings.Domain {
 	return nil
 }
 
-// withOpenRange returns the indexers that stay in the pool, and have an open range of publisher p. Those include frozen owners.
+// withOpenRange returns the indexers that have an open range of publisher p, and are neither lost nor draining. The result includes
+// frozen owners whose range is still open.
 func (t *tally) withOpenRange(p peer.ID) (indexers []*entry) {
 	for _, c := range t.placements[p] {
 		if last, ok := c.last(); ok && last.To == "" && c.countsAsReplica() {
@@ -67,7 +69,7 @@ func (t *tally) withOpenRange(p peer.ID) (indexers []*entry) {
 	return indexers
 }
 
-// hasIndexerOutside reports whether an indexer that stays in the pool is in none of the domains.
+// hasIndexerOutside reports whether some indexer that is neither lost nor draining is outside all of the given domains.
 func (t *tally) hasIndexerOutside(domains []holdings.Domain) bool {
 	return slices.ContainsFunc(t.indexers, func(e *entry) bool { return !e.Lost && !e.Draining && !slices.Contains(domains, e.domain) })
 }
@@ -120,8 +122,9 @@ func (t *tally) chooseApart(p peer.ID, previous *entry) *entry {
 	return t.among(elsewhere, p, previous)
 }
 
-// matchSourceApart is like matchSource, for a publisher whose zones are kept apart. It prefers a source whose successor is in the source's
-// own zone, and uses one of the takenDomains only if the publisher would otherwise have no owner.
+// matchSourceApart is like matchSource, for a publisher whose replicas must stay in separate zones (see keepsZonesApart). It prefers a
+// source for which the new owner would be in the source's own zone. It chooses a new owner in the zone of another replica only if the
+// publisher would otherwise have no owner.
 func (t *tally) matchSourceApart(s *shortage, sources []placement) (best int, successor *entry) {
 	for n, source := range sources {
 		if n >= s.missing+t.v.Unread && source.Role != admin.RoleOwner {

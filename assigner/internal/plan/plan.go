@@ -10,8 +10,8 @@
 //
 // A replica need not be on one indexer. After a handoff, the former owner is a holder: it keeps the older range of
 // the chain, and the new owner ingests the rest. An owner can also borrow ranges beyond its checkpoint, and any indexer can hold a range
-// that it has copied. A chain has n replicas if each of its ads is on n indexers (holes.go), so the planner never decides to which
-// replica a range belongs. Identifiers call a replica a "copy".
+// that it has copied. A chain has n replicas if each of its ads is on n indexers (holes.go), so the planner never has to assign a range
+// to a particular replica. Identifiers call a replica a "copy".
 //
 // # Design
 //
@@ -30,8 +30,9 @@
 //
 //   - The package is pure: it calls no indexer, reads no clock, and does not modify the View.
 //   - The result does not depend on the order of the lists in the View.
-//   - Content is deleted only if other indexers have reported that they have it, or all of its indexers report that it has expired. A
-//     planned step is not enough. A drain does not wait for a copy of a chain whose content the pool's policy has deleted.
+//   - Content is deleted only if other indexers have reported that they have it, or if all indexers of its publisher report that the
+//     publisher has expired. A copy that is only planned is not enough. As an exception, a drain does not wait for a copy of a chain
+//     whose content the pool's policy has deleted.
 //   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
 //
 // [Plan] lists the properties of the resulting steps, and [Check] verifies a view and its steps.
@@ -68,9 +69,9 @@ type View struct {
 	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
 	Replication int
 	Copies      map[peer.ID]int
-	// Unread is the number of members that have not reported their state yet. Any publisher may already be assigned to
-	// one of them. While Unread is positive, a plan therefore does not assign a publisher unless a known indexer
-	// already has it. In that case, the plan assumes that each of these members has one more replica.
+	// Unread is the number of members that have not reported their state yet. Any publisher may already be assigned to one of them. While
+	// Unread is positive, a plan therefore does not assign a publisher that none of the known indexers has. For all other publishers, the
+	// plan assumes that each of the unread members is an owner.
 	Unread int
 	// MaxStrangers limits how many publishers may be assigned although no indexer has fetched an ad from them yet. Zero
 	// means no limit.
@@ -145,8 +146,9 @@ type Indexer struct {
 	Lag int
 
 	branches branch.Known // see SetBranches
-	full     bool         // it has frozen for lack of space; see SetFrozenBy
-	used     int64        // see SetUsed
+	// full is true if the indexer has frozen for lack of space; see SetFrozenBy.
+	full bool
+	used int64 // see SetUsed
 
 	// See SetFills.
 	fills         bool
@@ -167,13 +169,13 @@ type Held struct {
 	// missing content. Only data that an older release wrote can be in this state.
 	LeansOn []peer.ID
 	Height  uint64 // number of ads up to and including the checkpoint (Mark)
-	// Top is set if the indexer has content beyond its checkpoint. Another indexer must then reach the height Top to
-	// have all of that content. Top is ignored unless it is greater than Height.
+	// Top is set if the indexer has content beyond its checkpoint. It is the height that another indexer must reach to have all of that
+	// content. Top is ignored unless it is greater than Height.
 	Top     uint64
-	Unsure  bool   // it is unknown up to which ad the indexer has content
+	Unsure  bool   // the indexer cannot tell where its content ends
 	Mark    string // checkpoint: the newest ad such that it and all older ads are processed
 	Current bool   // the indexer knows at least one ad, and has applied every known ad
-	// Above is the number of ads beyond the checkpoint that the indexer has finished.
+	// Above is the number of ads beyond the checkpoint that the indexer has already processed.
 	Above uint64
 	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending is
 	// the number of ads that the indexer knows of but has not applied.
@@ -218,7 +220,7 @@ type Held struct {
 	multihashes     uint64
 
 	// These are the same as in admin.Obstacles.
-	reading bool // Walking is set, and no walk has failed
+	reading bool // Obstacles.Walking is set, and the indexer has found no gap in the chain
 	blocked bool
 	denied  bool
 	deleted bool
@@ -238,7 +240,8 @@ const (
 	Handoff
 	// Close tells a surplus owner to stop ingesting new content. The indexer keeps the content that it has.
 	Close
-	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores, or one range; see FillOf.
+	// Backfill makes the indexer fetch all ads that are older than the part of the chain that it stores. If FillOf returns a request for
+	// the step, the indexer executes that request instead, which normally asks for a single range.
 	Backfill
 	// Release unassigns the publisher from the indexer, which then deletes the publisher's content.
 	Release
@@ -299,26 +302,26 @@ type Step struct {
 //
 //  1. No publisher is given to an indexer that is frozen, unreachable, draining or lost. Nor is it given to an indexer
 //     that refuses it or already owns it. A pinned publisher is given only to indexers whose Presets list it.
-//  2. A missing owner is created by a handoff if there is a source, and otherwise by an assignment. A source is an
-//     indexer that has to give the publisher up: it is frozen or draining, a Close step has stopped it, or the
-//     publisher is pinned elsewhere. An indexer is no longer a source once another indexer has taken over from it, so a
-//     completed handoff is never reversed, and is repeated only by replaceOutdatedSources. If the source is unreachable,
-//     the plan waits until it returns or is lost. If the source is draining and the new owner has no roles API, the plan
-//     uses an assignment, because the new owner could not fetch the older ads after a handoff. If an owner is lost and
-//     there is no source, another holder may serve as one (substituteSource).
-//  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, has none of
-//     the ads that it would ingest, no older content in its zone, lowest load index (including what this plan gives it; see
-//     loadIndex), fewest publishers, lowest ID.
+//  2. A missing owner is created by a handoff if there is a source, and otherwise by an assignment. A source is an indexer that has to
+//     give the publisher up: it is frozen or draining, a Close step has stopped it, or the publisher is pinned elsewhere. An indexer is
+//     no longer a source once another indexer has taken over from it, so a completed handoff is never reversed. Only
+//     replaceOutdatedSources can choose such an indexer as a source again. If the source is unreachable, the plan waits until the source
+//     returns or is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the new
+//     owner could not fetch the older ads after a handoff. If an owner is lost and there is no source, a holder may serve as the source
+//     (substituteSource).
+//  3. The new owner is chosen by these criteria, in order: it is not on standby; its zone has the fewest owners; it lists the publisher
+//     in Indexer.Preferred; it has none of the ads that it would ingest; its zone has no older content; it has the lowest load index,
+//     including the load that this plan gives it (see loadIndex); it has the fewest publishers; it has the lowest ID.
 //  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
 //     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
 //     once those in other zones have caught up.
-//  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room fills a missing
-//     range (fill.go). In a pool with older members, an owner that is missing the start of the chain backfills all of it instead.
-//     If they have too few replicas of content that the publisher no longer serves, an owner that is missing this content copies it.
+//  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room copies or fetches a missing
+//     range (fill.go). If some member is too old for that, an owner that lacks the start of the chain backfills all older ads instead.
+//     Content that the publisher no longer serves is also copied if it has too few replicas (offchain.go).
 //  6. A Release step is planned in only three cases: for a draining indexer, once the other indexers have enough complete
 //     replicas in different zones; for a publisher that never had an advertisement; and for one that has expired (expiry.go).
-//  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
-//     share. See balance. Before that, moves spread replicas over the zones, and no balancing move undoes that.
+//  7. Load moves from the most loaded to the least loaded indexers, in few moves, until each is near its share (see balance). Moves that
+//     spread replicas over the zones are planned first, and no balancing move undoes them.
 //  8. Plans converge. If every step succeeds, the next plan contains only Release steps for draining indexers. Later
 //     plans are empty until an indexer reports that it has finished a backfill or caught up. With zones, a publisher
 //     can need a few more plans, because each plan has only one step that spreads it.
@@ -343,7 +346,8 @@ type Decision struct {
 	Waits map[peer.ID]Wait
 	// Unfilled describes the content that lacks a replica because no indexer has room for it.
 	Unfilled Unfilled
-	// TakenZones lists sets of zones. For each set, some replica can continue only on an indexer outside those zones.
+	// TakenZones lists sets of zones. Each set belongs to a replica whose next owner must be outside those zones, because other replicas
+	// of the publisher are already in them.
 	TakenZones [][]string
 }
 

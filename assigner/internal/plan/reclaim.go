@@ -12,12 +12,14 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
-// This file keeps the number of a chain's ranges proportional to the number of ranges that have content; see package reclaim. The planner
-// tries each change on a copy of the placements, and requests the change only if the publisher would keep its replicas.
+// This file removes empty ranges, so that the number of a chain's ranges stays proportional to the number that have content; see package
+// reclaim. There are two kinds of changes: an indexer drops an empty range, or extends an empty range over older empty ones, which can
+// then be dropped. The planner tries each change on a copy of the placements, and requests the change only if the publisher would keep
+// its replicas.
 
 const (
-	// minOldRanges is the number of old ranges that a publisher must have before it is examined. Examining it costs a scan of the records,
-	// which is not worthwhile for fewer ranges.
+	// minOldRanges is the number of old ranges (see oldRanges) that a publisher must have before its indexers count the entries in them.
+	// Counting costs a scan of the records, which is not worthwhile for fewer ranges.
 	minOldRanges = 6
 	// maxAttempts limits the combinations of extensions that are tried for one publisher in a round.
 	maxAttempts = 1024
@@ -76,7 +78,8 @@ func (t *tally) reclaimable() (publishers []peer.ID) {
 	return publishers
 }
 
-// oldRanges returns the spans, and the ranges from before the last takeover.
+// oldRanges returns the closed ranges that may be reclaimed: the indexer's spans, and its ranges from before it last took the publisher
+// over. It omits the ranges that result from a fork.
 func (c placement) oldRanges() []admin.Range {
 	return slices.DeleteFunc(slices.Concat(c.Ranges[:lastRunStart(c.Ranges)], c.spans), c.isFromFork)
 }
@@ -122,13 +125,15 @@ func (r reclaimer) drops() (changes []change) {
 	return changes
 }
 
-// extensions returns changes after which some empty ranges are no longer needed. If replicas alternate between the same indexers, several
-// indexers may have to extend a range together. After only one extension, a single indexer would claim the same advertisements for two
-// replicas, and so count only once. Combinations with fewer changes are tried first.
+// extensions returns changes that extend empty ranges, so that a later round can drop older empty ranges. Combinations with fewer changes
+// are tried first.
+//
+// One extension is not always enough. If two replicas alternate between the same indexers, extending one range would put the same
+// advertisements of both replicas on one indexer, where they count only once. Several indexers must then extend their ranges together.
 func (r reclaimer) extensions() []change {
 	type attempt struct {
 		changes []change
-		result  []placement // after the covered ranges have been dropped
+		result  []placement // the placements after the changes, without the ranges that the extensions include
 	}
 	attempts := 0
 	for queue := []attempt{{result: r.reported}}; len(queue) > 0; queue = queue[1:] {
@@ -154,14 +159,16 @@ func (r reclaimer) extensions() []change {
 	return nil
 }
 
-// extension is a change that extends a range. covered has the changes that drop the older ranges which the extended range includes.
+// extension is a change that extends an empty range over older ones. The field covered has one change for each of those older ranges,
+// which drops that range.
 type extension struct {
 	change
 	covered []change
 }
 
-// complements reports whether e is worth combining with the earlier changes. That requires that e extends a range on an indexer that they
-// have not changed, and covers a range on an indexer that they have changed.
+// complements reports whether e is worth combining with the earlier changes. That requires both of these conditions:
+//   - No earlier change applies to the indexer whose range e extends.
+//   - The extended range includes an older range of an indexer to which an earlier change applies.
 func (e extension) complements(earlier []change) bool {
 	isChanged := func(c change) bool {
 		return slices.ContainsFunc(earlier, func(other change) bool { return other.on == c.on })
@@ -180,7 +187,8 @@ func (r reclaimer) possibleExtensions(cs []placement) (all []extension) {
 		e := extension{change: newest}
 		e.Extend, e.NewFrom = true, newest.From
 		older, found := endingAt[e.NewFrom]
-		for found && older != newest && !slices.Contains(e.covered, older) { // the checks end a cycle, which only wrong reports have
+		// The last two conditions stop the loop if the ranges form a cycle, which happens only if a report is wrong.
+		for found && older != newest && !slices.Contains(e.covered, older) {
 			e.NewFrom, e.covered = older.From, append(slices.Clip(e.covered), older)
 			older, found = endingAt[e.NewFrom]
 			if !found || len(e.covered) <= maxPartial {
@@ -216,8 +224,9 @@ func applied(cs []placement, changes ...change) []placement {
 	return cs
 }
 
-// remainingLayout returns the layout that c's indexer would report if the placements were cs. Dropping a range also drops the evidence of
-// where its ends are in the order of advertisements. isChanged is true if the indexer's own ranges have changed.
+// remainingLayout returns the layout that c's indexer would report if the publisher's placements were cs. Once a range is dropped,
+// reports no longer show where its first and last advertisement are in the order of the chain, so the result omits that evidence.
+// isChanged is true if the indexer's own ranges have changed.
 func (c placement) remainingLayout(cs []placement, isChanged bool) *admin.Layout {
 	if c.layout == nil {
 		return nil
@@ -241,8 +250,9 @@ func (h Held) hasEnd(ad string) bool {
 	return slices.ContainsFunc(h.Ranges, endsThere) || slices.ContainsFunc(h.spans, endsThere)
 }
 
-// keepsReplicas reports whether cs can replace the reported placements. They must give the publisher all of its replicas, spread those
-// over the zones equally well, and still show each completed handoff as completed.
+// keepsReplicas reports whether the changed placements cs are as good as the reported ones. With cs, the publisher must have all of its
+// replicas, and they must be spread over the zones equally well. Each completed handoff must also still be recognizable, because the
+// planner would otherwise repeat it.
 func (r reclaimer) keepsReplicas(cs []placement) bool {
 	t, p := r.t, r.publisher
 	spreadBefore := r.spread()

@@ -13,22 +13,22 @@ const reasonDuplicates Reason = "the indexer has duplicates of its content"
 // A relocation is expected to leave 1/keptRoomDivisor of each target's capacity free for new advertisements.
 const keptRoomDivisor = 8
 
-// Relocation frees the duplicates on an indexer by draining only some of its publishers. Other indexers copy the ranges that the replicas
-// need, and the indexer then releases each publisher as a whole. A store therefore never has to decide which of its entries belong to a
-// range, and the deletion requires the same evidence as in any other drain.
+// Relocation frees the duplicates on an indexer by draining only some of its publishers. Other indexers copy the ranges that replicas
+// depend on, and the indexer then deletes all of its content of those publishers. A store therefore never has to decide which of its
+// entries belong to a range, and the deletion requires the same evidence as in any other drain.
 type Relocation struct {
 	Indexer    peer.ID
 	Publishers []peer.ID
 	// Needed is the number of entries that other indexers have to copy, and Duplicates is the number of entries by which the pool shrinks.
 	Needed, Duplicates int64
 
-	essential []Held // the indexer's roles with only the ranges that are copied
-	entries   int64  // an upper bound of the entries of all its publishers
+	essential []Held // the indexer's roles, reduced to the ranges that other indexers have to copy
+	entries   int64  // an upper bound of the number of entries on the indexer, for all publishers
 }
 
-// SurplusAfter predicts the result of Surplus once the relocations are done. The result includes the releases that are in progress. It
-// also includes those that an indexer has rejected, because a rejection is often temporary: an indexer rejects a release until it has
-// checked the records of a large provider.
+// SurplusAfter predicts the result of Surplus once the relocations are done. The result includes the Release steps that are in progress.
+// It also includes Release steps that an indexer has rejected, because a rejection is often temporary. For example, an indexer rejects a
+// release until it has checked the records of a large provider.
 func SurplusAfter(v View, relocations []Relocation) []Step {
 	v.Busy, v.Indexers = nil, slices.Clone(v.Indexers)
 	for i := range v.Indexers {
@@ -88,8 +88,9 @@ func (r Relocation) Plan(v View) RelocationPlan {
 			s.Why = reasonDuplicates
 		}
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
-			// fitsOn has already left room for new advertisements. If the target reserved that room a second time, it would divide the
-			// copy needlessly, and a source of an older release may be unable to send the rest of a divided range.
+			// fitsOn has checked that the target will still have room for new advertisements. With KeepsRoom, the target would reserve
+			// such room a second time, and might copy only a part of the range although all of it fits. A source of an older release may
+			// then be unable to send the rest.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)
@@ -97,8 +98,8 @@ func (r Relocation) Plan(v View) RelocationPlan {
 	return result
 }
 
-// Fits reports whether the relocation is expected to finish. A relocation that ends early leaves more duplicates than before, because the
-// content is then both on the indexer and on the targets.
+// Fits reports whether the other indexers have enough room for the relocation to finish. A relocation that stops halfway leaves more
+// duplicates than before, because the copied content is then both on r.Indexer and on the targets.
 func (r Relocation) Fits(v View) bool {
 	t := newTally(v)
 	source := t.indexer(r.Indexer)
@@ -142,8 +143,9 @@ func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
 	return from != nil && to != nil && r.bytesAt(from) <= to.spareRoom()
 }
 
-// SetUsed records how much of the space that Indexer.Room refers to is in use. Unlike Indexer.Stored, this figure includes the reserve
-// that a quota keeps for compactions. SetUsed is a function and not a field, because Indexer is part of the exported API.
+// SetUsed records how many bytes of the indexer's capacity are in use, so that this figure and Indexer.Room add up to the capacity.
+// Unlike Indexer.Stored, the figure includes the reserve that a quota keeps for compactions. SetUsed is a function and not a field,
+// because Indexer is part of the exported API.
 func SetUsed(ix *Indexer, bytes int64) { ix.used = bytes }
 
 // usedSpace returns the space in use, measured in the same way as Room, so that the two add up to the capacity.
@@ -159,7 +161,8 @@ func (e *entry) spareRoom() float64 {
 	return float64(max(e.Room-(e.Room+e.usedSpace())/keptRoomDivisor, 0))
 }
 
-// mayRelocate reports whether publisher p needs no repair, and the counts of all its indexers are available and comparable.
+// mayRelocate reports whether the counts of publisher p's entries can be used to relocate or reclaim its content. p must have all of its
+// replicas and no hidden content. All of its indexers must be reachable, undamaged, staying in the pool, and able to fill single ranges.
 func (t *tally) mayRelocate(p peer.ID) bool {
 	cs := t.placements[p]
 	unsettled := func(c placement) bool { return !c.on.Reachable || c.on.Damaged || !c.countsAsReplica() }

@@ -15,8 +15,8 @@ type shortage struct {
 	desired   int
 	missing   int // number of owners to add
 	owned     int // number of active owners, including those that this plan adds
-	// sources are the former owners from which the publisher can be handed off. No other indexer has taken over from
-	// them yet. The one that is furthest along the chain is first.
+	// sources are the indexers from which the publisher can be handed off: they have to give it up, and no other indexer has taken over
+	// from them yet. The source that is furthest along the chain is first.
 	sources []placement
 	partial int    // number of owners that will never have the start of the chain
 	surplus int    // number of owners beyond the desired number
@@ -106,7 +106,9 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
 			s.sources = append(s.sources, c)
 		default:
-			s.missing-- // the handoff must wait until this previous owner is available
+			// This indexer must hand the publisher off, but is unreachable or has rejected a step. Do not count its successor as missing,
+			// so that the plan waits for the handoff instead of assigning another owner.
+			s.missing--
 			s.waiting = WaitsSource
 		}
 	}
@@ -115,7 +117,8 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		s.sources = append(s.sources, t.substituteSource(&s)...)
 	}
 	slices.SortFunc(s.sources, newestContentFirst)
-	// Only the last owner knows all ranges that its successor can borrow, so prefer current owners to holders as sources.
+	// A successor borrows the ranges that earlier owners have beyond the checkpoint. Only the most recent owner knows all of those
+	// ranges, so prefer current owners to holders as sources.
 	if hasSpans(copies) {
 		slices.SortStableFunc(s.sources, func(a, b placement) int {
 			return falseFirst(a.Role != admin.RoleOwner, b.Role != admin.RoleOwner)
@@ -174,7 +177,7 @@ func (t *tally) handoffReason(c placement) Reason {
 func (t *tally) handOff(s *shortage, steps []Step) []Step {
 	sources := slices.Clone(s.sources)
 	for s.missing > 0 {
-		// This plan may have made a previous owner an owner again.
+		// An earlier iteration may have chosen one of the sources as a new owner. That indexer must not hand the publisher off.
 		sources = slices.DeleteFunc(sources, func(c placement) bool { return t.ownsNow(c.on, s.publisher) })
 		if len(sources) == 0 {
 			break
@@ -182,12 +185,15 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		n, e := t.matchSource(s, sources)
 		if e == nil {
 			s.waiting = WaitsTarget
-			s.missing = 0 // the handoff is only delayed, so assign must not start another owner in its place
+			// The handoff is only postponed. Clear s.missing, so that assign does not add an owner that would ingest the whole chain
+			// instead.
+			s.missing = 0
 			break
 		}
 		from := sources[n]
 		sources = slices.Delete(sources, n, n+1)
-		why := cmp.Or(t.handoffReason(from), ReasonCopies) // a substituteSource has no reason of its own
+		// handoffReason can be empty for a source that substituteSource has chosen.
+		why := cmp.Or(t.handoffReason(from), ReasonCopies)
 		// Assign instead of handing off in two cases:
 		//   - The new owner is the previous owner, which resumes where it stopped.
 		//   - The new owner could not backfill the older ads later, so it must start at the beginning of the chain.
@@ -202,9 +208,9 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// matchSource returns the index of the next source of a handoff, and the new owner that succeeds it. The new owner is nil if no indexer
-// can accept the publisher. It is chosen as the successor of the first source, but takes over from another source instead if its zone or
-// its existing content suits that source better.
+// matchSource chooses the next handoff. It returns the index of the source in sources, and the new owner, which is nil if no indexer can
+// accept the publisher. matchSource first chooses the best successor for sources[0]. It then pairs that indexer with a different source
+// if the indexer's zone or existing content makes it a better successor of that source (see rankOf).
 func (t *tally) matchSource(s *shortage, sources []placement) (int, *entry) {
 	p, first := s.publisher, sources[0].on
 	if t.keepsZonesApart(p) {
@@ -271,8 +277,8 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 }
 
 // replacedOwner returns a frozen owner that will get no successor, because the publisher has enough other owners. It returns nil if there
-// is none. Such an owner must be closed for two reasons: its open range would count as a replica that keeps growing, and its tail can be
-// compared exactly only once it is a holder.
+// is none. No handoff will make such an owner a holder, so a Close step must do so. Otherwise, its open range would count as a replica
+// that keeps growing. Also, its tail can be compared exactly with other replicas only once it is a holder.
 func (t *tally) replacedOwner(s *shortage) *placement {
 	cs := t.placements[s.publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool {
@@ -286,8 +292,8 @@ func (t *tally) replacedOwner(s *shortage) *placement {
 	return &cs[i]
 }
 
-// closeSurplus appends Close steps, which make surplus owners stop ingesting. It starts with the owner that is furthest
-// behind, among those in the zones with the most owners.
+// closeSurplus appends Close steps, which make surplus owners stop ingesting. It closes owners in the zones with the most owners first.
+// Among those owners, it starts with the one that is furthest behind.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if c := t.replacedOwner(s); c != nil {
 		s.stepped = true
@@ -313,7 +319,9 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	for range min(s.surplus, len(owners)) {
 		c := slices.MaxFunc(owners, func(a, b *placement) int { return cmp.Compare(crowd(a), crowd(b)) })
 		if c.Height > owners[0].Height {
-			s.waiting = waitsZone // closing c now would leave too few owners with the newest content
+			// c shares a zone with another owner, but is ahead of an owner in a less crowded zone. Wait until that owner has caught up,
+			// because closing c now would leave too few owners with the newest content.
+			s.waiting = waitsZone
 			break
 		}
 		owners = slices.DeleteFunc(owners, func(other *placement) bool { return other == c })

@@ -127,8 +127,8 @@ func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 	return freeBytes / bytesPerSecond / (24 * time.Hour).Seconds()
 }
 
-// daysLeftInZone is like daysLeft, for the other indexers in the zone of ix after they have taken over its content. It returns
-// infinity if the pool has more zones than replicas, because other zones can then take that content.
+// daysLeftInZone returns the number of days until the other indexers in the zone of ix would be full, if they took over the content of
+// ix. It returns infinity if the pool has more zones than replicas, because other zones can then accept that content.
 func daysLeftInZone(eligible []*Indexer, ix *Indexer, replicas int) float64 {
 	domains := make(map[holdings.Domain]bool)
 	room, growth := -float64(ix.Room)-float64(ix.Stored), 0.0

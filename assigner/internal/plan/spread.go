@@ -15,8 +15,8 @@ import (
 // owner to another zone. Backfills then copy the older content and the off-chain content. No step deletes anything, so the number of
 // replicas never falls.
 
-// spreadMoves appends one step for each publisher that is not spread, until the moves are used up. Backfills come first, because
-// they finish the repairs that earlier plans have begun.
+// spreadMoves appends one step for each publisher that is not spread over the zones, up to the limit View.Moves. Backfills come before
+// handoffs, because they finish the repairs that the handoffs of earlier plans have begun.
 func (t *tally) spreadMoves(steps []Step) []Step {
 	if !t.zoned || t.moves == 0 || !t.hasSeveralDomains() {
 		return steps
@@ -43,13 +43,13 @@ func (t *tally) spreadMoves(steps []Step) []Step {
 	return steps
 }
 
-// isSpread reports whether no step would make publisher p depend less on a domain.
+// isSpread reports whether publisher p's owners and content are spread over the failure domains, so that no step would improve that.
 func (t *tally) isSpread(p peer.ID) bool {
 	return !t.lacksZones(p) && t.spreadingTarget(p) == nil && t.crowdedOwner(p) == nil
 }
 
-// lacksZones reports whether a fill should copy a range of publisher p to another domain. It is false while p also has too few replicas
-// counted by indexer, because fillHoles must restore those first.
+// lacksZones reports whether a range of publisher p is in too few failure domains, and should be copied to another one. It returns false
+// while a range is also on too few indexers, because fillHoles must restore those replicas first.
 func (t *tally) lacksZones(p peer.ID) bool {
 	cs, wanted := t.placements[p], t.ownerDomains(p)
 	if !t.fillsRanges(p) || isFilling(cs) {
@@ -118,8 +118,9 @@ func (t *tally) startBackfill(target *placement) (Step, bool) {
 	return Step{Kind: Backfill, Publisher: target.Publisher, Indexer: target.on.ID, Why: ReasonZone}, true
 }
 
-// spreadingTarget returns an owner that should copy the whole chain of publisher p, so that p depends less on another domain, or nil. Only
-// one owner copies at a time, because one backfill often makes the next unnecessary.
+// spreadingTarget returns an owner that should backfill the whole chain of publisher p, so that the owner's failure domain gets content
+// that is in too few domains. It returns nil if there is no such owner. It also returns nil while a copy is running, because one backfill
+// often makes the next unnecessary.
 func (t *tally) spreadingTarget(p peer.ID) *placement {
 	cs := t.placements[p]
 	if isFilling(cs) {
@@ -136,9 +137,9 @@ func (t *tally) spreadingTarget(p peer.ID) *placement {
 	})
 }
 
-// incompleteOwner returns an owner of publisher p that can backfill and satisfies the predicate, or nil. It prefers the owner with the
-// fewest ranges. An owner's older ranges may be part of another replica, and that replica could no longer count them once the backfill has
-// joined them into one range.
+// incompleteOwner returns an owner of publisher p that lacks part of the chain, can backfill, and satisfies the predicate. It returns nil
+// if there is none. It prefers the owner with the fewest ranges, because a backfill joins all of an owner's ranges into one. An older
+// range that has completed another replica no longer counts toward that replica afterwards.
 func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target *placement) {
 	for i, c := range t.placements[p] {
 		available := t.owns(c) && c.acceptsSteps() && len(c.Ranges) > 0
@@ -154,8 +155,8 @@ func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target 
 	return target
 }
 
-// backfillSeparates reports whether the owner c lacks content that its own domain must have, because too few replicas would remain
-// after the loss of other domains.
+// backfillSeparates reports whether a backfill by the owner c would protect the publisher against the loss of other failure domains. That
+// is the case if c's domain has no complete replica, and the loss of other domains would leave too few replicas.
 func (t *tally) backfillSeparates(c placement) bool {
 	p := c.Publisher
 	if t.hasReplicaIn(c.on.domain, p) {
@@ -167,9 +168,11 @@ func (t *tally) backfillSeparates(c placement) bool {
 	return slices.ContainsFunc(others, leavesTooFew) || wanted > 1 && !t.survivesLoss(p, others, min(wanted, maxFailedDomains))
 }
 
-// handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain that has at least two owners fewer than its
-// current one. If the other replicas depend too much on the new domain, and the pool cannot fill single ranges, it instead returns a
-// Backfill step that must precede the handoff.
+// handOffAcrossZones returns a Handoff step that moves an owner of publisher p to another failure domain. That domain must have at least
+// two owners fewer than the owner's current domain.
+//
+// If the handoff would leave too few replicas outside the new domain, and the pool cannot repair that later by filling single ranges,
+// handOffAcrossZones returns a Backfill step instead. A later plan then makes the handoff.
 func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
 	from := t.crowdedOwner(p)
 	if from == nil || t.moved[p] {

@@ -20,9 +20,10 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
 	done, lends := continuedByRanges(sorted), hasSpans(copies)
 	for _, c := range sorted {
-		// isNamedBy reports whether d.Continued shows that d has taken over from c. That ID is the only evidence if either indexer has no
-		// roles API, or if d has no range. It is also used if the chain has spans, because successive owners can then stop at the same ad,
-		// so that their ranges do not show who took over from whom.
+		// isNamedBy reports whether the field d.Continued proves that d has taken over from c. Normally, ranges are the evidence instead.
+		// d.Continued is the only evidence if either indexer has no roles API, or if d has no range. It is also used if the chain has
+		// spans or borrowed ranges, because successive owners can then stop at the same ad, so their ranges do not show who took over
+		// from whom.
 		isNamedBy := func(d placement) bool {
 			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
 				return false
@@ -38,8 +39,8 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	return done
 }
 
-// continuedByRanges returns the set of indexers whose last range ends where a range of another indexer starts. If several indexers have
-// stopped at the same ad, each needs a different successor.
+// continuedByRanges returns the set of indexers whose ranges show that they have a successor: their last range ends where a range of
+// another indexer starts. One range is the successor of only one indexer, even if several indexers have stopped at the same ad.
 func continuedByRanges(cs []placement) map[*entry]bool {
 	ends := make(map[string][]*rangeEnd)
 	for _, c := range cs {
@@ -70,8 +71,8 @@ func continuedByRanges(cs []placement) map[*entry]bool {
 			}
 		}
 	}
-	// If a successor has left the pool, a fill may have replaced its range with a span on another indexer. That span counts as the
-	// continuation, because another handoff would store the same content again.
+	// If a successor has left the pool, another indexer may have a copy of the successor's range, which it reports as a span. Treat that
+	// span as the successor, because a second handoff from the same holder would store the span's content again.
 	for _, d := range successors {
 		for _, span := range d.spans {
 			if e := findPredecessor(ends[span.From], d, ""); d.filled && e != nil && !e.isOwner {
@@ -82,8 +83,9 @@ func continuedByRanges(cs []placement) map[*entry]bool {
 	return done
 }
 
-// isDeadEnd reports whether the former owner c has nothing to hand off, and neither has any of its successors. The publisher must then be
-// handed off from c's predecessor again. depth limits the search, because successors can form a cycle.
+// isDeadEnd reports whether the former owner c has no content from which a handoff could continue, and the same is true of all of c's
+// successors. The publisher must then be handed off from c's predecessor again. depth limits the recursion, because successors can form a
+// cycle.
 func isDeadEnd(c placement, copies []placement, depth int) bool {
 	if c.Role != admin.RoleHolder || len(c.Ranges) > 0 || c.canLend() {
 		return false
@@ -114,10 +116,14 @@ type rangeEnd struct {
 // findPredecessor determines from which indexer successor took over the chain. ends lists the indexers that stopped at
 // the ad where successor started. The result is one of these, or nil.
 //
-// If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has left the pool.
-// findPredecessor then chooses in this order. First comes the indexer that successor.Continued names: a borrowed span can divide the
-// successor's range, so that an earlier range belongs to the last takeover too. Next comes an indexer that also stores a later part of the
-// chain, because some other indexer must have ingested the part in between. In a tie, the first candidate wins.
+// If predecessorID is set, only that indexer is considered. predecessorID may be empty, for example if the predecessor has left the pool.
+// findPredecessor then chooses in this order:
+//
+//  1. The indexer that successor.Continued names. A borrowed range can divide the successor's content into several ranges, so a range
+//     other than the newest one can also start where the successor took over from that indexer.
+//  2. An indexer that also stores a later part of the chain. Some other indexer must have taken over from it, and ingested the ads
+//     between its two parts.
+//  3. The first of the remaining indexers.
 func findPredecessor(ends []*rangeEnd, successor placement, predecessorID peer.ID) *rangeEnd {
 	var best *rangeEnd
 	for _, e := range ends {
@@ -140,13 +146,14 @@ func newestContentFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(cmp.Or(b.contentHeight(), b.Height), cmp.Or(a.contentHeight(), a.Height)), highestFirst(a, b))
 }
 
-// contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that height is unknown, or if h is an
-// owner. Held.Height cannot be used instead, because a holder's checkpoint keeps advancing without content.
+// contentHeight returns the height of the newest content that a holder has ingested. It returns 0 if that height is unknown, or if h is
+// an owner. Held.Height cannot be used instead, because a holder's checkpoint keeps advancing over ads whose content it does not store.
 func (h Held) contentHeight() uint64 {
 	if h.Role != admin.RoleHolder || h.layout == nil {
 		return 0
 	}
-	// A holder learns the heights of its spans only when its checkpoint reaches them. Until then, estimate them from what it has read.
+	// A holder learns the heights of its spans only when its checkpoint reaches them. Until then, use the number of ads that the holder
+	// has processed as an estimate.
 	hasNoHeight := func(span admin.Range) bool { return h.heightOf(span.To) == 0 }
 	if h.canLend() && h.Above > 0 && slices.ContainsFunc(h.spans, hasNoHeight) {
 		return h.Height + h.Above
@@ -157,14 +164,15 @@ func (h Held) contentHeight() uint64 {
 	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
 }
 
-// substituteSource returns a holder from which a lost owner's publisher can be handed off, although the holder is not among the regular
-// sources. Without a source, the new owner continues from the checkpoint of another owner. If there is no such checkpoint either, it
-// would store the whole chain again, including what the holders have. The result has at most one element:
+// substituteSource returns a holder that can be the source of a handoff after an owner is lost, although the holder is not in s.sources.
+// A new owner without a source normally continues from the checkpoint of another owner. If no other owner has a checkpoint, the new owner
+// would store the whole chain again, including what the holders have. A substitute source prevents that. The result has at most one
+// element:
 //
-//   - The holder from which the lost owner took over. It is no regular source if it seems to have another successor, because the
-//     publisher has passed through it before.
-//   - Otherwise, a holder that has only filled ranges. The new owner starts where that holder began to follow the chain, and fills
-//     restore what is missing before that point.
+//   - The holder from which the lost owner took over. This holder can be missing from s.sources if it has owned the publisher more than
+//     once, because the successor of its earlier handoff makes it seem to have a successor.
+//   - Otherwise, a holder whose only content is ranges that it has copied. The new owner starts at the ad where that holder began to
+//     follow the chain, and later fills restore the older content that is missing.
 func (t *tally) substituteSource(s *shortage) []placement {
 	p, cs := s.publisher, t.placements[s.publisher]
 	isLost := func(c placement) bool { return c.on.Lost }
@@ -178,7 +186,9 @@ func (t *tally) substituteSource(s *shortage) []placement {
 		if c.Role != admin.RoleHolder || !c.acceptsSteps() || c.on.spent[p] || isSource {
 			continue
 		}
-		isLostSuccessor := func(next placement) bool { return next.on.Lost && next.Role == admin.RoleOwner && next.Continued == c.on.ID }
+		isLostSuccessor := func(next placement) bool {
+			return next.on.Lost && next.Role == admin.RoleOwner && next.Continued == c.on.ID
+		}
 		if slices.ContainsFunc(cs, isLostSuccessor) && t.handoffReason(c) != "" {
 			return []placement{c}
 		}
@@ -189,10 +199,12 @@ func (t *tally) substituteSource(s *shortage) []placement {
 	return fallback
 }
 
-// replaceOutdatedSources replaces each holder among the sources by a holder that has stopped later in the chain, even if the later one
-// already has a successor. The reports do not show all earlier handoffs, so a holder can seem to lack a successor although the content
-// that follows its own has enough replicas. A handoff from it would store that content again. Starting later is safe, because fills then
-// add exactly what is missing before the new start.
+// replaceOutdatedSources replaces each holder in sources by a holder whose content ends later in the chain, even if that later holder
+// already has a successor.
+//
+// The reports do not show all earlier handoffs. A holder can therefore seem to lack a successor although the ads after its last range
+// have enough replicas, and a handoff from that holder would store those ads again. Starting later in the chain is safe, because fills
+// then add exactly the ranges that are missing before the new owner's start.
 func (t *tally) replaceOutdatedSources(p peer.ID, sources []placement) {
 	if !t.fillsRanges(p) {
 		return

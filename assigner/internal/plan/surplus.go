@@ -82,8 +82,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 		}
 	}
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
-		// A frozen owner counts as stopped if there are enough active owners. Those may have taken over from other indexers, in which case
-		// no handoff makes the frozen one a holder.
+		// A frozen owner counts as stopped if the publisher has enough active owners. The active owners may all have taken over from
+		// other indexers. No handoff will then make the frozen owner a holder, so a cleanup must not wait for one.
 		stopped := c.Role == admin.RoleHolder || c.on.Frozen && owners >= t.desiredReplicas(p)
 		return !stopped || !c.on.Reachable || c.on.refused[p]
 	})
@@ -103,8 +103,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 	return steps
 }
 
-// keepsReplicas reports whether c's publisher has provably enough replicas without c and the indexers that are gone. A cleanup requires
-// this, because the next plan would otherwise copy the deleted content again.
+// keepsReplicas reports whether c's publisher would provably have enough replicas without c's indexer and the indexers in the set gone. A
+// cleanup requires this, because the next plan would otherwise copy the deleted content again.
 func (t *tally) keepsReplicas(c placement, gone map[peer.ID]bool) bool {
 	p := c.Publisher
 	others := slices.DeleteFunc(slices.Clone(t.placements[p]), func(other placement) bool { return other.on == c.on || gone[other.on.ID] })
@@ -114,8 +114,8 @@ func (t *tally) keepsReplicas(c placement, gone map[peer.ID]bool) bool {
 	return hasEnough(byIndexer, t.desiredReplicas(p)) && (!t.usesZones(p) || hasEnough(byZone, t.ownerDomains(p)))
 }
 
-// lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
-// went down. It considers only publishers for which the indexer has content, and compares it as frontends do.
+// lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer went down. It
+// considers only publishers for which the indexer has content, and compares the replicas by the rules that frontends use for lookups.
 //
 // Another owner may lag by up to tolerance advertisements, if it is expected to catch up while the indexer shuts down.
 func (t *tally) lackingCopies(indexer peer.ID, copies int, tolerance uint64) (publishers []peer.ID) {

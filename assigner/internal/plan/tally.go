@@ -19,7 +19,7 @@ const maxPublishers = 200_000
 type tally struct {
 	v          View
 	indexers   []*entry                // sorted by ID
-	placements map[peer.ID][]placement // each publisher's current and former owners, sorted by indexer ID
+	placements map[peer.ID][]placement // each publisher's owners and holders, initially sorted by indexer ID
 	pinned     map[peer.ID]bool
 	denied     map[peer.ID]bool
 	busy       map[peer.ID]bool
@@ -54,8 +54,8 @@ type entry struct {
 	promised    int64  // the estimated bytes of the ranges that this plan gives the indexer
 }
 
-// placement describes one indexer's role for one publisher. The indexer is either an owner, or a former owner that
-// keeps older content.
+// placement describes one indexer's role for one publisher. The indexer is either an owner or a holder. A holder keeps content from its
+// time as an owner, or ranges that it has copied.
 type placement struct {
 	on       *entry
 	Held           // the state after the steps planned so far
@@ -109,7 +109,8 @@ func newTally(v View) *tally {
 		t.zoned = t.zoned || e.Zone != ""
 		for i, h := range e.Held {
 			e.multihashes += h.multihashes
-			h.Filling = h.Filling && !e.Frozen // a frozen indexer keeps the request, but makes no progress
+			// A frozen indexer still reports its backfill, but makes no progress with it, so the planner must not wait for that backfill.
+			h.Filling = h.Filling && !e.Frozen
 			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
 		}
 		for _, p := range e.Expected {
@@ -209,7 +210,8 @@ func (t *tally) addOwner(e *entry, p, previousOwner peer.ID) {
 	for i := range cs {
 		switch c := &cs[i]; {
 		case previousOwner == "" || c.on.ID != previousOwner:
-		case c.on.Plain: // without the roles API, the previous owner keeps ingesting unless it is frozen
+		case c.on.Plain:
+			// The previous owner has no roles API and cannot be told to stop, so its role in the model does not change.
 			end = placeholderEnd(previousOwner)
 		default:
 			end = t.stop(c)

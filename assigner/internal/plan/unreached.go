@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file replicates the ranges that owners cannot reach. If a publisher fails after a freeze, the next owner never reads the spans of
-// its predecessor. holes.go does not find such spans, because the open ranges of the owners appear to include them:
+// This file replicates the ranges that owners cannot reach. When an owner freezes, the runs of ads that it has applied beyond its
+// checkpoint become closed ranges, called spans. If the publisher then fails, the next owners never read the ads of those spans. holes.go
+// does not notice that the spans lack replicas, because the open ranges of the owners appear to include them:
 //
 //	A, frozen    ✓ ✓ · · · ✓ ✓ ✓ ✓
 //	B, frozen    ✓ ✓ · · · · · ✓ ✓        Two advertisements are only on A.
@@ -30,9 +31,9 @@ func (t *tally) findUnreached(p peer.ID) *unreached {
 	if !isStuck && !isBroken {
 		return nil
 	}
-	// Indexers that stay in the pool are examined before draining ones, because a replica that stays determines which zone the next
-	// replica must avoid. Indexers with filled ranges come last, because a partial copy can be compared only once the rest has been
-	// copied.
+	// Examine draining indexers after the others. If an indexer that stays in the pool has the range, the next replica must avoid that
+	// indexer's zone. Examine indexers with copied ranges (Held.filled) last of all, because a partially copied range can be compared
+	// with other replicas only once the rest of it has been copied.
 	cs := slices.SortedStableFunc(slices.Values(t.placements[p]), func(a, b placement) int {
 		return cmp.Or(falseFirst(a.filled, b.filled), falseFirst(a.on.Draining, b.on.Draining))
 	})
@@ -48,7 +49,8 @@ func (t *tally) findUnreached(p peer.ID) *unreached {
 	return nil
 }
 
-// hasStuckOwners reports whether publisher p has spans, and neither ingest, merges nor other steps will change its replicas.
+// hasStuckOwners reports whether publisher p has spans or borrowed ranges, and its owners can make no more progress: the publisher is
+// unavailable, merges add nothing more, and no copy is running.
 func (t *tally) hasStuckOwners(p peer.ID) bool {
 	mayProgress := func(c placement) bool {
 		isStuck := c.layout != nil && c.layout.Merged && c.layout.Complete
@@ -58,15 +60,16 @@ func (t *tally) hasStuckOwners(p peer.ID) bool {
 	return hasSpans(cs) && t.isQuiet(p) && !slices.ContainsFunc(cs, mayProgress)
 }
 
-// hasUnobtainableRange reports whether publisher p has an unobtainable range, and no step will change its replicas. In that case,
-// findHoles does not show that the older ranges of a draining indexer need other replicas, because they seem to be part of the
-// unobtainable range.
+// hasUnobtainableRange reports whether publisher p has a range that no member has and that the publisher has lost, and no step is about
+// to change p's replicas. If a draining indexer has ranges that are older than the unobtainable one, findHoles treats them as part of it,
+// and so does not report that they must be copied. findUnreached has to find them instead.
 func (t *tally) hasUnobtainableRange(p peer.ID) bool {
 	reportsOne := func(c placement) bool { return c.countsAsReplica() && len(holdings.UnobtainableOf(c.layout)) > 0 }
 	return slices.ContainsFunc(t.placements[p], reportsOne) && t.isQuiet(p)
 }
 
-// isQuiet reports whether a range of publisher p may be filled, no fill is running, and all reports are current.
+// isQuiet reports whether the planner may start a fill for publisher p, no fill is running, and all of p's indexers that are not lost
+// have reported their current state.
 func (t *tally) isQuiet(p peer.ID) bool {
 	isUnknown := func(c placement) bool {
 		isCurrent := c.reported != nil && c.on.Reachable && !c.on.Damaged
@@ -131,17 +134,19 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	hasRoom := len(candidates) > 0
 	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })
 	if len(candidates) == 0 {
-		// Report a lack of room also if the indexers with room have all rejected the range, and it has not fitted on another indexer. An
-		// owner may be unable to determine where the rest of such a range belongs in the chain. A new indexer always can, so adding one
-		// helps.
+		// No indexer can copy the range. Report a lack of room if no indexer has room. Also report it if the range did not fit on one
+		// indexer, and all indexers with room have rejected the request. An owner may reject the rest of a partially copied range because
+		// it cannot determine where that rest belongs in the chain. A new indexer never has that problem, so the remedy is the same as
+		// for a lack of room: adding an indexer.
 		if !hasRoom || slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.unfilledTo == u.Top }) {
 			s.waiting = WaitsRoom
 			t.noteUnfilled(p, 1, taken)
 		}
 		return steps
 	}
-	// Prefer a target that has not taken over from a keeper. If the publisher returns, a keeper's successor borrows the range and stores
-	// nothing. Any other owner would ingest the range anyway, so a fill on that owner causes no surplus replica.
+	// The variable keepers lists the indexers that already have the range. Prefer a target that has not taken the publisher over from one
+	// of them. If the publisher returns, such a successor borrows the range instead of storing it, whereas any other owner ingests it. A
+	// copy on one of those other owners therefore does not end up as a surplus replica.
 	continuesKeeper := make(map[*entry]bool)
 	for _, c := range t.placements[p] {
 		earlier := predecessors(c, t.placements[p])
@@ -158,7 +163,8 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: ReasonHole, fill: request})
 }
 
-// predecessors returns the former owners from which a publisher has come to c, as far as they are still known.
+// predecessors returns the holder from which c's indexer took the publisher over, the predecessor of that holder, and so on, as far as
+// the placements cs show them.
 func predecessors(c placement, cs []placement) map[*entry]bool {
 	found := make(map[*entry]bool)
 	for id := c.Continued; ; {

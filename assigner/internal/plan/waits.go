@@ -53,7 +53,8 @@ func (t *tally) drainWaits(short []shortage, releases []Step) map[peer.ID]Wait {
 	return waits
 }
 
-// isBetterExample prefers a publisher without a step in progress, and then the lowest ID, so that the example is stable.
+// isBetterExample reports whether p is a better Wait.Example than the other publisher. It prefers a publisher without a step in progress,
+// and then the lowest ID, so that successive plans name the same example.
 func (t *tally) isBetterExample(p, than peer.ID) bool {
 	if t.busy[p] != t.busy[than] {
 		return t.busy[than]

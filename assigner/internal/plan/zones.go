@@ -18,8 +18,8 @@ import (
 //   - Its owners are distributed over the zones as evenly as the available indexers and its pins allow.
 //   - Each advertisement is in as many zones as the owners are.
 //
-// Different advertisements may be in different sets of zones. Because of that, most handoffs to another zone need no copy of older
-// content.
+// Different advertisements may be in different sets of zones. When a publisher is handed off to another zone, its older content can
+// therefore usually stay where it is.
 //
 // An indexer without a zone is a failure domain of its own. No rule applies unless some indexer has a zone, and the publisher
 // has at least two replicas.
@@ -62,7 +62,8 @@ type zoneRank struct {
 	// shared is 1 if the domain has content of the publisher, and is not the previous owner's domain. Such a domain may already have some
 	// of the advertisements that the new owner would ingest.
 	shared int
-	// overlaps is true if the indexer may already have content that it would ingest. It is the only field that is set without zones.
+	// overlaps is true if the indexer may already have some of the content that it would ingest as the new owner. Unlike the other
+	// fields, it is also set if the pool has no zones.
 	overlaps bool
 }
 
@@ -84,8 +85,9 @@ func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
 	return r
 }
 
-// replicasOutside counts the complete replicas of publisher p that will have no range in the failed domains, up to the limit. If stopping
-// is not nil, that owner is assumed to hand the publisher off to an indexer in a failed domain.
+// replicasOutside counts the complete replicas of publisher p that would remain if the failed domains were lost, up to the limit. If
+// stopping is not nil, it is an owner that is assumed to hand the publisher off to an indexer in a failed domain, so its open range does
+// not count.
 func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *entry, limit int) int {
 	cs := t.placements[p]
 	parts := partsOf(cs, byIndexer)
@@ -130,7 +132,7 @@ func combinations(domains []holdings.Domain, n int) iter.Seq[[]holdings.Domain] 
 	}
 }
 
-// otherDomains returns the domains that have a placement of c's publisher, except that of c.
+// otherDomains returns the failure domains that have an owner or holder of c's publisher, except the domain of c's own indexer.
 func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
 	for _, other := range t.placements[c.Publisher] {
 		if d := other.on.domain; d != c.on.domain && !slices.Contains(domains, d) {
@@ -160,16 +162,18 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	return t.replicasOutside([]holdings.Domain{to.domain}, p, from, wanted) == wanted
 }
 
-// compareAcrossZones determines whether the content in c would still survive the loss of other domains if c's indexer deleted it. After
-// the loss of any one domain, the others must have wanted replicas of the content. After the loss of any wanted domains (at most
-// maxFailedDomains), they must still have one replica.
+// compareAcrossZones determines whether c's content would survive the loss of other failure domains if c's indexer deleted it. The other
+// replicas must meet two conditions, in which n is the argument wanted:
+//   - After the loss of any one domain, they have n replicas of the content.
+//   - After the loss of any n domains (but at most maxFailedDomains), they have one replica.
 func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
 	cs := t.placements[c.Publisher]
 	if !t.usesZones(c.Publisher) || wanted < 1 || slices.ContainsFunc(cs, func(d placement) bool { return d.on.Plain }) {
 		return result
 	}
 	needed := c.replica()
-	needed.OffChain = needed.OffChain && !isHidden(cs) // hidden content is not replicated
+	// The pool does not replicate off-chain content while an indexer hides the publisher's content, so do not require replicas of it.
+	needed.OffChain = needed.OffChain && !isHidden(cs)
 	compareWithout := func(failed []holdings.Domain, wanted int) holdings.Result {
 		remaining := holdings.Without(others, func(r holdings.Replica) bool {
 			return slices.Contains(failed, holdings.DomainOf(r.End.Indexer, r.Zone))
@@ -193,9 +197,9 @@ func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wante
 	return result
 }
 
-// limitZoneShares lowers the weights of the indexers in zones that cannot get a share of the load in proportion to their weights. A zone
-// gets no more owners of a publisher than an even distribution gives it. With two zones and two replicas, each zone therefore has half of
-// the load, whatever its size.
+// limitZoneShares adjusts the weights of the indexers, so that no zone's target load is more than the zone can get. A publisher's owners
+// are distributed evenly over the zones, which limits the share of a large zone. With two zones and two replicas, for example, each zone
+// has half of the load, whatever its size.
 func (t *tally) limitZoneShares(participants []*participant) {
 	weights := make(map[holdings.Domain]float64)
 	var domains []holdings.Domain
@@ -207,7 +211,8 @@ func (t *tally) limitZoneShares(participants []*participant) {
 		weights[s.domain] += s.weight
 		allWeights += s.weight
 	}
-	var load, zoneLoad float64 // in the whole pool, and at most in one zone
+	// load is the total load of the pool, and zoneLoad is the most of that load that one zone can get.
+	var load, zoneLoad float64
 	for _, s := range participants {
 		for _, o := range s.owned {
 			owners := max(min(t.desiredReplicas(o.publisher), len(participants)), 1)
