@@ -8,17 +8,20 @@ import (
 
 // This file counts replicas. A chain has n replicas if each of its advertisements is on n indexers, however their ranges are divided.
 //
-// Reports name only the ends of ranges, and show their order only in part. The count therefore relies on paths. A path moves forward
-// through the ranges that indexers store, and may move back to any end that is known to be older:
+// Reports name only the advertisements at which ranges start and end. This file calls those advertisements ends. The reports do not show
+// the complete order of the ends, so the count relies on paths. A path moves forward through the ranges that indexers store, and may move
+// back to any end that is known to be older:
 //
 //	genesis ─────A─────► M2                 A and B have the whole chain
 //	              M1 ───────B───► growing   if M1 is known to precede M2.
 //
-// A path from the genesis to the growing end passes each advertisement in the forward direction, so one of its indexers has that
-// advertisement. There are n replicas if such a path remains without any n-1 indexers. The result is the lowest count of all orders that
-// the reports allow, so missing evidence can only lower it.
+// A path from the start of the chain (genesis) to its head (the growing end) passes each advertisement in the forward direction, so each
+// advertisement is on one of the indexers along the path. The chain has n replicas if such a path still exists after any n-1 indexers are
+// removed. The result is the lowest count among all orders of the ends that agree with the reports, so missing evidence can only lower
+// it.
 
-// maxSteps limits the work of one search, which is exponential in the number of replicas. A search that exceeds it reports a shortage.
+// maxSteps limits the work of one search, because the work is exponential in the number of replicas. A search that exceeds the limit
+// reports too few replicas.
 const maxSteps = 1 << 24
 
 // end identifies an advertisement at which a range starts or ends.
@@ -38,37 +41,39 @@ type link struct {
 	part int // the index of the Part that stores it
 	// keeper identifies the indexer that stores the range, or its zone if zones are counted. Links with the same keeper fail together.
 	keeper int
-	loans  []interval // if the range is open, the sections of it that its indexer has borrowed instead of storing them
-	// isAbandoned is true for a range of an abandoned branch. Paths need such a link to pass through indexers that have yet to follow the
-	// fork. The search for holes ignores the link, so its start does not become the top of a hole.
+	// loans is set only for an open range. It lists the borrowed ranges: the sections that the indexer has not stored itself.
+	loans []interval
+	// isAbandoned is true for a range on an abandoned branch. Such a range must be a link, because an indexer that has not noticed the
+	// fork can have ranges that adjoin it, and a path needs it to reach them. The search for holes ignores the link, because the link's
+	// start would otherwise appear to be the newest advertisement of a hole.
 	isAbandoned bool
 }
 
 // Chain is the graph of the ranges of one chain. It is not safe for concurrent use.
 type Chain struct {
-	ads      []string // by end
+	ads      []string // the CID of each end, indexed by end
 	ends     map[string]end
 	links    []link
-	starting [][]*link // by end
-	older    [][]end   // by end, some of the ends that precede it
+	starting [][]*link // the links that start at each end, indexed by end
+	older    [][]end   // some of the ends that precede each end, indexed by end
 
-	unobtainable []string // the tops of the holes that cannot be filled; see unobtainable.go
+	unobtainable []string // the newest advertisement of each hole that cannot be filled; see unobtainable.go
 
 	// These fields are the state of findPath.
 	search int
-	visits []visit // by end
+	visits []visit // indexed by end
 	queue  []end
 	steps  int
 }
 
-// visit records how a search has reached an end. via is nil after a move back.
+// visit records how a search has reached an end. The field via is nil if the search got there by moving back from a newer end.
 type visit struct {
 	search int
 	from   end
 	via    *link
 }
 
-// NewChain returns the graph of some parts. It omits an open range unless its indexer has reached the given height.
+// NewChain returns the graph of the ranges in parts. It omits an open range unless its indexer has reached the given height.
 func NewChain(parts []Part, height uint64) *Chain {
 	c := newChain()
 	c.foldBranches(parts)
@@ -144,7 +149,7 @@ func keeperOf(parts []Part, i int) int {
 	return slices.IndexFunc(parts, func(other Part) bool { return other.Zone == parts[i].Zone })
 }
 
-// addLinks adds the ranges of parts[i].
+// addLinks adds a link for each range and span of parts[i]. It includes the open range only if withOpen is true.
 func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
 	p, keeper := parts[i], keeperOf(parts, i)
 	for _, r := range p.all() {
@@ -152,7 +157,10 @@ func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
 			continue
 		}
 		if c.isFolded(r.From) && p.IsRewind(r) {
-			continue // indexers can disagree about the fork point, so a folded rewind could seem to have content
+			// r is the empty range that leads from an abandoned branch back to the fork point, and its start is now an alias of that fork
+			// point (see foldBranches). If indexers disagree about the fork point, the two ends of r would differ, and a link between
+			// them would seem to have content.
+			continue
 		}
 		l := link{interval: c.intervalOf(r), part: i, keeper: keeper, isAbandoned: p.IsAbandoned(r)}
 		if l.to == growingEnd {
@@ -175,12 +183,12 @@ func (c *Chain) index() {
 	}
 }
 
-// position describes the advertisements that a search examines: those that are newer than every end in the field after, and not newer than
-// any end in the field upTo.
+// position describes the section of the chain that a search examines. An advertisement is in the section if it is newer than every end in
+// position.after, and not newer than any end in position.upTo.
 type position struct {
 	after, upTo []end
-	omitted     []int   // the keepers that are assumed to store these advertisements; paths must avoid them
-	lent        []*link // the open ranges that are assumed to have borrowed these advertisements; paths must avoid them too
+	omitted     []int   // the indexers or zones (link.keeper) that are assumed to store the section; paths must avoid them
+	lent        []*link // the open ranges that are assumed to have borrowed the section; paths must avoid them too
 }
 
 func (p position) excludes(l *link) bool {
@@ -200,8 +208,8 @@ func (c *Chain) replicasAt(at position, limit int) int {
 	return limit
 }
 
-// findShortage reports whether an advertisement at a position may have fewer than the wanted number of replicas. If so, it returns the
-// keepers that would have it.
+// findShortage reports whether an advertisement in the given section of the chain may have fewer than the wanted number of replicas. If
+// so, it also returns the indexers or zones (link.keeper) that have the advertisement in that case.
 func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bool) {
 	if len(at.omitted) >= wanted {
 		return nil, false
@@ -213,8 +221,9 @@ func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bo
 	if c.hasSeparatePaths(at, path, wanted-len(at.omitted)) {
 		return nil, false
 	}
-	// The advertisement is within some link of the path, and the keeper of that link has either stored or borrowed it. Try both cases for
-	// each link.
+	// The path crosses the whole section, so any advertisement with too few replicas must be within one of the path's links. The indexer
+	// of that link has either stored or borrowed the advertisement. For each link, assume each of the two cases in turn, and check
+	// whether the other links supply the remaining replicas.
 	for i, l := range path {
 		if !slices.ContainsFunc(path[:i], func(tried *link) bool { return tried.keeper == l.keeper }) {
 			next := at
@@ -235,8 +244,9 @@ func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bo
 	return nil, false
 }
 
-// hasSeparatePaths reports whether n paths, including the given one, cross a position without sharing a keeper or using a borrowed range.
-// Such paths prove n replicas. This is a shortcut for the usual case, and can return false although the paths exist.
+// hasSeparatePaths reports whether n paths, including the given one, cross a section of the chain independently: no two of them use the
+// same indexer or zone, and none uses an open range with borrowed content. Such paths prove n replicas. This is a shortcut for the usual
+// case, and can return false although the paths exist.
 func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
 	for _, l := range path {
 		if len(l.loans) > 0 {
@@ -251,7 +261,8 @@ func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
 	return found && c.hasSeparatePaths(at, next, n-1)
 }
 
-// findPath returns the links of a shortest path across a position. The path is empty if no advertisement can be at that position.
+// findPath returns the links of a shortest path across a section of the chain. The path is empty if the section can contain no
+// advertisement.
 func (c *Chain) findPath(at position) (path []*link, found bool) {
 	c.search++
 	c.queue = c.queue[:0]

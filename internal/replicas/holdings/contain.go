@@ -11,26 +11,29 @@ import (
 type Scope int
 
 const (
-	// ReportedContent is the content in the indexer's report. That suffices if the indexer is known to ingest no more.
+	// ReportedContent is the content that the indexer's report lists. This scope suffices if the indexer is known to have ingested
+	// nothing since the report.
 	ReportedContent Scope = iota
-	// ConfirmedContent is the content that the pool may have reported as indexed. Some of that content is newer than the indexer's report,
-	// so if the indexer is an owner, another one must be ingesting the chain too. Lookups, upgrades and health use this scope.
+	// ConfirmedContent is the content that the pool may have reported as indexed. An owner may have ingested some of that content since
+	// its last report, so the others contain an owner only if one of them is ingesting the chain too. Lookups, upgrades and health use
+	// this scope.
 	ConfirmedContent
 	// AllContent is everything that the indexer stores, and every removal that it has read. Drains and cleanups use this scope, because
 	// they delete the replica.
 	AllContent
 )
 
-// Compare counts how many replicas the other indexers have of the content of one replica, the argument needed. It counts up to the wanted
-// number, and returns the cause if there are fewer. No other function decides whether indexers contain a replica. Each part of the content
-// (see extent.go) has its own evidence:
+// Compare counts how many replicas the other indexers have of one indexer's content. The argument named needed describes that content,
+// and is called "the needed replica" below. Compare counts up to the wanted number, and returns the cause if there are
+// fewer. No other function decides whether indexers contain a replica. Each kind of content (see extent.go) has its own evidence:
 //
-//	part        evidence
-//	off-chain   some other indexer reports the same name
-//	body        ranges of the others cover the chain, and the last one has reached needed's end on the same branch
-//	tail        a growing replica has it; see tail.go
+//	content     evidence
+//	off-chain   another indexer reports the same name, or the others' ranges cover the content
+//	ranges      the others' ranges cover the chain, and their open range has caught up with the needed replica on the same branch
+//	tail        an owner that is not frozen has applied it; see tail.go
 //
-// If needed has listed all of its content as closed ranges, it is also enough that the others have each of them; see pieces.go.
+// If the needed replica has listed all of its content as closed ranges, it is also enough that the others have each of those ranges; see
+// pieces.go.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	if scope != AllContent && needed.isEmptyHolder() {
 		// A holder without content needs no replicas. This shortcut is common, because most publishers add nothing between two handoffs.
@@ -53,19 +56,19 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	return result
 }
 
-// isEmptyHolder reports whether r only follows its chain, and has no content.
+// isEmptyHolder reports whether r is a holder that still reads the chain, but stores none of its content.
 func (r *Replica) isEmptyHolder() bool {
 	listsContent := r.OffChain || len(r.Ranges)+len(r.Spans)+len(r.Borrowed)+len(r.Also) > 0
 	if r.Role != admin.RoleHolder || r.Plain || listsContent {
 		return false
 	}
-	// r.Top is not checked. It can be nonzero without any content, because it also covers the removals that the holder had applied beyond
-	// its checkpoint.
+	// r.Top normally indicates content beyond the checkpoint, but is ignored here. It can be nonzero for a holder without content,
+	// because it also covers the removals that the holder has applied beyond its checkpoint.
 	hasEmptyLayout := r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
 	return r.Above == 0 && hasEmptyLayout
 }
 
-// compareProgress compares the bodies and the tails.
+// compareProgress compares the ranges and the tails of the replicas. It ignores off-chain content.
 func (c *comparison) compareProgress(wanted int) Result {
 	if c.isUnmeasured() {
 		return Result{Cause: Unknown}
@@ -82,7 +85,7 @@ func (c *comparison) compareProgress(wanted int) Result {
 	return result
 }
 
-// comparison holds the arguments of Compare. In the comments of its methods, "needed" is the replica whose content the others must have,
+// comparison holds the arguments of Compare. In the comments of its methods, c.needed is the replica whose content the others must have,
 // and r is one of the other replicas.
 type comparison struct {
 	others  []extent
@@ -104,44 +107,51 @@ func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) 
 	return c
 }
 
-// isUnmeasured reports whether needed has frozen during ingest, and its report does not say where its content ends.
+// isUnmeasured reports whether c.needed belongs to an owner that froze with a backlog, so that its report does not say where its content
+// ends. That matters only for the scope ReportedContent.
 func (c *comparison) isUnmeasured() bool {
 	n := &c.needed
 	hasBacklog := n.tail.truncated || len(n.tail.missing) > 0
 	return c.scope == ReportedContent && n.state == frozen && hasBacklog
 }
 
-// hasOffChain reports whether lookups find all of needed's off-chain parts on the other indexers.
+// hasOffChain reports whether the other indexers have at least one replica of all off-chain content of c.needed.
 func (c *comparison) hasOffChain() bool { return OffChainCopies(c.offChainParts(), 0, 1) > 0 }
 
-// objection returns why none of r's ranges count, or None.
+// objection returns the reason why none of r's content may count toward a replica, or None if it may count.
 func (c *comparison) objection(r *extent) Cause {
 	n := &c.needed
 	switch {
 	case r.unusable != None || c.scope != AllContent:
 		return r.unusable
 	case (r.foreign || n.foreign) && !r.current:
-		return Unknown // an indexer that does not run Signpost reports no height, so r counts only if it is current
+		// One of the two indexers does not run Signpost, and reports no height, so their progress cannot be compared. r then counts only
+		// if it has applied every advertisement that it knows.
+		return Unknown
 	case r.foreign && r.body.checkpoint != n.body.checkpoint:
-		// After a restart, an indexer that does not run Signpost forgets the advertisements that it has not applied. It can then appear to
-		// be current although it is behind, so its checkpoint must equal needed's too.
+		// After a restart, an indexer that does not run Signpost forgets the advertisements that it has not applied. It can then appear
+		// to be current although it is behind, so its checkpoint must also equal the checkpoint of c.needed.
 		return Unknown
 	case c.hasUnexaminedFailures(r):
 		return Uncompared
 	case r.following && !n.following:
-		return Behind // if the publisher failed now, r could get the removals only from needed
+		// r has yet to apply some older removals, which c.needed has applied. If c.needed were deleted and the publisher then failed, r
+		// could no longer get those removals.
+		return Behind
 	}
 	return None
 }
 
-// hasUnexaminedFailures reports whether r's checkpoint has passed advertisements that r has given up, and that needed may have.
+// hasUnexaminedFailures reports whether r has given up fetching some advertisements, and the indexer of c.needed has not yet checked
+// whether it has them. r's checkpoint has passed such advertisements, so it does not prove that r has their content.
 func (c *comparison) hasUnexaminedFailures(r *extent) bool {
 	own, digest := &c.needed.lists, r.lists.givenUp
 	examined := digest != rejected.Unknown && (digest == own.givenUp || slices.Contains(own.examined, digest))
 	return own.canExamine && digest != "" && !examined
 }
 
-// countBodies counts the replicas of needed's ranges, up to the limit. A deletion requires replicas of the whole chain.
+// countBodies counts how many replicas the other indexers have of the ranges of c.needed, up to the limit. For a deletion, it counts only
+// replicas of the whole chain.
 func (c *comparison) countBodies(limit int) int {
 	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
@@ -162,8 +172,9 @@ func (c *comparison) countBodies(limit int) int {
 	return max(whole, limit)
 }
 
-// parts returns a Part for each of c.others, followed by parts that only show the order of advertisements. For a deletion, it omits the
-// order that needed shows, because that evidence would be deleted together with the replica.
+// parts returns a Part for each of c.others, followed by Parts whose content does not count and that only show the order of
+// advertisements. For a deletion, it omits the order that c.needed shows, because that evidence would be deleted together with the
+// replica.
 func (c *comparison) parts() []Part {
 	parts := make([]Part, 0, len(c.others)+len(c.leaving)+1)
 	for i := range c.others {
@@ -182,8 +193,9 @@ func (c *comparison) parts() []Part {
 	return parts
 }
 
-// involvesSpans reports whether one of the other indexers may have passed advertisements beyond needed's checkpoint without storing them.
-// That indexer counts them as applied, so its counts prove that needed's tail is stored only if the others also cover the whole chain.
+// involvesSpans reports whether one of the other indexers may have borrowed or skipped advertisements beyond the checkpoint of c.needed.
+// Such an indexer counts those advertisements as applied without storing them. Its count then proves that the tail of c.needed is stored
+// somewhere only if the ranges of the other indexers also cover the whole chain.
 func (c *comparison) involvesSpans() bool {
 	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
 		hasTakenOver := len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
@@ -191,21 +203,21 @@ func (c *comparison) involvesSpans() bool {
 	})
 }
 
-// hasNoBody reports whether lookups can find only needed's tail.
+// hasNoBody reports whether c.needed has no checkpoint, so that any content it has is in its tail. It is always false for a deletion.
 func (c *comparison) hasNoBody() bool {
 	n := &c.needed
 	mayHaveTail := n.state != held || n.tail.applied > 0
 	return c.scope != AllContent && !n.hasCheckpoint() && mayHaveTail
 }
 
-// endsWithRanges reports whether needed is known to have no content beyond its ranges. For lookups, the others then have to cover only
-// those ranges, not the whole chain.
+// endsWithRanges reports whether c.needed is known to have no content beyond its ranges. For lookups, the other indexers then have to
+// cover only those ranges, not the whole chain.
 func (c *comparison) endsWithRanges() bool {
 	t := &c.needed.tail
 	return t.top == 0 && !t.overtaken && !t.unreported
 }
 
-// part returns the ranges that r contributes. An open range counts only if r has caught up with needed.
+// part returns the ranges that r contributes to a replica. An open range counts only if r has caught up with c.needed.
 func (c *comparison) part(r *extent) Part {
 	p := c.ranges(r)
 	isOpen := slices.ContainsFunc(p.Ranges, func(r admin.Range) bool { return r.To == "" })
@@ -213,15 +225,15 @@ func (c *comparison) part(r *extent) Part {
 	return p
 }
 
-// ranges returns the ranges that r has reported. If they may cross a fork, a deletion does not use them as evidence of the order of
-// advertisements. The other scopes do.
+// ranges returns the ranges that r has reported. If they may cross a fork, a comparison for a deletion does not use them as evidence of
+// the order of advertisements. Comparisons with the other scopes still do.
 func (c *comparison) ranges(r *extent) Part {
 	p := r.part()
 	p.Forked = c.scope == AllContent && p.MayCrossFork()
 	return p
 }
 
-// shortfall returns why r has not caught up with needed, or None.
+// shortfall returns the reason why r has not caught up with c.needed, or None if it has.
 func (c *comparison) shortfall(r *extent) Cause {
 	switch {
 	case r.foreign && !r.current:
@@ -236,15 +248,16 @@ func (c *comparison) shortfall(r *extent) Cause {
 	return None
 }
 
-// reachesEnd reports whether r's body is at least as long as needed's.
+// reachesEnd reports whether r has progressed at least as far along the chain as c.needed. It does not check that they are on the same
+// branch.
 func (c *comparison) reachesEnd(r *extent) bool {
 	hasOnlySpans := len(c.needed.body.ranges) == 0 && len(c.needed.body.spans) > 0
 	switch {
 	case c.hasNoBody() || c.hasMatchedLists(r):
 		return true
 	case c.needed.state == held && hasOnlySpans && c.hasAsMany(r):
-		// needed has only spans, so its checkpoint does not show where its content ends. The checkpoint may even be beyond a gap at which
-		// r is stuck, so the numbers of applied advertisements are compared instead of the heights.
+		// c.needed is a holder whose only content is spans, so its checkpoint does not show where its content ends. The checkpoint may
+		// even be beyond a gap at which r is stuck, so the numbers of applied advertisements are compared instead of the heights.
 		return true
 	case r.body.empty:
 		return false
@@ -252,8 +265,8 @@ func (c *comparison) reachesEnd(r *extent) bool {
 	return r.foreign || c.height(r)+r.tolerance >= c.needed.endHeight()
 }
 
-// height returns the height of r's checkpoint. Except for a deletion, the result is raised to needed's height if other evidence shows that
-// r has needed's body.
+// height returns the height of r's checkpoint. Estimates and forks can make that height too low, so the result is raised to the height of
+// c.needed if other evidence shows that r has reached the end of the ranges of c.needed. It is never raised for a deletion.
 func (c *comparison) height(r *extent) uint64 {
 	if c.scope != AllContent && (c.hasSameCheckpoint(r) || c.hasLeftBranch(r) || c.hasLastContent(r)) {
 		return max(r.body.height, c.needed.body.height)
@@ -261,55 +274,60 @@ func (c *comparison) height(r *extent) uint64 {
 	return r.body.height
 }
 
-// hasSameCheckpoint reports whether r's checkpoint is where needed has stopped. An estimate or a fork can make their heights differ.
+// hasSameCheckpoint reports whether r's checkpoint is the advertisement at which c.needed has stopped. The two replicas can report
+// different heights for that advertisement, because of an estimate or a fork.
 func (c *comparison) hasSameCheckpoint(r *extent) bool {
 	n, at := &c.needed, r.body.checkpoint
 	isAtEnd := at == n.body.checkpoint && !n.tail.overtaken
 	return at != "" && (at == n.body.skippedTo || isAtEnd)
 }
 
-// hasLeftBranch reports whether r has passed the advertisement at which needed ends, and has then followed a fork to a shorter branch.
+// hasLeftBranch reports whether r has passed the last advertisement that c.needed has processed, and has then followed a fork to a
+// shorter branch.
 func (c *comparison) hasLeftBranch(r *extent) bool {
 	isFromEnd := func(rewind admin.Range) bool { return rewind.From == c.needed.end.Passed }
 	return r.answers.HasPassed(c.needed.end) || slices.ContainsFunc(r.part().rewinds(), isFromEnd)
 }
 
-// hasLastContent reports whether needed is held, and r has reached needed's newest content. Requiring needed's checkpoint would be too
-// strict, because a holder's checkpoint advances without content, and can stay ahead of all owners.
+// hasLastContent reports whether c.needed is a holder, and r has reached the newest advertisement whose content that holder stores.
+// Requiring r to reach the holder's checkpoint would be too strict, because that checkpoint keeps advancing although the holder stores
+// nothing new, and can stay ahead of all owners.
 func (c *comparison) hasLastContent(r *extent) bool {
 	last := c.needed.body.lastContent
 	return last > 0 && r.body.exact && r.body.height >= last
 }
 
-// isOnSameBranch reports whether r has the advertisement at which needed ends. Only then are their heights comparable.
+// isOnSameBranch reports whether r is on the same branch as the last advertisement of c.needed. Only then are the heights of the two
+// replicas comparable.
 func (c *comparison) isOnSameBranch(r *extent) bool {
 	n := &c.needed
 	bothGrow := r.state == growing && n.state == growing
 	isLevel := bothGrow && r.body.height > 0 && r.body.height == n.body.height
 	isStrictLookup := c.scope == ConfirmedContent && r.tolerance == 0
 	if isLevel && isStrictLookup && r.answers == nil {
-		// r has not been asked whether it has needed's checkpoint. A branch has only one advertisement at each height, so two replicas of
-		// equal height are on the same branch exactly if their checkpoints are equal.
+		// r has not been asked whether it has the checkpoint of c.needed. A branch has only one advertisement at each height, so two
+		// replicas of equal height are on the same branch exactly if their checkpoints are equal.
 		return r.body.checkpoint == n.body.checkpoint
 	}
 	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
 }
 
-// endsBeforeTakeover reports whether needed is held, and its content precedes the advertisement at which r has taken the chain over.
-// Asking r cannot show that the two are on the same branch in this case: r has not read the older advertisements, and a holder that is too
-// full to record new ones never advances to an advertisement that r knows.
+// endsBeforeTakeover reports whether c.needed is a holder whose content precedes the advertisement at which r took the chain over. That
+// also proves that the two are on the same branch. The usual proof, that r has an advertisement of the holder, may never become
+// available: r has not read the advertisements before its takeover, and a holder with a full disk never advances to a newer one.
 func (c *comparison) endsBeforeTakeover(r *extent) bool {
 	n := &c.needed
 	if c.precedesTakeover(n.end.Ad, r) {
 		return true
 	}
-	// If needed has only spans, n.end is merely the newest advertisement that it has read, so the ends of the spans are checked instead.
+	// If c.needed has only spans, n.end is the newest advertisement that it has read, and not the end of its content. Check the end of
+	// each span instead.
 	isNewer := func(span admin.Range) bool { return !c.precedesTakeover(span.To, r) }
 	return len(n.body.ranges) == 0 && len(n.body.spans) > 0 && !slices.ContainsFunc(n.body.spans, isNewer)
 }
 
-// precedesTakeover reports whether needed is held, and the reports of the other indexers show that ad, an advertisement of needed, is not
-// newer than the start of r's last range.
+// precedesTakeover reports whether c.needed is a holder, and its advertisement ad is not newer than the start of r's last range. Only the
+// reports of indexers other than that holder count as evidence of the order.
 func (c *comparison) precedesTakeover(ad string, r *extent) bool {
 	if c.needed.state != held || ad == "" || len(r.body.ranges) == 0 {
 		return false

@@ -4,7 +4,7 @@ import "github.com/signpost-index/signpost/api/admin"
 
 // This file chooses the cause that Compare returns. Nothing here affects the number of replicas.
 
-// explainOffChain explains why the others lack needed's off-chain content.
+// explainOffChain explains why the other indexers lack the off-chain content of c.needed.
 func (c *comparison) explainOffChain() Result {
 	result := Result{Cause: OffChain}
 	for i := range c.others {
@@ -19,8 +19,9 @@ func (c *comparison) explainOffChain() Result {
 	return result
 }
 
-// explainChain explains why there are too few replicas of needed's ranges. If several indexers have a cause, it names an owner that lacks
-// newer content rather than one that lacks older content, because older content is allowed to be on any other indexer.
+// explainChain explains why the ranges of c.needed have too few replicas. If several indexers have a cause, it prefers to name an owner
+// that lacks newer content. An owner that lacks only older content is a less likely cause, because any other indexer may store that
+// content for it.
 func (c *comparison) explainChain() Result {
 	best, bestRank := Result{Cause: TooFew}, 0
 	for i := range c.others {
@@ -44,8 +45,8 @@ func (c *comparison) explainChain() Result {
 	return best
 }
 
-// causeAt returns why r alone is not a complete replica. It returns None if r is complete, or if r is usable but no longer growing, and is
-// therefore only expected to keep older ranges.
+// causeAt returns the reason why r alone is not a complete replica, or None if it is one. It also returns None for a usable holder or
+// frozen owner, because such an indexer is expected to have only older ranges.
 func (c *comparison) causeAt(r *extent) Cause {
 	if cause := c.objection(r); cause != None || r.state != growing {
 		return cause

@@ -5,7 +5,8 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
-// This file translates a report into the terms of the comparison, which reads no report itself. The content of a replica has three parts:
+// This file converts a report (Replica) to an extent, which is the only form that the comparison reads. A replica has three kinds of
+// content: the ranges up to its checkpoint (type body), the tail, and off-chain content.
 //
 //	├── body ───┤  ├───── tail ───┤
 //	✓──✓──✓──✓──✓──·──✓──✓ ? ? ✓──✓      ✓ applied    · pending    ? unread
@@ -18,7 +19,7 @@ type state int
 const (
 	growing state = iota // the indexer owns the publisher, and stores its new advertisements
 	frozen               // it owns the publisher, but stores nothing new
-	held                 // it has handed the publisher over; its checkpoint still advances, but without content
+	held                 // it is a holder: its checkpoint still advances, but it stores no new content
 )
 
 // extent describes the content of one replica.
@@ -35,10 +36,11 @@ type extent struct {
 	following bool
 
 	end     branch.End
-	answers branch.Known // what the indexer has said about the advertisements of others
-	// unusable is why the content does not count, or None.
+	answers branch.Known // which advertisements of other indexers this indexer has confirmed that it has
+	// unusable is the reason why the replica's content does not count, or None if it counts.
 	unusable Cause
-	// foreign is true if the indexer does not run Signpost. It reports only its checkpoint, and whether it is current.
+	// foreign is true if the indexer does not run Signpost. Such an indexer reports only its checkpoint, and whether it has applied all
+	// advertisements that it knows (the field current).
 	foreign, current bool
 	tolerance        uint64
 }
@@ -46,8 +48,9 @@ type extent struct {
 // body is the content in a replica's ranges.
 type body struct {
 	ranges []admin.Range
-	// spans are closed ranges that the indexer has besides those in the field ranges. A span is also part of the tail, unless a fill has
-	// copied it. borrowed are the sections of the open range that other indexers store instead of this one.
+	// spans lists the closed ranges that the indexer has in addition to body.ranges. A span that comes from a freeze is also counted in
+	// the tail, but a span that the indexer has copied is not. borrowed lists the sections of the open range that other indexers store
+	// instead of this one.
 	spans, borrowed []admin.Range
 
 	hasHoles   bool // some content of the ranges is on another indexer
@@ -57,27 +60,31 @@ type body struct {
 	exact      bool // the height is not an estimate
 	// skippedTo is the newest advertisement that the indexer has processed without storing its content, if there is one.
 	skippedTo string
-	// lastContent is the height of a held replica's newest content, or 0 if that is unknown.
+	// lastContent is the height of the newest advertisement whose content a holder stores, or 0 if that is unknown.
 	lastContent uint64
 }
 
 // tail is the content beyond a replica's ranges. It exists because advertisements finish out of order, and some cannot be fetched.
 type tail struct {
-	// applied and waiting count the advertisements beyond the checkpoint. applied is only an upper bound if uncounted is true.
+	// applied is the number of advertisements beyond the checkpoint that the indexer has applied, and waiting is the number that are
+	// pending. If uncounted is true, applied is only an upper bound.
 	applied, waiting uint64
 	uncounted        bool
-	// top is the height that covers the whole tail of a replica that has stopped growing, or 0.
+	// top is the height that another replica must reach to have the whole tail of a holder or frozen owner. It is 0 if there is no such
+	// tail.
 	top uint64
 	// newestHeight is the height of the newest applied advertisement before the first unread section, or 0.
 	newestHeight uint64
-	// overtaken is true if the indexer had a tail when it handed the publisher over. Its checkpoint may have passed that content since.
-	// unreported is true if the report comes from the assigner, and would therefore not show such a tail.
+	// overtaken is true if the indexer had a tail when it handed the publisher over. Its checkpoint may since have passed that tail,
+	// which is still outside its ranges. unreported is true if the assigner has built the report. Such a report never shows an overtaken
+	// tail, so the indexer may have one although overtaken is false.
 	overtaken, unreported bool
-	// missing lists the newest advertisement of each unread section, and then the pending advertisements, oldest first. The fields unread
-	// and pending are those two parts of the list. The lists are incomplete if truncated is true.
+	// unread lists the newest advertisement of each unread section of the chain. pending lists the pending advertisements, oldest first.
+	// missing is unread followed by pending. The lists are incomplete if truncated is true.
 	missing, unread, pending []string
 	truncated                bool
-	// reading is true if a walk is in progress. An unread section is otherwise a gap at which the indexer is stuck.
+	// reading is true if the indexer is still walking the chain. If it is false, each unread section is a gap at which the indexer is
+	// stuck.
 	reading bool
 	// offsets[i] is the distance of missing[i] from the checkpoint, not counting unread advertisements. Only the first few entries of
 	// missing have an offset.
@@ -86,14 +93,17 @@ type tail struct {
 
 // lists has the digests of the lists of advertisements that indexers exchange; see package indexer/internal/peersync.
 type lists struct {
-	// givenUp is the digest of the advertisements that the indexer has given up, and retried of those that it still tries to fetch. tail
-	// is the digest of the advertisements that a held replica has beyond its ranges.
+	// Each of these fields is the digest of one list of advertisements:
+	//   - givenUp: those that the indexer has given up fetching.
+	//   - retried: those that it has failed to fetch, and is still retrying.
+	//   - tail: those that a holder has applied beyond its ranges.
 	givenUp, retried, tail string
-	// examined has the givenUp and retried digests of other indexers whose lists this indexer has looked up in its ledger. It reports the
-	// listed advertisements that it has as off-chain content. canExamine is false if its release is too old to do this.
+	// examined holds the digests (givenUp or retried) of other indexers' lists that this indexer has looked up in its ledger. If this
+	// indexer has any of the listed advertisements, it reports their content as off-chain, so the comparison of off-chain content covers
+	// them. canExamine is false if the indexer's release is too old to examine lists.
 	examined   []string
 	canExamine bool
-	// matched has the tail digest of each other indexer whose whole tail this indexer has applied.
+	// matched holds the digest (lists.tail) of each holder's tail that this indexer has applied completely.
 	matched []string
 }
 
@@ -155,7 +165,7 @@ func tailOf(r *Replica) tail {
 	}
 }
 
-// endHeight returns the height that another replica's checkpoint must reach.
+// endHeight returns the height that the checkpoint of another replica must reach to have all of e's content.
 func (e *extent) endHeight() uint64 { return max(e.body.height, e.tail.top) }
 
 // mayHaveForked reports whether the start of one of the replica's ranges may be on another branch than its end.

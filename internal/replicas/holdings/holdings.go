@@ -14,19 +14,22 @@ type Part struct {
 	Ranges []admin.Range
 	// Spans and Borrowed are the same as in admin.PublisherRole.
 	Spans, Borrowed []admin.Range
-	// Layout may be nil. It shows only the order of advertisements, and its runs do not count as content.
+	// Layout may be nil. It is used as evidence of the order of advertisements, and of forks. The ranges in Layout.Runs do not count as
+	// content.
 	Layout *admin.Layout
 
 	Height uint64 // number of ads in the chain up to the indexer's checkpoint
-	Empty  bool   // the indexer is assigned the publisher, but has no ad yet
+	Empty  bool   // the open range does not count, usually because the owner has no ad yet
 	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
 	LacksContent bool
-	// OffChain is the result of OffChainNames.
+	// OffChain lists the names of the indexer's off-chain content, as returned by OffChainNames.
 	OffChain []string
-	// Forked is true if a range may start on one branch of the chain and end on another. The part then shows nothing about the order.
+	// Forked is true if a range may start on one branch of the chain and end on another. The Part is then not used as evidence of the
+	// order of advertisements.
 	Forked bool
-	// Zone is set to count zones instead of indexers. Parts with the same Zone are at most one replica of any advertisement.
+	// Zone is set if the caller counts zones instead of indexers. All Parts with the same Zone together count as at most one replica of
+	// any advertisement.
 	Zone string
 }
 
@@ -72,9 +75,9 @@ func countWholeChains(parts []Part, height uint64, limit int) (n int, isKnown bo
 	return min(n, limit), true
 }
 
-// copiesOfClosedRange implements Copies for a closed range. It joins two ranges only if one starts exactly where the other ends, and
-// ignores the reported order. The wanted range may be on a branch that the publisher has abandoned, and by that order, a range that starts
-// on this branch and ends on another would seem to include the wanted range.
+// copiesOfClosedRange implements Copies for a closed range. It joins two ranges only if one starts exactly where the other ends, and does
+// not use the reported order of advertisements. That order can mislead if the wanted range is on an abandoned branch: a range that starts
+// on the abandoned branch and ends on the current one would seem to include the wanted range.
 func copiesOfClosedRange(parts []Part, wanted admin.Range, limit int) int {
 	c := newChain()
 	for i, p := range parts {

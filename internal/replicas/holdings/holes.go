@@ -5,35 +5,37 @@ import (
 	"slices"
 )
 
-// This file finds where a chain lacks replicas. The number of replicas changes only at the ends of ranges, so a hole extends from an end
-// at which more ranges start than stop, back to one at which more stop than start:
+// This file finds holes: the ranges of a chain that have too few replicas. The number of replicas changes only where ranges start or
+// stop. A hole's newest advertisement, its top, is therefore one at which more ranges start than stop. The hole extends back to an
+// advertisement at which more ranges stop than start:
 //
-//	genesis ──A──► M1 ····· M2 ──E──► growing      The hole has the top M2, and the stop M1. Both sides of M3 have equally many ranges.
-//	genesis ────B────► M3 ────F─────► growing
+//	genesis ──A──► M1 ····· M2 ──E──► growing      The hole extends from its top M2 back to M1.
+//	genesis ────B────► M3 ────F─────► growing      M3 is not the top of a hole, because one range stops and one starts.
 
-// Hole is a range of a chain that has too few replicas. Indexers are identified by the indexes of their parts.
+// Hole is a range of a chain that has too few replicas. Its fields identify indexers by their index in the slice that was passed to
+// NewChain.
 type Hole struct {
 	// Top is the hole's newest advertisement.
 	Top string
-	// Keepers are the indexers that have Top in the worst case: an order of the ends that the reports allow, and in which Top has too few
-	// replicas.
+	// Keepers are the indexers that have Top in the worst case. That case is an order of the advertisements that agrees with the reports,
+	// and in which Top has too few replicas.
 	Keepers []int
 	// Possible are the indexers that may have Top, including the Keepers. Growing are those that may have Top in their open range.
 	Possible, Growing []int
 }
 
-// doubt ranks holes by the evidence that a copy is needed there.
+// doubt says how uncertain it is that a hole really lacks a replica. Lower values mean stronger evidence.
 type doubt int
 
 const (
-	certain  doubt = iota // a range is missing, and too few indexers can have the top in any order of the ends
-	likely                // a range is missing, which means that more ranges start than stop at the top
-	unproven              // the ranges are all there, but are not known to be on different indexers
+	certain  doubt = iota // a range seems to be missing, and too few indexers can have the hole's top in any order of the advertisements
+	likely                // more ranges start than stop at the hole's top, which suggests that a range is missing
+	unproven              // no range seems to be missing, but the reports do not prove that the replicas are on different indexers
 )
 
-// Holes returns the ranges with fewer than the wanted number of replicas, the newest first. A real hole can make holes elsewhere seem
-// possible, so Holes returns only those with the strongest evidence (see type doubt). Filling all of them may reveal further holes.
-// Unobtainable holes are omitted.
+// Holes returns the ranges with fewer than the wanted number of replicas, the newest first. A real hole can make other ranges appear to
+// lack replicas too, so Holes returns only the holes with the strongest evidence (see type doubt). Filling all of them may reveal further
+// holes. Holes omits the ranges that no member has and that the publisher has lost; see unobtainable.go.
 func (c *Chain) Holes(wanted int) []Hole {
 	var holes []Hole
 	least, surplus := unproven, c.surplus()
@@ -91,8 +93,9 @@ func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
 	return h, true
 }
 
-// Stops returns the advertisements at which the fill of a hole must stop, the newest first. Those are the possible starts of the hole, and
-// the ends of the ranges that the target has. isTarget selects the parts whose content the fill must not repeat.
+// Stops returns the advertisements at which an indexer must stop when it fills a hole from the top backward, the newest first. They are
+// the advertisements at which the hole may start, and those at which the indexer's existing content ends. isTarget selects the Parts
+// whose content the fill must not store again.
 func (c *Chain) Stops(h Hole, isTarget func(part int) bool) (stops []string) {
 	isStop := make([]bool, len(c.ads))
 	for e, n := range c.surplus() {
@@ -163,8 +166,8 @@ func (c *Chain) countKeepers(parts []int) int {
 	return len(keepers)
 }
 
-// newestFirst returns the ends of links and loans, except genesis and growingEnd. In the result, each end comes before the ends that are
-// known to be older.
+// newestFirst returns the ends of all links and borrowed ranges, except genesis and growingEnd. In the result, each end comes before the
+// ends that are known to be older.
 func (c *Chain) newestFirst() (ends []end) {
 	for _, l := range c.links {
 		if !l.isAbandoned {
@@ -176,7 +179,7 @@ func (c *Chain) newestFirst() (ends []end) {
 	}
 	slices.Sort(ends)
 	ends = slices.DeleteFunc(slices.Compact(ends), func(e end) bool { return e == genesis || e == growingEnd })
-	newer := make([]int, len(c.ads)) // the number of ends that are known to be newer
+	newer := make([]int, len(c.ads)) // for each end, the number of ends that are known to be newer
 	for _, e := range ends {
 		for older := range c.olderThan(e) {
 			newer[older]++

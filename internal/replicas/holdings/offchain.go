@@ -7,13 +7,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file counts the replicas of off-chain parts. After a fork, the advertisements of a chain form a tree, and the abandoned branch
-// consists of closed ranges (admin.Layout.Abandoned). The two branches are counted separately:
+// This file counts the replicas of off-chain content. An indexer reports such content as named parts, each of which is an import or a
+// section of an abandoned branch. After a fork, the advertisements of a chain form a tree, and the abandoned branch consists of closed
+// ranges (admin.Layout.Abandoned). The two branches are counted separately:
 //
 //	genesis ──A──► F ──A──► M1 ──C──► L          The abandoned ranges are counted like any others.
-//	               F ──────C──────► growing      For the current branch, M1 and L are only other names of F.
+//	               F ──────C──────► growing      When the current branch is counted, M1 and L are aliases of F.
 //
-// A part without a range, such as an import, is only on the indexers that report its name.
+// An off-chain part without a range, such as an import, counts as present only on the indexers that report its name.
 
 // OffChainNames returns the names of an indexer's off-chain parts from its report. A part without a name is "".
 func OffChainNames(hasOffChain bool, names []string) []string {
@@ -23,8 +24,9 @@ func OffChainNames(hasOffChain bool, names []string) []string {
 	return names
 }
 
-// OffChainCovered reports whether an indexer has off-chain parts, and other indexers report all of their names. It returns false if a part
-// has no name, or if the others have the same abandoned branch but have divided it into different parts.
+// OffChainCovered reports whether names, the off-chain parts of one indexer, is not empty and each of them is also in elsewhere, the
+// parts of other indexers. It compares only names. It therefore returns false if a part has no name, or if the other indexers have the
+// same abandoned branch but have divided it into different parts.
 func OffChainCovered(names, elsewhere []string) bool {
 	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
 	return len(names) > 0 && !slices.ContainsFunc(names, missing)
@@ -47,7 +49,8 @@ func (p Part) IsAbandoned(r admin.Range) bool {
 	return false
 }
 
-// IsRewind reports whether one of the part's ranges only leads back to a fork point, and has no advertisements.
+// IsRewind reports whether r, one of p's ranges, is a rewind: an empty range that leads from an abandoned branch back to the fork point.
+// It is also true of the range that marks a rewind, which starts and ends at the same advertisement.
 func (p Part) IsRewind(r admin.Range) bool {
 	return r.To != "" && r.From == r.To || slices.Contains(p.rewinds(), r)
 }
@@ -67,18 +70,21 @@ func (p Part) HasPartsWithoutRange() bool {
 	return slices.ContainsFunc(p.OffChain, func(name string) bool { return p.abandoned()[name].To == "" })
 }
 
-// MayCrossFork reports whether one of the ranges may start on one branch and end on another, without a rewind that shows it.
+// MayCrossFork reports whether one of p's ranges may start on one branch and end on another. A fork that p shows with a rewind (see
+// IsRewind) does not count, because the ranges are then divided at the fork point.
 func (p Part) MayCrossFork() bool {
 	return p.HasPartsWithoutRange() || p.Layout != nil && p.Layout.Forked && len(p.rewinds()) == 0
 }
 
-// forkPoints maps each advertisement that is known to end an abandoned range to its fork point, the oldest known advertisement from which
-// its branch continues.
+// forkPoints maps the last advertisement of each abandoned range to its fork point, which is the oldest known advertisement from which
+// the abandoned branch descends.
 func forkPoints(parts []Part) map[string]string {
 	parents := make(map[string]string)
 	for _, p := range parts {
 		for _, r := range p.abandoned() {
-			if known, ok := parents[r.To]; !ok || r.From < known { // the lowest wins, whatever the order of the parts
+			// If indexers report different starts for ranges with the same end, choose the lowest CID string, so that the result does not
+			// depend on the order of parts.
+			if known, ok := parents[r.To]; !ok || r.From < known {
 				parents[r.To] = r.From
 			}
 		}
@@ -87,8 +93,8 @@ func forkPoints(parts []Part) map[string]string {
 	for _, p := range parts {
 		rewinds = append(rewinds, p.rewinds()...)
 	}
-	// An indexer that could not learn the fork point has rewound to an older advertisement. A rewind is therefore ignored if the branch
-	// is already known to start where some indexer has rewound to.
+	// Rewinds show fork points too, but are less reliable: an indexer that could not learn the fork point has rewound to an older
+	// advertisement. Ignore a rewind if its branch is already known to start at an advertisement to which some indexer has rewound.
 	for _, r := range rewinds {
 		root := rootOf(parents, r.From)
 		if root == r.From || !slices.ContainsFunc(rewinds, func(other admin.Range) bool { return other.To == root }) {
@@ -105,8 +111,8 @@ func forkPoints(parts []Part) map[string]string {
 	return points
 }
 
-// rootOf returns the oldest ancestor of an advertisement. A publisher that returns to an old branch can cause a cycle of parents, in which
-// case the result is part of that cycle.
+// rootOf returns the oldest ancestor of an advertisement in the map parents. If a publisher returns to an old branch, the map can have a
+// cycle. The result is then some advertisement in that cycle.
 func rootOf(parents map[string]string, ad string) string {
 	for range parents {
 		if parent, ok := parents[ad]; ok {
@@ -116,7 +122,8 @@ func rootOf(parents map[string]string, ad string) string {
 	return ad
 }
 
-// foldBranches makes each abandoned end another name of its fork point.
+// foldBranches makes the last advertisement of each abandoned range an alias of its fork point, so that the graph describes only the
+// current branch.
 func (c *Chain) foldBranches(parts []Part) {
 	points := forkPoints(parts)
 	for _, ad := range slices.Sorted(maps.Keys(points)) {
@@ -124,8 +131,9 @@ func (c *Chain) foldBranches(parts []Part) {
 	}
 }
 
-// hasUnnoticedBranches reports whether the others have the wanted number of replicas of each range of needed that is abandoned without
-// needed knowing it. An indexer does not notice a fork for as long as it is down, or too full to follow the chain.
+// hasUnnoticedBranches reports whether the other indexers have the wanted number of replicas of each unnoticed range of c.needed. A range
+// is unnoticed if other reports show that it is on an abandoned branch, but c.needed does not report it as abandoned. That happens while
+// the indexer is down, or too full to read the chain. The result is true if there is no such range.
 func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 	showsFork := func(e extent) bool { return len(e.layout.Abandoned) > 0 || e.layout.Forked }
 	if !slices.ContainsFunc(c.others, showsFork) && !slices.ContainsFunc(c.leaving, showsFork) {
@@ -148,8 +156,8 @@ func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 	return true
 }
 
-// offChainParts returns a part for needed, followed by one for each leaving replica and each other replica. The content counts only for
-// the replicas in c.others that are usable.
+// offChainParts returns a Part for c.needed, followed by one for each of c.leaving and c.others. Only the content of the usable replicas
+// in c.others counts.
 func (c *comparison) offChainParts() []Part {
 	parts := []Part{c.needed.part().OrderOnly()}
 	for _, r := range c.leaving {
@@ -163,14 +171,15 @@ func (c *comparison) offChainParts() []Part {
 	return parts
 }
 
-// isFolded reports whether foldBranches has made an abandoned advertisement another name of its fork point. A range that ends at such an
-// advertisement can start after the fork point, so callers must not infer that its start precedes the fork point.
+// isFolded reports whether ad is an abandoned advertisement that foldBranches has made an alias of its fork point. Callers must not use a
+// range that ends at such an alias as evidence of the order. The range would appear to end at the fork point, although it can start after
+// the fork point.
 func (c *Chain) isFolded(ad string) bool {
 	e, known := c.ends[ad]
 	return known && c.ads[e] != ad
 }
 
-// OffChainRange returns the range that one of the parts reports for a name.
+// OffChainRange returns the range of the off-chain content with the given name, if one of the Parts reports a range for it.
 func OffChainRange(parts []Part, name string) (_ admin.Range, found bool) {
 	for _, p := range parts {
 		if r := p.abandoned()[name]; r.To != "" {
@@ -207,16 +216,16 @@ func FindOffChainHole(parts []Part, source int, name string, wanted int) (h OffC
 	return findOffChainHole(parts, nil, source, name, wanted)
 }
 
-// SeemsToLackOffChain is like FindOffChainHole, but also trusts the order of the ranges on indexers that show no sign of a fork. Such
-// indexers have normally not read the new branch yet, so their ranges do not cross the fork. That is not certain, so a result of false
-// does not prove that there are enough replicas.
+// SeemsToLackOffChain is like FindOffChainHole, but accepts weaker evidence: it also uses the order of advertisements reported by
+// indexers that show no sign of a fork. Such indexers have normally not read the new branch yet, so their ranges do not cross the fork.
+// Because that is not certain, a result of false does not prove that there are enough replicas.
 func SeemsToLackOffChain(parts []Part, source int, name string, wanted int) bool {
 	showsFork := func(p Part) bool { return len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
 	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), showsFork), source, name, wanted)
 	return isShort
 }
 
-// findOffChainHole implements FindOffChainHole. hints are parts whose order of advertisements it trusts in addition.
+// findOffChainHole implements FindOffChainHole. It also trusts the order of advertisements that the Parts in hints show.
 func findOffChainHole(parts, hints []Part, source int, name string, wanted int) (h OffChainHole, isShort bool) {
 	r, hasRange := OffChainRange(parts, name)
 	if !hasRange {
@@ -248,9 +257,11 @@ func findOffChainHole(parts, hints []Part, source int, name string, wanted int) 
 	return h, true
 }
 
-// newAbandonedChain returns a graph with the closed ranges of the parts, and the set of ends at which abandoned ranges stop. The graph has
-// only the order within abandoned branches. With the full order, a range that starts on such a branch and ends on another would seem to
-// include the rest of the abandoned branch. The caller must call c.index before a search.
+// newAbandonedChain returns a graph of the closed ranges in parts, and the set of ends at which abandoned ranges stop. The caller must
+// call c.index before a search.
+//
+// The graph records the order of advertisements only within abandoned branches. If it had the full order, a range that starts on an
+// abandoned branch and ends on another branch would seem to include the rest of the abandoned branch.
 func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	c, abandoned = newChain(), make(map[end]bool)
 	for i, p := range parts {
@@ -266,7 +277,8 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 		}
 	}
 	for _, p := range parts {
-		// A span that starts on an abandoned branch stays on it, even if its indexer is too full to follow the fork.
+		// A span that starts on an abandoned branch also ends on that branch, so it shows the order there. That holds even if its indexer
+		// is too full to notice the fork, and so does not report the span as abandoned.
 		for _, span := range p.Spans {
 			if abandoned[c.ends[span.From]] && !p.MayCrossFork() {
 				c.addPrecedence(span.From, span.To)
@@ -284,11 +296,13 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	return c, abandoned
 }
 
-// narrowHole returns the section of the abandoned range r that only the keepers may have. That section can be shorter than r, because an
-// earlier copy may have stored the newer advertisements of r on another indexer.
+// narrowHole returns the section of the abandoned range r that has too few replicas. keepers identifies the indexers or zones that have
+// that section (link.keeper). The section can be shorter than r, because an earlier, partial copy may have stored the newer
+// advertisements of r on another indexer.
 func (c *Chain) narrowHole(r interval, keepers []int, abandoned map[end]bool) (top string, stops []string) {
 	others := slices.DeleteFunc(slices.Clone(c.links), func(l link) bool { return slices.Contains(keepers, l.keeper) })
-	// A fork point must not become the top, because the copy would then store the current branch again.
+	// The loop below moves the hole's newest advertisement back, but must not move it to a fork point. The copy would then store
+	// advertisements of the current branch again.
 	isForkPoint := func(e end) bool {
 		return e == genesis || slices.ContainsFunc(c.links, func(l link) bool { return l.to == e && !abandoned[e] })
 	}

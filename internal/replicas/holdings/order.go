@@ -12,8 +12,8 @@ import (
 // The empty string is the start of the chain, which precedes everything.
 type order map[string][]string
 
-// orderOf combines the evidence of all replicas, whether or not their content counts. It ignores those that may have followed a fork,
-// because the start of a range that includes a fork need not be an ancestor of its end.
+// orderOf combines the evidence of all replicas about the order, whether or not their content counts. It ignores replicas whose ranges
+// may cross a fork, because the start of such a range need not be an ancestor of its end.
 func orderOf(all []extent) order {
 	all = slices.DeleteFunc(slices.Clone(all), func(e extent) bool { return e.mayHaveForked() || e.foreign })
 	o, heights := make(order), make(map[string]uint64)
@@ -78,7 +78,8 @@ func (o order) upTo(ad string) map[string]bool {
 	return found
 }
 
-// hasPassed reports whether e is growing, and has answered that its checkpoint has passed the end of another replica's ranges.
+// hasPassed reports whether e is an unfrozen owner whose checkpoint is known to have passed the end of the other replica's ranges. That
+// requires exact heights, and e's confirmation that it is on the same branch.
 func (e *extent) hasPassed(other *extent) bool {
 	height := other.layout.Heights[other.end.Ad]
 	if height == 0 && other.body.exact {

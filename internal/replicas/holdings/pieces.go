@@ -9,19 +9,19 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// This file compares closed ranges, called pieces. That requires neither counts of advertisements nor an owner that has caught up. The
-// other indexers have a range if a path leads from the range's start to its end, and moves forward only through their pieces. The path may
-// move back to any known ancestor (order.go):
+// This file compares replicas by their closed ranges, which it calls pieces. Unlike the comparison of tails, that requires neither counts
+// of advertisements nor an owner that has caught up. The other indexers have a range if a path leads from the range's start to its end.
+// The path may move forward only through the other indexers' pieces, but may move back to any known ancestor (order.go):
 //
-//	needed            ├──────────┤
-//	others      ├──────────┼────────────┤        back, forward twice, and back again
+//	the range to find         ├──────────┤
+//	the others' pieces  ├──────────┼────────────┤    The path moves back, forward through both pieces, and back again.
 //
 // Such a path passes each advertisement of the range in the forward direction, which proves that one of the others has it.
 
-// maxPieces limits the ranges of a chain that are compared in this way, because the cost is quadratic.
+// maxPieces limits the number of a chain's ranges that are compared as pieces, because the cost is quadratic.
 const maxPieces = 4096
 
-// supply holds the pieces of the indexers whose content counts.
+// supply holds the closed ranges of the indexers whose content counts, and the known order of the advertisements.
 type supply struct {
 	order    order
 	starting map[string][]piece // by Range.From
@@ -33,7 +33,7 @@ type piece struct {
 	of *extent
 }
 
-// supply returns the pieces of the other indexers. The result is empty if there are too many.
+// supply returns the closed ranges of the other indexers. The result is empty if the reports exceed maxPieces.
 func (c *comparison) supply() supply {
 	all := slices.Concat(c.others, c.leaving, []extent{c.needed})
 	size := 0
@@ -55,8 +55,8 @@ func (c *comparison) supply() supply {
 	return s
 }
 
-// reach returns the advertisements to which paths lead from start without using the pieces of the omitted indexers. It maps each
-// advertisement to the last move of such a path. A move back is a piece that belongs to no indexer.
+// reach returns the advertisements that a path from start can reach without using the ranges of the omitted indexers. The result maps
+// each advertisement to the last move of such a path. A move back to an ancestor is represented by a piece that belongs to no indexer.
 func (s supply) reach(start string, omitted []*extent) map[string]piece {
 	reached := map[string]piece{"": {Range: admin.Range{From: start}}, start: {}}
 	queue := []string{start, ""}
@@ -77,8 +77,9 @@ func (s supply) reach(start string, omitted []*extent) map[string]piece {
 	return reached
 }
 
-// findShortage reports whether a section of a range has fewer than the wanted number of replicas, and returns the indexers that have that
-// section. omitted are the indexers that the recursion already assumes to have it.
+// findShortage reports whether some section of the range r has fewer than the wanted number of replicas. If so, it also returns the
+// indexers that have that section. omitted lists the indexers that the calling levels of the recursion already assume to have the
+// section.
 func (s supply) findShortage(r admin.Range, wanted int, omitted []*extent) (keepers []*extent, found bool) {
 	if len(omitted) >= wanted {
 		return nil, false
@@ -109,7 +110,8 @@ func (c *comparison) hasRanges(ranges []admin.Range, wanted int) bool {
 	})
 }
 
-// hasAllPieces reports whether needed has listed all of its content, and the others have it the wanted number of times.
+// hasAllPieces reports whether c.needed has listed all of its content as closed ranges, and the other indexers have the wanted number of
+// replicas of each range.
 func (c *comparison) hasAllPieces(wanted int) bool {
 	n := &c.needed
 	awaitsOnlyRemovals := c.scope == AllContent && (n.isHeldWithoutPieces() || slices.ContainsFunc(c.others, c.hasMergedAtHandoff))
@@ -124,11 +126,12 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 	return c.hasRanges(slices.Concat(n.piecesOnChain(), n.body.borrowed), wanted)
 }
 
-// isHeldWithoutPieces reports whether the indexer follows the chain, but lists no content of it.
+// isHeldWithoutPieces reports whether the indexer is a holder that lists no closed range with content.
 func (e *extent) isHeldWithoutPieces() bool { return e.state == held && len(e.pieces()) == 0 }
 
 // isDivided reports whether some replica of the chain spans several indexers. If none does, replicas are compared by their tails instead
-// of their pieces, because a run (admin.Layout.Runs) does not show whether it includes an abandoned branch.
+// of their closed ranges. The closed ranges that an owner lists within its open range (admin.Layout.Runs) are the weaker evidence then,
+// because they do not show whether they include an abandoned branch.
 func (c *comparison) isDivided() bool {
 	hasPart := func(e extent) bool {
 		return len(e.body.spans)+len(e.body.borrowed) > 0 || len(e.body.ranges) > 0 && e.body.ranges[0].From != ""
@@ -145,9 +148,13 @@ func (c *comparison) countGrowing() (n int) {
 	return n
 }
 
-// countInformedChains counts the replicas without a hole whose owners can learn no further removal from needed, up to the limit. That is
-// true of an owner that has read as much as needed. It is also true of an owner that has merged all that it can, if it has no way to read
-// further: the chain continues in the spans of earlier owners, or needed is a holder without content.
+// countInformedChains counts the replicas of the whole chain whose owners could learn no further removal from c.needed, up to the limit.
+// An owner meets that condition in each of these cases:
+//
+//   - It has read at least as many advertisements as c.needed has applied, on the same branch.
+//   - It has merged all that it can from other members, and has no way to read further. It has none if the chain continues only in the
+//     spans of earlier owners, or if c.needed is a holder without content.
+//   - It is stuck at the handoff of c.needed; see hasMergedAtHandoff.
 func (c *comparison) countInformedChains(limit int) int {
 	isSpanned := func(r extent) bool { return len(r.body.spans) > 0 }
 	hasSpans := isSpanned(c.needed) || slices.ContainsFunc(c.others, isSpanned) || slices.ContainsFunc(c.leaving, isSpanned)
@@ -163,9 +170,12 @@ func (c *comparison) countInformedChains(limit int) int {
 	return ObtainableCopies(parts, limit)
 }
 
-// hasMergedAtHandoff reports whether needed has the whole chain up to the advertisement at which it handed the publisher over, and r is
-// stuck at that advertisement after merging all that it can. The merge has applied the removals that needed has read since its handoff;
-// see package store/internal/merge.
+// hasMergedAtHandoff reports whether both of these are true:
+//
+//   - c.needed is a holder that has the whole chain up to the advertisement at which it handed the publisher over.
+//   - r has merged all that it can from other members, and its checkpoint is stuck at that advertisement.
+//
+// The merge has then also applied the removals that the holder has read since its handoff; see package store/internal/merge.
 func (c *comparison) hasMergedAtHandoff(r extent) bool {
 	ranges := c.needed.body.ranges
 	if c.needed.state != held || len(ranges) == 0 || !r.layout.Merged {
@@ -175,17 +185,18 @@ func (c *comparison) hasMergedAtHandoff(r extent) bool {
 	return r.body.checkpoint == whole.To && Copies([]Part{{Ranges: ranges}}, whole, 0, 1) > 0
 }
 
-// Shortage is a part of an indexer's content that has too few other replicas.
+// Shortage is a range of an indexer's content that has too few replicas on other indexers.
 type Shortage struct {
-	// The part extends from Top back to the nearest of the Stops, or else to the start of the chain.
+	// The range extends from Top back to the nearest of the Stops, or else to the start of the chain.
 	Top   string
 	Stops []string
-	// Keepers are the other indexers that have it.
+	// Keepers are the other indexers that have the range.
 	Keepers []peer.ID
 }
 
-// FindShortage returns a part of needed's closed ranges of which the others are not known to have the wanted number of replicas. Use it
-// only to explain a shortage that [Compare] has reported: Compare has further evidence, and may find enough replicas without the pieces.
+// FindShortage examines the closed ranges of the needed replica, and returns a section of which the others are not known to have the
+// wanted number of replicas. Use it only to locate a shortage that [Compare] has reported. Compare has further evidence, and may find
+// enough replicas where FindShortage does not.
 func FindShortage(others []Replica, needed Replica, wanted int) (_ Shortage, found bool) {
 	c := newComparison(others, needed, ReportedContent, nil)
 	s := c.supply()
@@ -208,7 +219,7 @@ func FindShortage(others []Replica, needed Replica, wanted int) (_ Shortage, fou
 	return Shortage{}, false
 }
 
-// newestMissing returns the newest advertisement of a range that only the omitted indexers may have.
+// newestMissing returns the newest advertisement of the range r that may be on no indexer other than the omitted ones.
 func (s supply) newestMissing(r admin.Range, omitted []*extent) string {
 	var pieces []piece
 	for _, from := range slices.Sorted(maps.Keys(s.starting)) {
@@ -219,8 +230,8 @@ func (s supply) newestMissing(r admin.Range, omitted []*extent) string {
 		older := s.order.upTo(top)
 		i := slices.IndexFunc(pieces, func(p piece) bool {
 			if p.To == top && p.of.filled {
-				// p comes from an earlier fill of this range that stopped early. No report shows where p.From is in the order of
-				// advertisements, so the check below would not recognize p.
+				// p is a partial copy of r: an earlier fill stored only the newest advertisements of r. No report shows where p.From is
+				// in the order of advertisements, so the check below would not recognize that p covers top.
 				return true
 			}
 			return p.From != top && older[p.From] && s.order.upTo(p.To)[top] && s.order.upTo(p.From)[r.From]

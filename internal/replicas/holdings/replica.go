@@ -12,10 +12,11 @@ type Replica struct {
 	*admin.CoveredPublisher
 	Frozen bool
 	Zone   string // the indexer's zone; see [DomainOf]
-	// FromAssigner is true if the assigner has built the report, which then omits some content beyond the ranges.
+	// FromAssigner is true if the assigner has built the report from the indexer's roles. Such a report omits some content beyond the
+	// ranges.
 	FromAssigner bool
 	End          branch.End   // End.Indexer identifies the indexer
-	Known        branch.Known // the ends of other indexers that are on this indexer's branch
+	Known        branch.Known // which of the other indexers are known to be on this indexer's branch
 	// PendingAds is the number of advertisements that the indexer has read, but has yet to apply.
 	PendingAds uint64
 
@@ -70,7 +71,8 @@ func (r *Replica) IsEmptyOwner() bool {
 	return r.Role == admin.RoleOwner && isAtStart && !omitsCheckpoint && !hasOtherContent
 }
 
-// part returns what the indexer contributes to a replica of the given height.
+// part returns the ranges that the indexer contributes to a replica. An indexer without the roles API reports no height, so if it has the
+// whole chain and is current, it is assumed to have reached the given height.
 func (r *Replica) part(height uint64) Part {
 	hasSkippedNothing := !r.TookOver && !r.Frozen
 	if r.Plain && r.Current && hasSkippedNothing {

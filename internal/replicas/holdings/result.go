@@ -13,15 +13,16 @@ type Result struct {
 	Cause Cause
 	// Indexer is an indexer to which the cause applies. It is empty if there is none.
 	Indexer peer.ID
-	// If Cause is Behind, Has is the number of advertisements that Indexer has applied, and Of is the number applied by the replica that
-	// was passed to Compare as needed.
+	// Has and Of are set if Cause is Behind. Has is the number of advertisements that Indexer has applied. Of is the number that it would
+	// have to apply to equal the replica that Compare was asked about.
 	Has, Of uint64
 }
 
 // Enough reports whether there are as many replicas as wanted.
 func (r Result) Enough() bool { return r.Cause == None }
 
-// Cause is a reason why indexers do not contain another's content.
+// Cause is a reason why some indexers do not contain the replica that [Compare] was asked about. In the comments below, "it" is the
+// indexer that Result.Indexer names.
 type Cause int
 
 const (
@@ -29,7 +30,7 @@ const (
 	Behind            // the indexer has applied fewer advertisements
 	OtherBranch       // it is not known to be on the same branch of the chain
 	OffChain          // it lacks content that the publisher does not serve
-	Uncompared        // it has given up advertisements, and the compared indexer has not yet looked them up in its ledger
+	Uncompared        // it has given up fetching advertisements, and the compared replica has not yet checked whether it has them
 	Damaged           // its store may have lost content
 	Unknown           // the reports do not show whether it has the content
 	Incomplete        // it lacks older ranges of the chain

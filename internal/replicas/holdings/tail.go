@@ -2,18 +2,22 @@ package holdings
 
 import "slices"
 
-// This file compares the tails of replicas. A report does not list the advertisements of a tail, so the evidence is one of these:
+// This file decides whether another indexer has the tail of the replica that Compare was asked about (c.needed). A report does not list
+// the advertisements of a tail, so the evidence is one of these:
 //
-//   - The two indexers have matched their lists. That is exact, but requires a held replica, whose tail cannot grow.
-//   - The other has applied as many advertisements, has the newest one, and is not known to miss one in between. Owners apply
-//     advertisements in the same order, so that is wrong only if the publisher has withheld different blocks from each.
+//   - The two indexers have exchanged lists of advertisements, and found that none is missing. That is exact, but possible only if
+//     c.needed is a holder, whose tail cannot grow.
+//   - The other indexer has applied at least as many advertisements as c.needed, has the newest one in the tail, and is not known to miss
+//     an older one. Owners apply advertisements in the same order, so this evidence is wrong only if the publisher has withheld different
+//     blocks from each.
 
-// needsSuccessor reports whether needed can have content that its ranges do not show. A growing replica must then have that content.
+// needsSuccessor reports whether c.needed can have content that its ranges do not show. Ranges cannot prove that other indexers have such
+// content, so an owner that is not frozen must have it.
 func (c *comparison) needsSuccessor() bool {
 	return c.needed.tail.applied > 0 || c.scope == ConfirmedContent && c.needed.state != held
 }
 
-// countSuccessors counts the growing replicas that have needed's tail.
+// countSuccessors counts the other indexers that are unfrozen owners, and have the tail of c.needed.
 func (c *comparison) countSuccessors() (n int) {
 	for i := range c.others {
 		if r := &c.others[i]; r.state == growing && c.objection(r) == None && c.hasTail(r) {
@@ -32,7 +36,9 @@ func (c *comparison) hasTail(r *extent) bool {
 	case !c.hasAsMany(r):
 		return false
 	case r.tolerance > 0:
-		return true // r has a tolerance because it is expected to catch up, so the count suffices
+		// The caller allows r to lag, because it expects r to catch up. Having nearly as many advertisements is then enough, and it does
+		// not matter which ones r is missing.
+		return true
 	case c.mayDifferInOrder(r):
 		return false
 	}
@@ -40,14 +46,18 @@ func (c *comparison) hasTail(r *extent) bool {
 	return hasNewest && !c.missesOlderAd(r)
 }
 
-// missesOlderAd reports whether r is known to lack an advertisement in the middle of needed's tail.
+// missesOlderAd reports whether r is known to lack an advertisement in the middle of the tail of c.needed.
 func (c *comparison) missesOlderAd(r *extent) bool {
 	return c.missesAnsweredAd(r) || c.missesListedAd(r) || c.isStuckAtNewerGap(r)
 }
 
-// hasMatchedLists reports whether needed is held, and an exchange of lists has shown that r has all of needed's content. Either r has
-// found needed's tail in its ledger, or needed has looked up the advertisements that r is missing. Both ways are accepted, because either
-// list can be too long to exchange. For a deletion, r must also have read as much as needed, because any advertisement may be a removal.
+// hasMatchedLists reports whether c.needed is a holder, and an exchange of lists has shown that r has all of that holder's content.
+// Either list can be too long to exchange, so both directions are accepted:
+//
+//   - r has found each advertisement of the holder's tail in its ledger.
+//   - The holder has looked up the advertisements that r is missing.
+//
+// For a deletion, r must also have read as many advertisements as the holder has applied, because any of them may be a removal.
 func (c *comparison) hasMatchedLists(r *extent) bool {
 	if c.needed.state != held {
 		return false
@@ -60,8 +70,8 @@ func (c *comparison) hasMatchedLists(r *extent) bool {
 	return matched && hasReadAsMuch && c.hasNewestBeyondGaps(r)
 }
 
-// mayDifferInOrder reports whether r may have as many advertisements as needed without having all of needed's. Replicas that consist of
-// several indexers are divided at different places, so they do not apply a backlog in the same order.
+// mayDifferInOrder reports whether r may have applied as many advertisements as c.needed, but different ones. That can happen if a
+// replica spans several indexers. Replicas are divided at different advertisements, so they do not apply a backlog in the same order.
 func (c *comparison) mayDifferInOrder(r *extent) bool {
 	n := &c.needed
 	hasPassedAll := c.height(r) >= max(n.read(), n.processed())
@@ -70,58 +80,69 @@ func (c *comparison) mayDifferInOrder(r *extent) bool {
 		return false
 	}
 	if n.state == growing {
-		// If r has finished reading and has listed all that it is missing, hasTail can compare the pending advertisements, which reveals a
-		// difference in order.
+		// Both are owners. The counts are usable once r has finished reading the chain and lists every advertisement that it is missing,
+		// because hasTail then checks whether c.needed has any of those.
 		return r.tail.reading || r.tail.truncated
 	}
-	// If r is stuck at a gap within one of needed's spans, newer advertisements can still give r an equal count. missesAnsweredAd would
-	// not detect that if needed is held, because frontends ask only owners about the advertisements that others are missing.
+	// If r is stuck at a gap within a span of c.needed, r can still reach an equal count by applying newer advertisements. If c.needed is
+	// a holder, missesAnsweredAd would not detect that, because frontends ask only owners about the advertisements that others are
+	// missing.
 	hasGap := len(r.tail.missing) > 0 || r.end.Beyond != ""
 	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && hasGap
-	// An uncounted tail can include advertisements that r has skipped while it was frozen, and has yet to fetch.
+	// If r.tail.uncounted is set, r may have skipped advertisements while it was frozen, and still has to fetch them. Treat that as a
+	// backlog too.
 	hasBacklog := r.tail.reading || r.tail.waiting > 0 || r.tail.uncounted
 	return hasBacklog || mayStopInSpan
 }
 
-// hasListedTail reports whether r has applied every advertisement that needed has listed as its tail.
+// hasListedTail reports whether r has applied every advertisement that c.needed has listed as its tail.
 func (c *comparison) hasListedTail(r *extent) bool {
 	return c.needed.lists.tail != "" && slices.Contains(r.lists.matched, c.needed.lists.tail)
 }
 
-// lacksOnlyExaminedAds reports whether needed has looked up all advertisements that r has yet to apply.
+// lacksOnlyExaminedAds reports whether the indexer of c.needed has looked up in its ledger all advertisements that r has yet to apply. If
+// it has the content of any of them, it reports that content as off-chain, which Compare checks separately.
 func (c *comparison) lacksOnlyExaminedAds(r *extent) bool {
 	return r.lists.retried != "" && slices.Contains(c.needed.lists.examined, r.lists.retried)
 }
 
-// hasAsMany reports whether r is known to have applied as many advertisements as needed may have.
+// hasAsMany reports whether r is known to have applied at least as many advertisements as c.needed may have applied.
 func (c *comparison) hasAsMany(r *extent) bool {
 	applied := c.height(r)
-	if !r.tail.uncounted && r.state == growing { // for a replica that is not growing, tail.applied includes skipped advertisements
+	// Count r's tail only if r is an unfrozen owner with an exact count. Otherwise, r.tail.applied can include advertisements whose
+	// content r has skipped.
+	if !r.tail.uncounted && r.state == growing {
 		applied += r.tail.applied
 	}
 	return applied+r.tolerance >= c.needed.processed()
 }
 
-// hasNewestBeforeGaps reports whether r has reached the height of the newest advertisement that needed has applied before its first unread
-// section. It also returns true if r has a tail without a known height, and has applied nothing beyond a gap.
+// hasNewestBeforeGaps reports whether r has reached the height of the newest advertisement that c.needed has applied, among those before
+// the first section that c.needed has not read. If r has a tail but does not report its height, the result is true unless r has applied
+// something beyond a gap.
 func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
 	unmeasured := r.tail.applied > 0 && r.tail.newestHeight == 0 && r.end.Beyond == ""
 	return unmeasured || max(c.height(r), r.tail.newestHeight) >= c.needed.tail.newestHeight
 }
 
-// hasNewestBeyondGaps reports whether r has the newest advertisement that needed has applied beyond a missing block, if there is one.
+// hasNewestBeyondGaps reports whether r has the newest advertisement that c.needed has applied beyond a gap in the chain. It returns true
+// if c.needed has applied nothing beyond a gap.
 func (c *comparison) hasNewestBeyondGaps(r *extent) bool {
 	return r.answers.HasBeyond(r.end, c.needed.end) || c.precedesTakeover(c.needed.end.Beyond, r)
 }
 
-// missesAnsweredAd reports whether needed has answered that it has one of the advertisements that r is missing.
+// missesAnsweredAd reports whether the indexer of c.needed has confirmed that it has one of the advertisements that r is missing.
+// Frontends ask it about those advertisements; see branch.MissingQuestion.
 func (c *comparison) missesAnsweredAd(r *extent) bool {
 	return slices.ContainsFunc(r.tail.missing, func(ad string) bool { return c.needed.answers.HasMissing(r.end.Indexer, ad) })
 }
 
-// missesListedAd reports whether needed's report shows that needed has applied one of r's pending advertisements. That is the case if the
-// advertisement is not pending at needed, and cannot be newer than everything that needed has read. If needed has unread sections that
-// differ from r's, the result is false, because the numbers of advertisements that the two have read are then not comparable.
+// missesListedAd reports whether the two reports show that c.needed has applied an advertisement that is still pending at r. c.needed
+// must have applied an advertisement if it has read it, and does not list it as pending. It has read the advertisement unless that can be
+// newer than everything that c.needed has read.
+//
+// If c.needed has unread sections that differ from r's, the result is false, because the numbers of advertisements that the two have read
+// are then not comparable.
 func (c *comparison) missesListedAd(r *extent) bool {
 	n := &c.needed
 	listsTail := n.state != held && !n.tail.truncated && n.tail.applied > 0
@@ -158,7 +179,8 @@ func (c *comparison) rank(r *extent, pending int) uint64 {
 	return r.read() - uint64(len(t.pending)-1-pending)
 }
 
-// isStuckAtNewerGap reports whether r cannot reach the content between two of needed's unread sections.
+// isStuckAtNewerGap reports whether c.needed has content between two unread sections of the chain that r cannot reach, because r's walk
+// is stuck at the newer section.
 func (c *comparison) isStuckAtNewerGap(r *extent) bool {
 	n := &c.needed
 	listsSeveralGaps := len(n.tail.unread) > 1 && !n.tail.truncated

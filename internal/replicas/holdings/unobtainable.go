@@ -25,8 +25,8 @@ func ObtainableCopies(parts []Part, limit int) int {
 		return n
 	}
 	c := NewChain(parts, 0)
-	// growing has the keepers of open ranges. Holes does not report a shortage of the newest advertisements, so the number of these
-	// keepers must limit the count separately.
+	// Holes finds only holes that end where some range starts, so it misses a shortage of the newest advertisements. Those are only in
+	// open ranges. Therefore, also limit the count to the number of indexers or zones that have an open range.
 	growing := make(map[int]bool)
 	for _, l := range c.links {
 		if l.to == growingEnd {
@@ -39,7 +39,8 @@ func ObtainableCopies(parts []Part, limit int) int {
 	return n
 }
 
-// unobtainableTops returns the tops of the ranges that the parts with content report as unobtainable.
+// unobtainableTops returns the newest advertisement of each range that is reported as unobtainable. It ignores the Parts whose content
+// does not count.
 func unobtainableTops(parts []Part) (tops []string) {
 	for _, p := range parts {
 		if !p.LacksContent {
@@ -49,8 +50,9 @@ func unobtainableTops(parts []Part) (tops []string) {
 	return tops
 }
 
-// isUnobtainable reports whether the hole with the given top cannot be filled. If some indexer has a range that ends at the top, that
-// indexer has returned since the hole was reported as unobtainable, so the report is ignored.
+// isUnobtainable reports whether the hole whose newest advertisement is top has been reported as unobtainable. It ignores that report if
+// some indexer has a range that ends at top. Such an indexer must have returned since the report was made, and the hole can be copied
+// from it.
 func (c *Chain) isUnobtainable(top end) bool {
 	endsThere := func(l link) bool { return l.to == top }
 	return slices.Contains(c.unobtainable, c.ads[top]) && !slices.ContainsFunc(c.links, endsThere)
