@@ -7,11 +7,11 @@
 //	        ✓──✓──✓──✓        A, which is down
 //	           └──✓──✓──✓     B is higher, but is missing two of A's ads
 //
-// The heights of A and B are therefore comparable only if B is known to have the ad at which A ends. Conversely, an indexer that
-// has followed a fork to a shorter branch is lower than A, but has all of its content:
+// The heights of A and B are therefore comparable only if B is known to have A's last ad. Conversely, an indexer C that has followed a
+// fork to a shorter branch has a lower height than A, although it has all of A's content:
 //
 //	height  1  2  3  4
-//	        ✓──✓──✓──✓        C has had A's checkpoint,
+//	        ✓──✓──✓──✓        C has passed A's checkpoint,
 //	           └──✓           and is now at height 3
 package branch
 
@@ -34,12 +34,12 @@ import (
 // End describes the last advertisement of the part of a chain that one indexer stores.
 type End struct {
 	Indexer peer.ID
-	// Ad is the newest ad of the part. It is empty if the part has no ad, or the indexer does not report it.
+	// Ad is the newest ad in the indexer's ranges. It is empty if the ranges have no ad, or the indexer does not report it.
 	Ad string
 	// Passed is the newest ad that the indexer has processed, even if it did not store the content. Content from other
 	// branches of the chain is reported separately; see admin.PublisherRole.OffChain.
 	Passed string
-	Height uint64 // of the indexer's checkpoint
+	Height uint64 // the height of the indexer's checkpoint
 	// Beyond is the newest ad that the indexer has applied beyond a gap; see admin.PublisherRole.BeyondGap.
 	Beyond string
 }
@@ -70,12 +70,15 @@ func unplaced(indexer peer.ID, ad string) End {
 	return End{Indexer: indexer, Ad: ad, Passed: ad, Height: math.MaxUint64}
 }
 
-// key returns the part of e that stays the same while the indexer processes more ads, for use as a map key.
+// key returns e with only the fields Indexer and Ad, for use as a key of Known. The other fields are omitted because they change whenever
+// the indexer processes another ad, even if its ranges stay the same.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
-// Known belongs to one indexer, and lists the other indexers that are on the same branch of a chain. Each key is
-// another indexer's last ad. A key is present if the first indexer is confirmed to have that ad too. A key that includes
-// the field Passed is for [Known.HasPassed]. A Known is immutable.
+// Known records what one indexer has confirmed about the ads of other indexers. A Known is immutable. It has two kinds of keys:
+//
+//   - A key with only the fields Indexer and Ad means that the confirming indexer has that ad of the other indexer, so the two are on the
+//     same branch; see [Known.Has].
+//   - A key that also has the field Passed means that the confirming indexer's checkpoint has passed that ad; see [Known.HasPassed].
 //
 // A nil Known represents an indexer that cannot be queried. That indexer is assumed to be on every branch, so only
 // heights are compared.
@@ -84,7 +87,8 @@ type Known map[End]bool
 // Has reports whether two indexers are on the same branch. own is the last ad of the indexer that k belongs to, and
 // other is the last ad of the second indexer.
 func (k Known) Has(own, other End) bool {
-	tookOverThere := own.Ad == "" && own.Passed == other.Ad && own.Height == other.Height // and has no content yet
+	// An indexer that took the publisher over at the other's last ad is on the same branch, even if it has no content yet.
+	tookOverThere := own.Ad == "" && own.Passed == other.Ad && own.Height == other.Height
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || tookOverThere || k[other.key()]
 }
 
@@ -97,8 +101,9 @@ func (k Known) HasBeyond(own, other End) bool {
 // [MissingQuestion].
 func (k Known) HasMissing(other peer.ID, ad string) bool { return k[unplaced(other, ad).key()] }
 
-// HasPassed reports whether the checkpoint of the indexer that k belongs to has passed all that another indexer has processed. It is
-// asked only if the heights suggest otherwise, and the first indexer has left a branch.
+// HasPassed reports whether the checkpoint of the indexer that k belongs to has passed every ad that the other indexer has processed.
+// [Known.Ask] checks this only if k's indexer has off-chain content, such as an abandoned branch, and is not higher than the other
+// indexer. In all other cases, HasPassed returns false.
 func (k Known) HasPassed(other End) bool { return other.Passed != "" && k[other.WithBeyond("")] }
 
 // HasPassedAny reports whether HasPassed is true for some End.
@@ -111,36 +116,37 @@ func (k Known) HasPassedAny() bool {
 	return false
 }
 
-// Question asks whether two indexers are on the same branch of a chain. Own and Other are their last ads.
+// Question asks whether two indexers are on the same branch of a chain. Own is the last ad of the indexer that is queried, and Other is
+// the last ad of the other indexer.
 type Question struct {
 	Own, Other End
-	// Unasked makes Known.Ask answer without sending a request to the first indexer, for example because it is unresponsive.
+	// Unasked makes Known.Ask answer without sending a request, for example because the queried indexer is unresponsive.
 	Unasked bool
-	// Holder is set if the first indexer processes new ads without storing their content (admin.RoleHolder). Its response does
-	// not show that it has the other's content, but it can show that the other is on an abandoned branch.
+	// Holder is set if the queried indexer processes new ads without storing their content (admin.RoleHolder). Its response then does not
+	// show that it has the other indexer's content, but can show that the other indexer is on an abandoned branch.
 	Holder bool
-	// Parts names the first indexer's content that the publisher no longer serves, with one name for each import or
-	// abandoned branch.
+	// Parts names the queried indexer's off-chain content, with one name for each import or abandoned branch.
 	Parts []string
 	// optional is set for questions that can wait until all others have been asked.
 	optional bool
 }
 
-// MissingQuestion returns a Question that asks whether the indexer of own has processed an ad that another indexer is missing.
+// MissingQuestion returns a Question that asks whether own.Indexer has processed an ad that the indexer other is missing.
 func MissingQuestion(own End, other peer.ID, ad string, unasked bool) Question {
 	return Question{Own: own, Other: unplaced(other, ad), Unasked: unasked, optional: true}
 }
 
-// asksForContent reports whether a response can show that the first indexer has the other's last ad.
+// asksForContent reports whether a response can show that the queried indexer has the content of the ad q.Other.Ad.
 func (q Question) asksForContent() bool { return !q.Unasked && !q.Holder }
 
-// mayBeShortened reports whether the first indexer may have followed a fork from the other's branch to one that is no longer. The
-// answer then also says whether its checkpoint has passed the other's. A restart can invalidate that, so it is never reused.
+// mayBeShortened reports whether the queried indexer may have left the other indexer's branch in a fork, for a branch that is shorter or
+// equally long. Ask then also checks whether the queried indexer's checkpoint has passed the last ad that the other indexer has
+// processed. A restart can invalidate that answer, so Ask never reuses it.
 func (q Question) mayBeShortened() bool {
 	return len(q.Parts) > 0 && !q.Unasked && q.Own.Height <= q.Other.Height && q.Own.Passed != q.Other.Passed
 }
 
-// expand returns the questions, with a separate one for each ad in End.Beyond.
+// expand yields the questions. If a question has an ad in Other.Beyond, expand moves that ad to a separate question.
 func expand(questions []Question) iter.Seq[Question] {
 	return func(yield func(Question) bool) {
 		for _, q := range questions {
@@ -166,9 +172,9 @@ type Progress int
 
 const (
 	NotDone  Progress = iota
-	Early             // it has processed the ad, which is beyond its checkpoint
-	Done              // it has processed the ad, and did not skip it
-	Complete          // the same is true of all older ads
+	Early             // the indexer has processed the ad, but its checkpoint has not reached it
+	Done              // the indexer has processed the ad, and did not skip it
+	Complete          // like Done, for the ad and all older ads
 )
 
 const (
@@ -221,8 +227,9 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 		}
 		for n, progress := range answers[:min(len(answers), len(ads))] {
 			q := batch[n/2]
-			// If a checkpoint is as high as an ad but has not passed it, the indexer has only started to follow a fork. Its
-			// height is still that of the old branch.
+			// Early means that the indexer has processed the ad, but its checkpoint has not reached it. That counts only if the
+			// checkpoint is lower than the ad. Otherwise, the indexer has only just started to follow a fork to the ad's branch. Its
+			// height is then still that of the old branch, and must not be compared with the other indexer's height.
 			if q.asksForContent() && (progress >= Done || progress == Early && q.Own.Height < q.Other.Height) {
 				known[q.Other.key()] = true
 			}
@@ -265,7 +272,7 @@ type Client struct{ Server *fetch.Server }
 func (c Client) Progress(ctx context.Context, ads []string) (all []Progress, err error) {
 	var answer struct {
 		Statuses []struct{ Indexed, Complete, Imported, Early bool }
-	} // a subset of adstatus.Ad
+	} // the fields are a subset of adstatus.Ad
 	_, err = c.Server.Do(ctx,
 		fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 			Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
@@ -276,7 +283,8 @@ func (c Client) Progress(ctx context.Context, ads []string) (all []Progress, err
 			progress = Early
 		case s.Complete:
 			progress = Complete
-		case s.Indexed && !s.Imported: // an imported advertisement is Indexed even if its content is on another indexer
+		case s.Indexed && !s.Imported:
+			// An imported advertisement is reported as Indexed even if its content is on another indexer, so it does not count.
 			progress = Done
 		}
 		all = append(all, progress)

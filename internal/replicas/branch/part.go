@@ -14,8 +14,8 @@ import (
 // other indexers cannot reach that advertisement by syncing the chain. They can only copy the imported content as a
 // whole.
 //
-// Each import has a name, which is copied with its content. The first half of the name is derived from the import's
-// last advertisement. An indexer that reports the name therefore has all content up to that advertisement.
+// Each import has a name, which is copied with its content. The first half of the name is derived from the import's last advertisement,
+// so the name shows where the import ends. An indexer that reports the name has all content up to that advertisement.
 
 // endBytes is the length of the prefix of an import's name that is derived from the import's last advertisement.
 const endBytes = 8
