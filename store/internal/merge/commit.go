@@ -28,7 +28,8 @@ func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error
 		case !keeps, now.Life != p.source.Life, mayMissRemovals:
 			m.abandon(p, errSourceChanged)
 		case now.Mark != p.source.Mark:
-			// The source forgets a removal when its mark passes it. The mark has moved, so the export may lack removals of the tail.
+			// The source forgets a removal when its checkpoint passes that removal. The source's checkpoint has moved during the merge, so
+			// the exported records may lack some removals of the tail. Do not record the tail's ads as applied.
 			p.tail = nil
 		}
 	}
@@ -68,8 +69,8 @@ func (m *merge) commit(p *plan) error {
 	return m.endSkipped(p)
 }
 
-// catchUp moves the target's mark to the source's checkpoint. It records the rejected ads that the mark passes in the same
-// transaction. After a crash, the target would otherwise claim to have the content of those ads.
+// catchUp moves the target's checkpoint to the one that the source offers. In the same transaction, it records the rejected ads that the
+// checkpoint passes. If those were recorded later, a crash in between would leave a target that claims to have their content.
 func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	publisher, to := p.source.Publisher, p.checkpoint
 	if p.loadsBody() {
@@ -114,8 +115,9 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, offered.Height, place)
 }
 
-// endLoadedLoans drops the loans whose content the target has loaded to catch up. They would otherwise become gaps between its ranges,
-// so that the pool would still need the lender although the target has the content too.
+// endLoadedLoans stops borrowing the ranges whose content the catch-up has loaded. Once the checkpoint passes a borrowed range, that range
+// becomes a gap between the target's own ranges. The pool would then still depend on the previous owner for it, although the target now
+// has the content too.
 func (p *plan) endLoadedLoans(t *state.Tx) error {
 	a := t.Publisher(p.source.Publisher).Assignment
 	if !p.loadsBody() || len(a.Loans) == 0 {
@@ -129,7 +131,8 @@ func (p *plan) endLoadedLoans(t *state.Tx) error {
 	return t.Assign(a)
 }
 
-// closeGap deletes the target's walk that would resume at an ad, if there is one.
+// closeGap deletes the target's unfinished walk that would resume at the ad s, if there is such a walk. The merge supplies that ad
+// instead.
 func closeGap(t *state.Tx, publisher peer.ID, gaps map[string]rows.Position, s step) error {
 	pos, resumes := gaps[string(s.Key)]
 	if !resumes {
@@ -139,12 +142,14 @@ func closeGap(t *state.Tx, publisher peer.ID, gaps map[string]rows.Position, s s
 	return chains.MoveScan(t, publisher, pos, nil)
 }
 
-// recordPassed records the outcomes of the ads below the checkpoint. Their content is in place, so a crash loses only their status.
+// recordPassed records the outcomes of the ads in p.passed, except for the rejected ones, which catchUp has recorded. The content of these
+// ads is already durable, so a crash during this step loses only their ledger entries.
 func (m *merge) recordPassed(p *plan) error {
 	if m.active[p.source.Publisher] == nil {
 		return nil
 	}
-	// These transactions do not use m.update, which would abandon the plan if the mark advanced in the background.
+	// These transactions do not use m.update. The target's checkpoint may advance in the background after the catch-up, and m.update would
+	// treat that as a change and abandon the plan.
 	for batch := range slices.Chunk(p.passed, batchSize) {
 		err := m.s.Change("merge the ledger of", p.source.Publisher, func(t *state.Tx) (err error) {
 			if t.Progress(p.source.Publisher).Epoch != p.before.Progress.Epoch || m.s.Incarnation != p.incarnation {
@@ -164,7 +169,7 @@ func (m *merge) recordPassed(p *plan) error {
 	return nil
 }
 
-// recordPassed records the outcome of the checkpoint or of an older ad.
+// recordPassed writes the target's ledger entry for an ad that the catch-up passes, or for the offered checkpoint itself.
 func (p *plan) recordPassed(t *state.Tx, s step) error {
 	verdict := rows.Verdict(s.Verdict)
 	needsNoEntry := s.known || p.hasContent
@@ -185,7 +190,8 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 			t.ChangePublisher(p.source.Publisher).LeftOut++
 		}
 	}
-	// As in a copy, the ledger entries are one position below the content.
+	// The catch-up has loaded all content at the position of the offered checkpoint. As in a copy, put the ledger entries of the older ads
+	// one position below that content. Only the checkpoint has a defined s.Ad.
 	if !s.Ad.Defined() && p.loadsBody() {
 		s.pos = max(s.pos, p.checkpoint.pos-1)
 	}
@@ -202,8 +208,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	if err != nil || known && by != publisher {
 		return err
 	}
-	// The entry gets the current time, not the source's. The pool confirms an ad once its entry is old enough for frontends to know
-	// that this store has the ad, so an earlier time would confirm it too soon.
+	// The entry gets the current time, not the time of the source's entry. The pool reports an ad as indexed once its entry is so old that
+	// frontends must know that this store has the ad. With the source's earlier time, the pool would report that too soon.
 	entry := rows.Ledger{Publisher: number, Pos: s.pos, Verdict: verdict, Time: time.Now()}
 	if verdict == rows.Verdict(s.Verdict) {
 		entry.Reason = rows.CutReason(s.Reason)
@@ -214,8 +220,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	return chains.PutLedger(t, ledgerKey(s.ChainAd), publisher, entry, prior)
 }
 
-// walkTail queues the ads of the tail that the target has not read as pending, newest first. Like a walk of the chain, each
-// transaction records a gap at the next older ad, so that a real walk can resume there if the merge is interrupted.
+// walkTail adds the ads of the source's tail that the target has not read to the target's pending ads, newest first. Like a walk of the
+// chain, each transaction records a gap at the next older ad, so that a real walk can resume there if the merge is interrupted.
 func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	publisher := p.source.Publisher
 	var unknown []step // newest first
@@ -254,8 +260,9 @@ func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	return nil
 }
 
-// addLoans records the new loans. It must precede finishTail, which records the borrowed ads as done. After a crash in between, the
-// target would otherwise claim to have the content of those ads.
+// addLoans records the ranges that the target starts to borrow (p.loans). It must run before finishTail, which records the ads of those
+// ranges as processed. In the opposite order, a crash between the two steps would leave a target that claims to have the content of those
+// ads.
 func (m *merge) addLoans(p *plan) error {
 	if len(p.loans) == 0 || len(p.tail) == 0 {
 		return nil
@@ -267,8 +274,8 @@ func (m *merge) addLoans(p *plan) error {
 	})
 }
 
-// finishTail records the outcomes of the tail. It starts with the newest ad, so that the mark cannot advance before the last
-// transaction.
+// finishTail records the outcomes of the ads in p.tail. It starts with the newest ad, because the target's checkpoint cannot advance until
+// the oldest ad has an outcome. A checkpoint that advanced before the last transaction would make m.update abandon the plan.
 func (m *merge) finishTail(p *plan) error {
 	publisher := p.source.Publisher
 	finished := slices.DeleteFunc(slices.Clone(p.tail), func(s step) bool { return !p.finishes(s) })
@@ -290,7 +297,8 @@ func (m *merge) finishTail(p *plan) error {
 	})
 }
 
-// endSkipped ends the request for the ads that were skipped during a freeze or after a handoff, if the merge has supplied them all.
+// endSkipped ends the target's request to reprocess the ads whose content it has skipped during a freeze or after a handoff. It does so
+// only if the merge has supplied all of those ads.
 func (m *merge) endSkipped(p *plan) error {
 	if !p.expected.Takes || p.before.Requests.Skipped == nil {
 		return nil
@@ -299,7 +307,8 @@ func (m *merge) endSkipped(p *plan) error {
 	if p.checkpoint != nil {
 		complete = p.checkpoint.pos
 	} else if before := p.before.Progress; p.floor != before.Mark.Pos || before.Again > 0 {
-		return nil // some skipped ads are not in the tail
+		// Some skipped ads are at or before the target's checkpoint. Without a catch-up, the merge has not supplied those.
+		return nil
 	}
 	var done []storeapi.ChainAd
 	for _, row := range p.layout.above(complete) {

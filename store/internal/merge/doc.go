@@ -1,26 +1,29 @@
 // Package merge implements [storeapi.Merger]. It gives a store (the target) what another store (the source) has of a publisher's
 // chain, without the publisher and without any of its blocks.
 //
-//	target   ✓ ✓ ✓ ? ? ? ? ? · ✓            ✓ done   · pending   ? not read
+//	target   ✓ ✓ ✓ ? ? ? ? ? · ✓            ✓ processed   · pending   ? not read
 //	source   ✓ ✓ ✓ ✓ ✓ ✓ ? ? ✓ · ✓ ✓
 //	result   ✓ ✓ ✓ ✓ ✓ ✓ ? ? ✓ ✓ ✓ ✓
 //	             ▲     ▲ └─ tail ──┘
 //	         floor     checkpoint
 //
-// The two parts of a chain need different methods.
+// The code uses three names for checkpoints. A store's "mark" is its own current checkpoint. The "floor" is the target's checkpoint before
+// the merge. The field plan.checkpoint is the checkpoint that the source offers to the target. The ads up to a store's checkpoint and the
+// ads beyond it need different methods.
 //
-// A store's mark is its own checkpoint. In this package, "the checkpoint" is the source's, and "the floor" is the target's before the
-// merge. Above its mark, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are merged
-// one by one, at positions that fit between the target's own (place.go, room.go). Two stores that have each merged from the other are
-// equal.
+// Beyond its checkpoint, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are therefore
+// merged one by one, at positions that fit between those of the target's own ads (place.go, room.go). Two stores that have each merged
+// from the other are equal.
 //
-// Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It loads
-// the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark. It loads no
-// postings if it has already applied the same ads, which is the case if the source is ahead only because it has skipped a gap. A
-// target that has borrowed content, and lacks only the entries of some ads, loads just those.
+// Up to its checkpoint, a store has forgotten the removals. If the source's checkpoint is ahead, the target therefore catches up in one
+// step. It loads the source's newer content at the position of the offered checkpoint, deletes what the source no longer has, and moves
+// its own checkpoint to the offered one.
 //
-// A target that has no room for the content borrows the source's tail instead, and does not catch up. The pool then copies the missing
-// ranges to other indexers.
+// The target loads no postings if it has already applied the same ads. That is the case if the source is ahead only because the source has
+// skipped a gap. If the target has borrowed ranges, and lacks only the entries of some ads, it loads only the postings of those ads.
+//
+// A target that has no room for the content does not catch up. It records the ads of the source's tail as borrowed ranges, without their
+// content. The pool then copies the missing ranges to other indexers.
 //
 // A merge has these steps:
 //
@@ -38,8 +41,8 @@
 //  1. Content is deleted only if the source has applied every ad that added it, and no longer has it. If the source never had
 //     some content, it cannot tell whether that was removed, and the target keeps it.
 //  2. No removed content returns. Content from the tail is checked against the removals that the target remembers, and older
-//     content comes only from a source that has applied all removals that concern it (see mayInherit).
-//  3. An ad is recorded as done only after its postings are durable, and new content is loaded before old content is deleted.
+//     content comes only from a source that has applied all removals that concern that content (see mayInherit).
+//  3. An ad's outcome is recorded only after its postings are durable, and new content is loaded before old content is deleted.
 //  4. A merge can be abandoned at any point. An ad that the target has not read gets a lower position than a walk would give it,
 //     so everything that is later fetched from the publisher takes precedence.
 //  5. If each store has ads that the other has not read, and their order is unknown, those ads are not merged. That is the case
