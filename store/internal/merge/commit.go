@@ -100,19 +100,32 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	if err := chains.EndRevisitBelow(t, publisher, offered, p.expected.Takes); err != nil {
 		return err
 	}
+	if err := p.requestMissedRemovals(t); err != nil {
+		return err
+	}
 	if to.pos == t.Progress(publisher).Mark.Pos {
 		return nil
 	}
-	// The source has yet to apply some removals, so the target inherits the request for them; see mayInherit.
-	if p.source.Follows {
-		mark := t.Progress(publisher).Mark
-		request := rows.RequestFollow(rows.AdRef{Ad: to.Ad, Pos: to.pos}, rows.AdRef{Ad: mark.Ad, Pos: mark.Pos})
-		if err := chains.AddRequests(t, publisher, request); err != nil {
-			return err
-		}
-	}
 	place := rows.Place{Chain: p.source.Checkpoint.Chain, Height: p.source.Checkpoint.ChainHeight}
 	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, offered.Height, place)
+}
+
+// requestMissedRemovals makes the target fetch the ads that its checkpoint is about to pass, if the merge may have missed some of their
+// removals. That is the case if the source has yet to apply those removals (see mayInherit), or if the target keeps content that the source
+// never had. An earlier request of the target, which the merge would otherwise end, is then renewed.
+func (p *plan) requestMissedRemovals(t *state.Tx) error {
+	if !p.source.Follows && p.result.Kept == 0 {
+		return nil
+	}
+	publisher, to := p.source.Publisher, p.checkpoint
+	mark := t.Progress(publisher).Mark
+	until := rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}
+	if earlier := p.before.Requests.Follow; earlier != nil {
+		until = earlier.Until
+	} else if to.pos == mark.Pos {
+		return nil
+	}
+	return chains.AddRequests(t, publisher, rows.RequestFollow(rows.AdRef{Ad: to.Ad, Pos: to.pos}, until))
 }
 
 // endLoadedLoans stops borrowing the ranges whose content the catch-up has loaded. Once the checkpoint passes a borrowed range, that range

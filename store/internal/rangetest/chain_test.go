@@ -27,8 +27,6 @@ type chain struct {
 	ads     []ad
 	cids    []cid.Cid
 	numbers map[cid.Cid]int
-	// mayKeepRemoved is true if a merge has reported that it keeps content of which its source cannot tell whether it was removed.
-	mayKeepRemoved bool
 	// hasCaughtUpByMerge is true if a merge has been offered a checkpoint.
 	hasCaughtUpByMerge bool
 }

@@ -7,10 +7,7 @@
 //  3. No transaction violates an invariant, and the rows pass the integrity check.
 //
 // The source of a merge has forgotten the removals below its checkpoint, so the target infers them from missing records. Property 2 is
-// therefore not checked in two cases:
-//
-//   - A merge has reported that it keeps content, because its source may never have had it.
-//   - A merge has moved a checkpoint, and the removed context has been used again, so that its record is not missing.
+// therefore not checked for a context that has been removed and used again, once a merge has moved a checkpoint.
 //
 // A few sequences in 10,000 still fail:
 //

@@ -37,7 +37,6 @@ func (q *sequence) merge(m, source member) string {
 	}
 	result := running.Results()[0]
 	q.c.hasCaughtUpByMerge = q.c.hasCaughtUpByMerge || described[0].Checkpoint != nil
-	q.c.mayKeepRemoved = q.c.mayKeepRemoved || result.Kept > 0
 	return fmt.Sprintf("%s: %d ads, keeps %d records, obstacle %q, error %v", text, result.Ads, result.Kept, result.Obstacle, result.Err)
 }
 

@@ -174,7 +174,7 @@ func (m member) check() {
 		}
 	}
 	p := m.known()
-	if p.Progress.Mark.Ad != m.c.cids[m.c.head()] || p.Unfinished() || m.c.mayKeepRemoved {
+	if p.Progress.Mark.Ad != m.c.cids[m.c.head()] || p.Unfinished() {
 		return
 	}
 	current := m.c.ancestors(m.c.head())
