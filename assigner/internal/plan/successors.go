@@ -40,7 +40,7 @@ func withSuccessor(copies []placement) map[*entry]bool {
 }
 
 // continuedByRanges returns the set of indexers whose ranges show that they have a successor: their last range ends where a range of
-// another indexer starts. One range is the successor of only one indexer, even if several indexers have stopped at the same ad.
+// another indexer starts. If several indexers have stopped at the same ad, each of them needs a separate range that starts there.
 func continuedByRanges(cs []placement) map[*entry]bool {
 	ends := make(map[string][]*rangeEnd)
 	for _, c := range cs {

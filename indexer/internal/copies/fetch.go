@@ -209,10 +209,10 @@ type incoming struct {
 	tops            map[peer.ID]cid.Cid // the newest ad to copy, by publisher; nil before the first frame
 	removalsApplied map[peer.ID]uint64  // the values of LoadRecord.RemovalsApplied, by publisher
 	postingsFlushed bool                // all postings of the pass have been received and flushed
-	// hasRecords is true once the first postings have arrived. All records precede the postings, so the field ids is then complete.
-	hasRecords bool
-	ids        idMap
-	ps         []postings.Posting
+	// hasAllRecords is true once the first postings have arrived, because the source sends all records before any postings.
+	hasAllRecords bool
+	ids           idMap
+	ps            []postings.Posting
 }
 
 func (in *incoming) take(f frame) (last bool, err error) {
@@ -243,7 +243,7 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	if len(f.Next) > 0 {
 		return false, in.postings(f)
 	}
-	if in.hasRecords { // all records precede the postings
+	if in.hasAllRecords { // all records precede the postings
 		return true, errFrame
 	}
 	return false, in.records(f)
@@ -384,7 +384,7 @@ func (f frame) appendPostings(dst []postings.Posting, ids *idMap) ([]postings.Po
 }
 
 func (in *incoming) postings(f frame) (err error) {
-	in.hasRecords = true
+	in.hasAllRecords = true
 	if in.ps, err = f.appendPostings(in.ps[:0], &in.ids); err != nil {
 		return err
 	}

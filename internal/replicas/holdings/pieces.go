@@ -129,9 +129,9 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 // isHeldWithoutPieces reports whether the indexer is a holder that lists no closed range with content.
 func (e *extent) isHeldWithoutPieces() bool { return e.state == held && len(e.pieces()) == 0 }
 
-// isDivided reports whether some replica of the chain spans several indexers. If none does, replicas are compared by their tails instead
-// of their closed ranges. The closed ranges that an owner lists within its open range (admin.Layout.Runs) are the weaker evidence then,
-// because they do not show whether they include an abandoned branch.
+// isDivided reports whether some replica of the chain spans several indexers. Only such chains are compared by the sequences of ads that
+// each indexer lists (admin.Layout.Runs). Other chains are compared by their tails. That is more reliable, because a listed sequence does
+// not show whether it includes an abandoned branch.
 func (c *comparison) isDivided() bool {
 	hasPart := func(e extent) bool {
 		return len(e.body.spans)+len(e.body.borrowed) > 0 || len(e.body.ranges) > 0 && e.body.ranges[0].From != ""

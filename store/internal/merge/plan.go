@@ -37,8 +37,8 @@ type plan struct {
 	expected storeapi.ChainSummary
 	newer    newerRows
 	layout   layout
-	// floor is the position of the target's checkpoint before the merge. If the target accepts content, that is the reported checkpoint,
-	// up to which the target has all content (see contentEndOf).
+	// floor is the position from which the target catches up. A target that accepts content needs everything after the end of its own
+	// content (see contentEndOf). Any other target needs only the removals after its checkpoint, Progress.Mark.
 	floor       rows.Position
 	incarnation uint64
 
