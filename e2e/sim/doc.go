@@ -191,7 +191,8 @@
 //	usage                  log the usage, the roles and the stored ranges of each indexer; a failure shows them too
 //
 // WAY is "lost" (destroy I, add a machine, remove I), "wiped", "drained" (add a machine, drain and remove I) or "drained-first" (request
-// the drain a minute before adding the machine). With zones, "grow" adds the machines to the zones that health names.
+// the drain a minute before adding the machine). A pool of signpost serve gets a second machine before its only one is lost. With zones,
+// "grow" adds the machines to the zones that health names.
 //
 // Use -recover 10m to end a failing script sooner.
 //

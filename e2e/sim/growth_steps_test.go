@@ -188,6 +188,11 @@ func (w *world) replace(m *machine, way string) bool {
 	if !slices.Contains([]string{byLoss, byWipe, byDrain, byEarlyDrain}, way) {
 		return false
 	}
+	if way == byLoss && w.shape.serve > 0 && w.workingMember(m) == nil {
+		// The loss of its only machine would end the pool, and leave none that the replacement could join.
+		w.addMachine(0, "")
+		time.Sleep(noticeWithin)
+	}
 	w.awaitCleanup()
 	var content int
 	var isRunning bool
