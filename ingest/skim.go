@@ -76,6 +76,23 @@ type section struct {
 	providers map[peer.ID]bool              // the providers whose addresses a newer ad has set
 }
 
+// save returns the part of the section that survives a restart. That omits which updates it has applied, so a section whose ads share one
+// position can apply only removals afterwards.
+func (sec *section) save() skimmed.Section {
+	return skimmed.Section{
+		Next: sec.next, Pos: uint64(sec.pos), FromHead: sec.fromHead, Stop: sec.stop, Ads: sec.ads, Passed: slices.Clone(sec.passed),
+		RemovalsOnly: sec.overtaken || sec.fromHead && sec.ads > 0,
+	}
+}
+
+func restoreSection(saved skimmed.Section) *section {
+	return &section{
+		next: saved.Next, pos: store.Position(saved.Pos), fromHead: saved.FromHead, stop: saved.Stop, ads: saved.Ads,
+		passed: slices.Clone(saved.Passed), overtaken: saved.RemovalsOnly,
+		contexts: make(map[storeapi.ContextHash]bool), providers: make(map[peer.ID]bool),
+	}
+}
+
 // startSkim returns the worker's skim. If there is none, or if the store has recovered from a failure, it starts one at the publisher's
 // checkpoint, or else from scratch. scans are the store's unfinished walks.
 func (s *session) startSkim(scans []store.Scan) *skim {
@@ -95,12 +112,15 @@ func (s *session) startSkim(scans []store.Scan) *skim {
 		for _, sc := range scans {
 			k.cursors[sc.Pos] = true
 		}
+		for _, sec := range saved.Unfinished {
+			k.sections = append(k.sections, restoreSection(sec))
+		}
 		s.i.skimmed().SetProgress(s.publisher, k.progress())
 	}
 	return k
 }
 
-// skimCheckpoint returns the checkpoint of the worker's skim, which must have no unfinished sections.
+// skimCheckpoint returns the checkpoint of the worker's skim. scans are the store's unfinished walks.
 func (s *session) skimCheckpoint(scans []store.Scan) (skimmed.Checkpoint, error) {
 	top, err := s.i.cfg.Store.Top(s.publisher)
 	k := s.w.skim
@@ -109,6 +129,9 @@ func (s *session) skimCheckpoint(scans []store.Scan) (skimmed.Checkpoint, error)
 	}
 	for _, sc := range scans {
 		c.Cursors = append(c.Cursors, uint64(sc.Pos))
+	}
+	for _, sec := range k.sections {
+		c.Unfinished = append(c.Unfinished, sec.save())
 	}
 	return c, err
 }
@@ -210,7 +233,7 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 		k.finish(n)
 	}
 	s.i.skimmed().SetProgress(s.publisher, k.progress())
-	if err != nil || len(k.sections) > 0 {
+	if err != nil {
 		return true, err
 	}
 	checkpoint, err := s.skimCheckpoint(scans)

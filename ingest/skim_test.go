@@ -100,3 +100,44 @@ func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
 	n.wantGone(removed)
 	n.wantFound(reused, "reused")
 }
+
+func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
+	c, fs := newTestChain(t), vfs.NewMem()
+	removed, updated := testMultihashes(t, "removed", 1), testMultihashes(t, "updated", 1)
+	c.put("removed", removed)
+	c.put("updated", updated)
+	n := openNode(t, fs, c)
+	n.know(c)
+	n.sync(c)
+	if err := n.store.Freeze(timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	cursor := c.put("cursor", testMultihashes(t, "cursor", 1))
+	n.notify(c, cursor)
+	n.until("the first head is skimmed", func() bool { return n.i.skimmed().Has(cursor) })
+
+	c.remove("removed")
+	gap := c.ad(schema.Advertisement{ContextID: []byte("updated"), Metadata: []byte("older")})
+	afterGap := c.ad(schema.Advertisement{ContextID: []byte("updated"), Metadata: []byte("newer")})
+	c.withhold(gap)
+	n.notify(c, afterGap)
+	n.until("the skim has reached the gap", func() bool {
+		saved, _ := n.i.skimmed().Checkpoint(c.id())
+		return len(saved.Unfinished) == 1 && saved.Unfinished[0].Next == gap
+	})
+	n.close()
+
+	c.setFault(nil)
+	askedBefore := c.timesAsked(afterGap)
+	n = openNode(t, fs, c)
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.notify(c, afterGap)
+	n.until("the removal behind the gap is applied", func() bool { return len(n.found(removed[0])) == 0 })
+	if got := n.found(updated[0]); len(got) != 1 || string(got[0].Metadata) != "newer" {
+		t.Errorf("got %v, want the newer metadata", got)
+	}
+	if got := c.timesAsked(afterGap) - askedBefore; got > 0 {
+		t.Errorf("the ad after the gap was fetched %d more times, want 0", got)
+	}
+}

@@ -24,16 +24,30 @@ type Progress struct {
 	Complete bool
 }
 
-// Checkpoint is the state of a chain that has been skimmed completely. A restart resumes there, instead of reading all advertisements
-// since the quota became full.
+// Checkpoint records how far a chain has been skimmed. A restart resumes there, instead of reading all advertisements since the quota
+// became full.
 type Checkpoint struct {
 	Publisher []byte
-	Head      cid.Cid // the newest skimmed head; undefined if only the sections below Cursors were skimmed
+	Head      cid.Cid // the newest head that got a section; undefined if only Cursors did
 	// Top and Cursors are the store's highest position and those of its unfinished walks. The checkpoint is valid only for these values.
 	Top     uint64
 	Cursors []uint64
-	// BelowCursors and BelowHead are the numbers of skimmed advertisements.
+	// BelowCursors and BelowHead are the numbers of advertisements in the finished sections.
 	BelowCursors, BelowHead uint64
+	// Unfinished lists the other sections. One that has reached a gap in the chain may stay unfinished for ever.
+	Unfinished []Section `json:",omitempty"`
+}
+
+// Section is a part of a chain that is skimmed from its newest advertisement to its oldest.
+type Section struct {
+	Next     cid.Cid
+	Pos      uint64    // the position of Next
+	FromHead bool      // the section started at a head instead of a cursor, so its advertisements share one position
+	Stop     cid.Cid   // the previous head, if FromHead is set
+	Ads      uint64    // the number of advertisements that have been read
+	Passed   []cid.Cid // the ends of the store's spans among them
+	// RemovalsOnly is true if updates must be ignored, because they could overwrite newer ones at the same position.
+	RemovalsOnly bool
 }
 
 // Tracker is safe for concurrent use.

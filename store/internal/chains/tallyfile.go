@@ -24,9 +24,9 @@ const tallyFile = "rejections"
 
 // savedTally is the content of tallyFile.
 type savedTally struct {
-	RowSeq  uint64 // see engine.DB.RowSeq
-	Chains  []rejected.Chain
-	Skimmed []skimmed.Checkpoint `json:",omitempty"`
+	RowSeq uint64 // see engine.DB.RowSeq
+	Chains []rejected.Chain
+	Skims  []skimmed.Checkpoint `json:",omitempty"`
 }
 
 func tallyPath(s *state.State) string { return s.Config.FS.PathJoin(s.Config.Dir, tallyFile) }
@@ -37,7 +37,7 @@ func SaveRejections(s *state.State) {
 	if !ok {
 		return
 	}
-	content, err := json.Marshal(savedTally{RowSeq: s.RowSeq(), Chains: chains, Skimmed: s.Skimmed.Export()})
+	content, err := json.Marshal(savedTally{RowSeq: s.RowSeq(), Chains: chains, Skims: s.Skimmed.Export()})
 	if err == nil {
 		err = database.WriteFile(s.Config.FS, tallyPath(s), binary.BigEndian.AppendUint32(content, crc32.ChecksumIEEE(content)))
 	}
@@ -60,8 +60,8 @@ func restoreRejections(s *state.State) bool {
 		return false
 	}
 	s.Rejections.Import(saved.Chains)
-	s.Skimmed.Import(saved.Skimmed)
-	if len(saved.Skimmed) > 0 {
+	s.Skimmed.Import(saved.Skims)
+	if len(saved.Skims) > 0 {
 		s.Quota.NoteWasFull()
 	}
 	return true
