@@ -120,6 +120,9 @@ func (c *contents) covers(q question, unresponsive []string) bool {
 func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, scope holdings.Scope) bool {
 	var responding []holdings.Replica
 	for _, needed := range content {
+		if c.isHiddenEverywhere(needed) {
+			continue
+		}
 		responding = slices.Grow(responding[:0], len(c.supply[needed.Publisher]))
 		for _, h := range c.supply[needed.Publisher] {
 			if !h.incomplete && !slices.Contains(unresponsive, h.backend) {
@@ -136,4 +139,11 @@ func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, 
 		}
 	}
 	return true
+}
+
+// isHiddenEverywhere reports whether the backend of a replica hides its publisher as dead, and so do all others that report the
+// publisher. No lookup then depends on the replica. It could not be compared anyway: each backend stops reporting the publisher when it
+// has expired there, but an unresponsive backend keeps its last report.
+func (c *contents) isHiddenEverywhere(r holdings.Replica) bool {
+	return r.Hidden && !slices.ContainsFunc(c.supply[r.Publisher], func(h holding) bool { return !h.Hidden })
 }

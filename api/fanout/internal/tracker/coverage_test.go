@@ -50,6 +50,10 @@ func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 		{what: "both have some that the publisher no longer serves, perhaps not the same", a: "p[..]@5", b: "p[..]@5",
 			change: func(a, b *admin.CoveredPublisher) { a.OffChain, b.OffChain = true, true }, want: map[string]bool{"a": false, "b": false}},
 		{what: "the other has fetched nothing yet", a: "p[..x]", b: "p[..]@0", want: map[string]bool{"a": false, "b": true}},
+		{what: "it hides a publisher that has expired at the other", a: "p[..]@5 q[..]@1", b: "q[..]@1",
+			change: func(a, _ *admin.CoveredPublisher) { a.Hidden = true }, want: map[string]bool{"a": true, "a b": false}},
+		{what: "it hides a publisher that has returned to the other", a: "p[..x]", b: "p[x..]@5",
+			change: func(a, _ *admin.CoveredPublisher) { a.Hidden = true }, want: map[string]bool{"a": false, "b": false}},
 		{what: "nothing", want: map[string]bool{"a b c": true}},
 	} {
 		t.Run(c.what, func(t *testing.T) {
