@@ -162,8 +162,8 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	return t.replicasOutside([]holdings.Domain{to.domain}, p, from, wanted) == wanted
 }
 
-// compareAcrossZones determines whether c's content would survive the loss of other failure domains if c's indexer deleted it. If n replicas
-// are wanted, the other indexers must meet two conditions:
+// compareAcrossZones determines whether c's content would survive the loss of other failure domains if c's indexer deleted it.
+// If n replicas are wanted, the other indexers must meet two conditions:
 //   - After the loss of any one domain, they still have n replicas of the content.
 //   - After the loss of any n domains (but at most maxFailedDomains), they still have one replica.
 func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
