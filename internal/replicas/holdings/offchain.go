@@ -276,7 +276,7 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 			}
 		}
 	}
-	for _, p := range parts {
+	for i, p := range parts {
 		// A span that starts on an abandoned branch also ends on that branch, so it shows the order there. That holds even if its indexer
 		// is too full to notice the fork, and so does not report the span as abandoned.
 		for _, span := range p.Spans {
@@ -284,12 +284,18 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 				c.addPrecedence(span.From, span.To)
 			}
 		}
-		if len(p.abandoned()) == 0 {
+		if p.Layout == nil {
 			continue
 		}
 		for _, section := range p.Layout.Runs {
-			if abandoned[c.ends[section.To]] {
+			switch {
+			case !abandoned[c.ends[section.To]]:
+			case len(p.abandoned()) > 0:
 				c.addPrecedence(section.From, section.To)
+			case !p.LacksContent && !p.MayCrossFork():
+				// The indexer has not noticed the fork, so one of its ranges may start before the fork point. The section is the part of
+				// that range that is on the abandoned branch.
+				c.links = append(c.links, link{interval: c.intervalOf(section), part: i, keeper: keeperOf(parts, i)})
 			}
 		}
 	}

@@ -75,3 +75,13 @@ func TestSpanCountsAlthoughItsIndexerHasMissedTheFork(t *testing.T) {
 		}
 	}
 }
+
+func TestSpanAcrossTheForkPointCountsAlthoughItsIndexerHasMissedTheFork(t *testing.T) {
+	full := Part{Spans: spans("1-L"), Layout: &admin.Layout{Runs: spans("1-F F-L")}}
+	if got := OffChainCopies(append(forkedParts("-F xF-L"), full), 0, 2); got != 2 {
+		t.Errorf("got %d replicas of the abandoned range, want 2", got)
+	}
+	if got := OffChainCopies(append(forkedParts("-F xF-L"), full.OrderOnly()), 0, 2); got != 1 {
+		t.Errorf("without the full indexer: got %d replicas of the abandoned range, want 1", got)
+	}
+}
