@@ -57,7 +57,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
 		Plain: ix.Plain, TookOver: h.Continued != "",
 		Current: h.Current, Stalled: h.Stalled, HasOnlyTail: h.Loose && (h.Pending <= 0 || h.Stalled),
-		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)), Filled: h.filled,
+		GivenUp: h.GivenUp, Compares: ix.Compares, PendingAds: uint64(max(h.Pending, 0)), Filled: h.filled, Filling: h.Filling,
 	}
 	if !ix.Plain {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height).WithBeyond(h.beyondGap)

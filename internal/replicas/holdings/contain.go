@@ -151,15 +151,18 @@ func (c *comparison) hasUnexaminedFailures(r *extent) bool {
 }
 
 // countBodies counts how many replicas the other indexers have of the ranges of c.needed, up to the limit. For a deletion, it counts only
-// replicas of the whole chain.
+// replicas of the whole chain, apart from unobtainable ranges in which c.needed has no content.
 func (c *comparison) countBodies(limit int) int {
 	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
 	}
 	parts := c.parts()
 	whole := Copies(parts, admin.Range{}, 0, limit)
+	if whole < limit && c.scope == AllContent {
+		return max(whole, c.countBesideUnobtainable(parts, limit))
+	}
 	hasDividedTail := c.needed.tail.applied > 0 && c.involvesSpans()
-	needsWholeChain := c.scope == AllContent || !c.endsWithRanges() || hasDividedTail
+	needsWholeChain := !c.endsWithRanges() || hasDividedTail
 	if whole == limit || needsWholeChain {
 		return whole
 	}

@@ -31,7 +31,7 @@ type extent struct {
 	lists    lists
 	layout   admin.Layout // zero if the indexer has reported none
 
-	filled bool // see Replica.Filled
+	filled, filling bool // see Replica.Filled and Replica.Filling
 	// following is true if the indexer has yet to apply removals that are older than its checkpoint, and can still get them.
 	following bool
 
@@ -115,7 +115,7 @@ func extentOf(r *Replica) extent {
 			examined: r.Compared, canExamine: r.Compares, matched: r.HasExtraAds,
 		},
 		end: r.End, answers: r.Known, foreign: r.Plain, current: r.Current, tolerance: r.Tolerance,
-		filled: r.Filled,
+		filled: r.Filled, filling: r.Filling,
 	}
 	if r.Layout != nil {
 		e.layout = *r.Layout

@@ -34,8 +34,9 @@ type Replica struct {
 	Current, Stalled bool
 	// HasOnlyTail is true if the indexer has content but no checkpoint, and has fetched all that it can.
 	HasOnlyTail bool
-	// Filled and GivenUp are the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
+	// Filled, Filling and GivenUp are the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
 	Filled   bool
+	Filling  bool
 	GivenUp  string
 	Compares bool
 }

@@ -39,6 +39,24 @@ func ObtainableCopies(parts []Part, limit int) int {
 	return n
 }
 
+// countBesideUnobtainable counts the replicas of a chain that lack only unobtainable ranges, and have all content of the holder c.needed.
+// The holder need not have listed all of its content. Whatever it has not listed is a tail, which is newer than its last range. The others
+// must therefore have each listed range, and the whole chain after the last one.
+func (c *comparison) countBesideUnobtainable(parts []Part, limit int) int {
+	n := &c.needed
+	// An unfinished fill is unlisted content too, but can be anywhere in the chain.
+	isBounded := n.state == held && len(n.body.ranges) > 0 && !n.filling && !n.mayHaveForked()
+	if !isBounded || len(unobtainableTops(parts)) == 0 {
+		return 0
+	}
+	newer := admin.Range{From: n.body.ranges[len(n.body.ranges)-1].To}
+	replicas := Copies(parts, newer, 0, ObtainableCopies(parts, limit))
+	for replicas > 0 && !c.hasRanges(n.piecesOnChain(), replicas) {
+		replicas--
+	}
+	return replicas
+}
+
 // unobtainableTops returns the newest advertisement of each range that is reported as unobtainable. It ignores the Parts whose content
 // does not count.
 func unobtainableTops(parts []Part) (tops []string) {

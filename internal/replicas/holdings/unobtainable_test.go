@@ -32,3 +32,32 @@ func TestUnobtainableRangeExcusesOnlyItsOwnHole(t *testing.T) {
 		t.Errorf("got %d replicas of the whole chain, want 0", got)
 	}
 }
+
+func TestHolderWithAnUnlistedTailIsDeletedDespiteAnUnobtainableRange(t *testing.T) {
+	replica := func(role admin.Role, ranges string) Replica {
+		p := &admin.CoveredPublisher{Role: role, Ranges: spans(ranges), Mark: "9", Height: 9, Layout: new(admin.Layout)}
+		return Replica{CoveredPublisher: p}
+	}
+	owner := func(ranges, unobtainable string) Replica {
+		r := replica(admin.RoleOwner, ranges)
+		r.Layout.Unobtainable = []string{unobtainable}
+		return r
+	}
+	holder, filling := replica(admin.RoleHolder, "3-5"), replica(admin.RoleHolder, "3-5")
+	filling.Filling = true
+	for _, test := range []struct {
+		name          string
+		owner, needed Replica
+		want          bool
+	}{
+		{"the unobtainable range is older", owner("3-5 5-", "3"), holder, true},
+		{"it may include the tail", owner("-3 3-5 7-", "7"), holder, false},
+		{"it includes a listed range", owner("5-", "5"), holder, false},
+		{"it may include an unfinished fill", owner("3-5 5-", "3"), filling, false},
+		{"the missing range is obtainable", owner("3-5 5-", "1"), holder, false},
+	} {
+		if got := Compare([]Replica{test.owner}, test.needed, AllContent, 1); got.Enough() != test.want {
+			t.Errorf("%s: got %+v, want enough replicas to be %v", test.name, got, test.want)
+		}
+	}
+}
