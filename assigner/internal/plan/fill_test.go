@@ -94,6 +94,11 @@ func TestHolesAreFilledWhereTheyFit(t *testing.T) {
 			"E fills up to x, stopping at [], keeping room",
 		},
 		{
+			"an owner that has copied one span gets another whose order is unknown",
+			[]Indexer{changed(filler("A", 0, "+a..b +c..d"), drain), changed(filler("E", 50, ".. +c..d -a..b -c..d"), hasFilled)},
+			"E fills up to b, stopping at [d a c], keeping room",
+		},
+		{
 			"a range that fits nowhere is reported",
 			[]Indexer{filler("A", 0, "..x"), changed(filler("E", 50, "z.."), tooFull)},
 			"70 bytes are unfilled",

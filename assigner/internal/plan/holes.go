@@ -135,8 +135,25 @@ func (h hole) domains(indexes []int) (domains []holdings.Domain) {
 // have the hole's newest ad (h.Top). The exception is an indexer that is not among h.Keepers, and may have that ad only in a closed range
 // that it has ingested itself: a fill would then only divide the existing range.
 func (h hole) excludes(e *entry) bool {
-	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool { return h.placements[i].on == e && h.placements[i].filled })
+	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool {
+		c := h.placements[i]
+		return c.on == e && c.filled && slices.ContainsFunc(c.stored(), h.mayBeIn)
+	})
 	return h.includes(h.Keepers, e) || h.includes(h.Growing, e) || mayHaveCopied
+}
+
+// mayBeIn reports whether the hole's newest ad may be in the closed range r. It returns false if r is open.
+//
+// Indexers report no order for the spans of a chain that has a gap. However, the spans of one indexer rarely overlap. If an indexer has
+// both r and another span that ends at the ad, mayBeIn therefore takes that as a hint that r does not include the ad.
+func (h hole) mayBeIn(r admin.Range) bool {
+	if r.To == "" || r.To == h.Top {
+		return r.To == h.Top
+	}
+	isOrdered := h.chain.IsAtOrBefore(h.Top, r.From) || h.chain.IsAtOrBefore(r.To, h.Top)
+	endsAtTop := func(span admin.Range) bool { return span.To == h.Top }
+	hasBoth := func(c placement) bool { return slices.Contains(c.spans, r) && slices.ContainsFunc(c.spans, endsAtTop) }
+	return !isOrdered && !slices.ContainsFunc(h.placements, hasBoth)
 }
 
 // stopsFor returns the ads at which the target must stop when it fills the hole from the newest ad backward (fill.Request.Stops). The
