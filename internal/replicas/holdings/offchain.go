@@ -219,9 +219,12 @@ func FindOffChainHole(parts []Part, source int, name string, wanted int) (h OffC
 // SeemsToLackOffChain is like FindOffChainHole, but accepts weaker evidence: it also uses the order of advertisements reported by
 // indexers that show no sign of a fork. Such indexers have normally not read the new branch yet, so their ranges do not cross the fork.
 // Because that is not certain, a result of false does not prove that there are enough replicas.
+//
+// It takes no such evidence from a Part whose content does not count. The drain of that indexer waits for proof, so it would never end if
+// the indexer's own report prevented the copy.
 func SeemsToLackOffChain(parts []Part, source int, name string, wanted int) bool {
-	showsFork := func(p Part) bool { return len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
-	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), showsFork), source, name, wanted)
+	isIgnored := func(p Part) bool { return p.LacksContent || len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
+	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), isIgnored), source, name, wanted)
 	return isShort
 }
 

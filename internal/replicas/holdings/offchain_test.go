@@ -85,3 +85,12 @@ func TestSpanAcrossTheForkPointCountsAlthoughItsIndexerHasMissedTheFork(t *testi
 		t.Errorf("without the full indexer: got %d replicas of the abandoned range, want 1", got)
 	}
 }
+
+func TestDrainingIndexerDoesNotPreventTheCopyOfABranch(t *testing.T) {
+	// The draining indexer has missed the fork, and reports that L precedes N, which is on the current branch.
+	draining := Part{Ranges: spans("N-9"), Spans: spans("F-L"), Layout: &admin.Layout{Order: []string{"F", "L", "N", "9"}}}
+	parts := append(forkedParts("xF-L, -F F-N"), draining.OrderOnly())
+	if !SeemsToLackOffChain(parts, 0, "xF-L", 2) {
+		t.Error("the abandoned range seems to have two replicas, want one")
+	}
+}
