@@ -98,7 +98,7 @@ func differing(replicas []replica, wanted int) []replica {
 	var holders []replica
 	for _, r := range replicas {
 		blocksDrain := r.isDraining() && len(owners) >= wanted
-		missesRemovals := r.read() < owners[0].read() && !r.awaitsRoomToRead(owners[0])
+		missesRemovals := r.hasReadLessThan(owners[0]) && !r.awaitsRoomToRead(owners[0])
 		if !r.isOwner() && (blocksDrain || missesRemovals || r.hasOnlyReplicaBeyondRanges(replicas)) {
 			holders = append(holders, r)
 		}
@@ -107,6 +107,13 @@ func differing(replicas []replica, wanted int) []replica {
 		return nil
 	}
 	return append(owners, holders...)
+}
+
+// hasReadLessThan reports whether an owner has read advertisements that the holder r has not. The owner's count alone does not show that.
+// It is too high if the owner's checkpoint is stuck on an abandoned branch, because it then includes the advertisements of both branches.
+func (r replica) hasReadLessThan(owner replica) bool {
+	isAtOwnersNewestAd := r.Mark == owner.BeyondGap && owner.AboveHeight == owner.read()
+	return r.read() < owner.read() && !isAtOwnersNewestAd
 }
 
 // awaitsRoomToRead reports whether a holder has stopped reading the chain because it is full, and not because the publisher has failed.

@@ -55,6 +55,13 @@ func lends(_ *pool.Seen, r *admin.PublisherRole) {
 	r.Role, r.Ranges, r.Spans = admin.RoleHolder, nil, []admin.Range{{From: "5", To: "9"}}
 }
 
+// stuck gives an owner one pending ad, followed by five applied ones that end at the ad "7".
+func stuck(_ *pool.Seen, r *admin.PublisherRole) {
+	r.Pending, r.Above, r.BeyondGap, r.AboveHeight = 1, 5, "7", r.Height+6
+}
+
+func readsOn(_ *pool.Seen, r *admin.PublisherRole) { r.Pending++ }
+
 func twoReplicas(peer.ID) int { return 2 }
 
 func TestWatchChoosesAReplica(t *testing.T) {
@@ -67,6 +74,9 @@ func TestWatchChoosesAReplica(t *testing.T) {
 		"a holder is behind":     {[]pool.Seen{owner("a", 5), owner("b", 5), owner("c", 4, closed)}, "c"},
 		"a holder is full":       {[]pool.Seen{owner("a", 5, responds), owner("c", 4, closed, frozen, walking)}, ""},
 		"a full holder is late":  {[]pool.Seen{owner("a", 5), owner("c", 4, closed, frozen, walking)}, "c"},
+		"both branches count":    {[]pool.Seen{owner("a", 2, stuck), owner("c", 7, closed)}, ""},
+		"a holder misses a tail": {[]pool.Seen{owner("a", 1, stuck), owner("c", 6, closed)}, "c"},
+		"an owner has read on":   {[]pool.Seen{owner("a", 1, stuck, readsOn), owner("c", 7, closed)}, "c"},
 		"a drain is stuck":       {[]pool.Seen{owner("a", 5), owner("b", 5), owner("c", 5, closed, draining)}, "c"},
 		"a drain lacks a target": {[]pool.Seen{owner("a", 5), owner("c", 5, closed, draining)}, ""},
 		"a rebuild did not help": {[]pool.Seen{owner("a", 5), owner("b", 4, rebuilt), owner("c", 4)}, "a"},
