@@ -1,6 +1,7 @@
 package holdings
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -112,6 +113,12 @@ func MayMissRemovals(own, other *admin.CoveredPublisher) bool {
 		// Both replicas have the same checkpoint. Their heights can still differ, because a height may be an estimate, so compare only
 		// what they have read beyond the checkpoint.
 		return Walked(own)-own.Height < Walked(other)-other.Height
+	}
+	isAtNewestApplied := other.BeyondGap != "" && cmp.Or(own.Passed, own.Mark) == other.BeyondGap
+	if isAtNewestApplied && other.AboveHeight == Walked(other) {
+		// own has reached the newest advertisement that other has read. The count of other can still be higher: if its checkpoint is
+		// stuck on an abandoned branch, the count includes both branches.
+		return false
 	}
 	return Walked(own) < Walked(other)
 }
