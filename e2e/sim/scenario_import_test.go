@@ -115,7 +115,8 @@ func TestImportedContentSurvivesDrains(t *testing.T) {
 		w.ok(w.machine("a1").operator().Clean(w.ctx, false, assigner.Wish{}))
 		second.drain()
 		first.drain()
-		first.retire(time.Minute)
+		// The target cannot fetch the removals from the dead publisher, so each deletion waits until it has tried to merge them.
+		first.retire(90 * time.Second)
 		second.retire(time.Minute)
 		w.must(w.machine("i3").finds(w.records...))
 		w.awaitContent(10 * time.Second)
