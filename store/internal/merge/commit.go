@@ -111,10 +111,14 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 }
 
 // requestMissedRemovals makes the target fetch the ads that its checkpoint is about to pass, if the merge may have missed some of their
-// removals. That is the case if the source has yet to apply those removals (see mayInherit), or if the target keeps content that the source
-// never had. An earlier request of the target, which the merge would otherwise end, is then renewed.
+// removals. That is the case if the source has yet to apply those removals (see mayInherit), or if the target is frozen or a holder, and
+// keeps content that the source never had. An earlier request of the target, which the merge would otherwise end, is then renewed.
+//
+// A target that accepts content keeps only the few ads that its source has given up or never copied, and makes no request for those. The
+// request would prevent other replicas from merging those ads, so they would get no second replica if the publisher were dead.
 func (p *plan) requestMissedRemovals(t *state.Tx) error {
-	if !p.source.Follows && p.result.Kept == 0 {
+	keepsContent := p.result.Kept > 0 && !p.expected.Takes
+	if !p.source.Follows && !keepsContent {
 		return nil
 	}
 	publisher, to := p.source.Publisher, p.checkpoint

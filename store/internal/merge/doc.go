@@ -39,8 +39,8 @@
 // # Guarantees
 //
 //  1. Content is deleted only if the source has applied every ad that added it, and no longer has it. If the source never had
-//     some content, it cannot tell whether that was removed. The target then keeps the content, and requests the removals
-//     from the publisher.
+//     some content, it cannot tell whether that was removed. The target then keeps the content. If it is frozen or a holder, it also
+//     requests the removals from the publisher; see requestMissedRemovals.
 //  2. No removed content returns. Content from the tail is checked against the removals that the target remembers, and older
 //     content comes only from a source that has applied all removals that concern that content (see mayInherit).
 //  3. An ad's outcome is recorded only after its postings are durable, and new content is loaded before old content is deleted.

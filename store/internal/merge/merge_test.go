@@ -73,9 +73,6 @@ func TestMergeKeepsContentThatTheSourceNeverHad(t *testing.T) {
 	if result.Kept != 1 {
 		t.Errorf("got %+v, want one kept record", result)
 	}
-	if !target.summary().Follows {
-		t.Error("the target has not requested the removals that its checkpoint has passed")
-	}
 	target.check(map[int]bool{0: true, 1: true, 2: true, 3: true})
 }
 
