@@ -20,8 +20,8 @@ import (
 const lastWithoutForgetting = "79d0f24d"
 
 // TestUpgradeRecoversGrownPools lets an older release grow a pool through three generations of frozen machines, and leaves the pool in a
-// state that this release cannot repair. After a rolling upgrade, the operator only adds the machines that health asks for. All content
-// must then be findable and replicated, and a frozen machine must be replaceable. No lookup may get a wrong answer.
+// state that the older release cannot repair. After a rolling upgrade, the operator only adds the machines that health asks for. All
+// content must then be findable and replicated, and a frozen machine must be replaceable. No lookup may get a wrong answer.
 func TestUpgradeRecoversGrownPools(t *testing.T) {
 	t.Parallel()
 	older := os.Getenv(olderEnv)
