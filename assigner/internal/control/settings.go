@@ -242,7 +242,7 @@ func policy(r *request) setting {
 	} else if r.ctl.Requests.Policy().Blocks(id) {
 		summary = fmt.Sprintf("publisher %s is not denied, but it stays blocked until you run %s", id, advice.PolicyAllow.With(id))
 	} else if r.ctl.Requests.Policy().Stops(id) {
-		summary = fmt.Sprintf("publisher %s is not denied, but it stays stopped until you add it to --follow-only", id)
+		summary = fmt.Sprintf("publisher %s is not denied, but it stays stopped until it announces, or --follow-only selects it", id)
 	}
 	return setting{
 		needsApproval: true, summary: summary,

@@ -117,7 +117,7 @@ func (f *Follower) Admission(id peer.ID) (a judge.Admission) {
 			a = judge.Merge(a, t.directory.admission(id, f.site))
 		}
 	}
-	a.Denied = len(f.selector.only) > 0 && f.selector.enforcer.Stops(id)
+	a.Denied = f.selector.stops(id)
 	return a
 }
 

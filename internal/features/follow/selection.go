@@ -4,7 +4,8 @@ package follow
 //
 // Not announcing such a publisher is not enough, because indexers resume and poll the chains that they have. A selector therefore stops
 // each stored publisher that a followed index lists and Config.Only does not select. The stop ends when the publisher is selected, or
-// announces to the local index itself. The decisions are stored as described at poolpolicy.UnselectedPrefix.
+// announces to the local index itself. It does not end when the local index stops following. The decisions are stored as described at
+// poolpolicy.UnselectedPrefix.
 
 import (
 	"context"
@@ -76,7 +77,7 @@ func (f *Follower) runSelector(ctx context.Context) {
 		for _, t := range f.trackers {
 			status := t.status.Load()
 			complete = complete && !status.LastRead.IsZero() && status.Error == ""
-			if len(f.selector.only) > 0 {
+			if len(f.selector.only) > 0 || f.selector.status.Load().Stopped > 0 {
 				t.directory.addTo(listed)
 			}
 		}
@@ -88,17 +89,20 @@ func (f *Follower) runSelector(ctx context.Context) {
 // NoteAnnounce must be called before the local index checks its policy for an announce. It resumes a stopped publisher.
 func (f *Follower) NoteAnnounce(publisher peer.ID) {
 	s := f.selector
-	if len(s.only) == 0 {
-		return
+	if len(s.only) > 0 {
+		s.announcers.Add(publisher, struct{}{})
 	}
-	s.announcers.Add(publisher, struct{}{})
-	if s.enforcer.Stops(publisher) {
+	if s.stops(publisher) {
 		// After an error, the next update tries again and logs it.
 		_ = s.enforcer.ChangeDecisions(func(values map[string]string) { values[decisionKey(publisher)] = poolpolicy.Announces })
 	}
 }
 
 func decisionKey(publisher peer.ID) string { return poolpolicy.UnselectedPrefix + publisher.String() }
+
+func (s *selector) stops(publisher peer.ID) bool {
+	return s.enforcer != nil && s.enforcer.Stops(publisher)
+}
 
 func (s *selector) isNamed(id peer.ID) bool { return slices.Contains(s.only, id) }
 
@@ -107,7 +111,7 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 	final := complete && len(s.only) > 0 && s.enforcer.KnowsPublishers()
 	selected, unselected := slices.Clone(s.only), []peer.ID(nil)
 	for publisher, providers := range listed {
-		if s.isNamed(publisher) || slices.ContainsFunc(providers, s.isNamed) {
+		if len(s.only) == 0 || s.isNamed(publisher) || slices.ContainsFunc(providers, s.isNamed) {
 			selected = append(selected, publisher)
 		} else if s.enforcer.HasPublisher(publisher) {
 			unselected = append(unselected, publisher)
@@ -145,8 +149,7 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 // decide edits the decisions. It keeps those about other publishers, so that an unavailable list resumes nothing.
 func (s *selector) decide(values map[string]string, selected, unselected []peer.ID) {
 	if len(s.only) == 0 {
-		clear(values)
-		return
+		maps.DeleteFunc(values, func(_, value string) bool { return value != poolpolicy.Stopped })
 	}
 	for _, publisher := range selected {
 		delete(values, decisionKey(publisher))

@@ -42,7 +42,8 @@ func TestSelectionStopsOnlyListedPublishersThatItExcludes(t *testing.T) {
 		{"a provider selects its publisher", listed, []peer.ID{client}, []peer.ID{other}, []peer.ID{other}},
 		{"the list is unavailable", nil, []peer.ID{client}, []peer.ID{other}, nil},
 		{"the selection changes", listed, []peer.ID{other}, []peer.ID{agent}, []peer.ID{client}},
-		{"the flag is removed", nil, nil, nil, nil},
+		{"both flags are removed", nil, nil, []peer.ID{agent}, nil},
+		{"all publishers are followed again", listed, nil, nil, nil},
 	} {
 		s := newSelector(Config{Only: step.only, Enforcer: e, Logger: slog.New(slog.DiscardHandler)})
 		s.update(step.listed, step.listed != nil)
@@ -50,5 +51,22 @@ func TestSelectionStopsOnlyListedPublishersThatItExcludes(t *testing.T) {
 		if !slices.Equal(stopped, step.stopped) || !slices.Equal(status.Removable, step.removable) || len(status.Unmatched) > 0 {
 			t.Errorf("%s: got %v and %+v, want %v stopped and %v removable", step.name, stopped, status, step.stopped, step.removable)
 		}
+	}
+}
+
+func TestAnnounceResumesAStoppedPublisherAfterFollowingHasEnded(t *testing.T) {
+	publisher := test.RandPeerIDFatal(t)
+	e := memoryEnforcer{publishers: []peer.ID{publisher}, values: map[string]string{decisionKey(publisher): poolpolicy.Stopped}}
+	f, err := New(Config{Enforcer: e})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.selector.update(nil, true)
+	if !f.Admission(publisher).Denied {
+		t.Error("the publisher has resumed without an announce")
+	}
+	f.NoteAnnounce(publisher)
+	if f.Admission(publisher).Denied {
+		t.Error("the publisher is still stopped after its announce")
 	}
 }
