@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
@@ -14,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
@@ -66,7 +66,7 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 		if r == nil {
 			return follow.Progress{}
 		}
-		mark, _ := cid.Decode(r.Mark) // cid.Undef if the owner has no checkpoint yet
+		mark, _ := userinput.CID(r.Mark) // cid.Undef if the owner has no checkpoint yet
 		p := follow.Progress{
 			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Error: r.LastError,
 			Walking: r.Gaps > 0 || r.Obstacles.Walking, Readings: pool.Readings(members, publisher), Unreported: pool.Unread(members),

@@ -41,7 +41,7 @@ func (a *Assigner) serveAdmission(w http.ResponseWriter, r *http.Request) {
 	}
 	id, err := userinput.PeerID(r.PathValue("publisher"))
 	if err != nil {
-		api.Error(w, http.StatusBadRequest, "Cannot decode peer id")
+		api.Error(w, http.StatusBadRequest, userinput.Refusal("Cannot decode peer id", err))
 		return
 	}
 	w.Header().Set("Cache-Control", "no-store")

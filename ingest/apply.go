@@ -10,11 +10,11 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/store"
@@ -392,7 +392,7 @@ func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	set := &store.ExtendedSet{Override: ad.ExtendedProvider.Override}
 	provider, _ := ad.ProviderID() // validateAd has rejected ads with an invalid provider
 	for _, p := range ad.ExtendedProvider.Providers {
-		id, err := peer.Decode(p.ID)
+		id, err := userinput.PeerID(p.ID)
 		addrs := validAddrs(p.Addresses)
 		if err != nil || (len(addrs) == 0 && id != provider) {
 			continue
@@ -406,7 +406,7 @@ func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 func validAddrs(texts []string) []string {
 	out := make([]string, 0, len(texts))
 	for _, t := range texts {
-		if _, err := multiaddr.NewMultiaddr(t); err == nil {
+		if _, err := userinput.Multiaddr(t); err == nil {
 			out = append(out, t)
 		}
 	}

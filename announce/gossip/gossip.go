@@ -28,6 +28,7 @@ import (
 	"golang.org/x/crypto/blake2b"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // DefaultTopic is the gossip topic of the public network. Topics have the form
@@ -80,7 +81,7 @@ func (c *Config) Validate() error {
 		return errors.New("gossip: no key")
 	}
 	for _, addr := range c.Listen {
-		if _, err := multiaddr.NewMultiaddr(addr); err != nil {
+		if _, err := userinput.Multiaddr(addr); err != nil {
 			return fmt.Errorf("gossip listen address %q: %w", addr, err)
 		}
 	}

@@ -10,6 +10,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multiaddr"
 	cbg "github.com/whyrusleeping/cbor-gen"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // These limits match the decoder of the reference implementation (announce/message in github.com/ipni/go-libipni), so
@@ -71,11 +73,11 @@ func checkLimits(head cid.Cid, addrs int, origPeer string) error {
 	case !head.Defined():
 		return errors.New("announce message has no Cid")
 	case head.ByteLen() >= maxCidBytes:
-		return fmt.Errorf("announce message has a Cid of %d bytes, which is too long", head.ByteLen())
+		return fmt.Errorf("announce message has a Cid of %d bytes, which is too long: the limit is %d", head.ByteLen(), maxCidBytes-1)
 	case addrs > maxAddrs:
 		return fmt.Errorf("announce message has %d addresses, more than %d", addrs, maxAddrs)
 	case len(origPeer) > maxTextBytes:
-		return fmt.Errorf("announce message has an OrigPeer of %d bytes, which is too long", len(origPeer))
+		return fmt.Errorf("announce message has an OrigPeer of %d bytes, which is too long: the limit is %d", len(origPeer), maxTextBytes)
 	}
 	return nil
 }
@@ -84,7 +86,8 @@ func checkLimits(head cid.Cid, addrs int, origPeer string) error {
 //
 // CBOR headers must be in their shortest form. Trailing bytes are ignored, as in the reference implementation. Unlike
 // the reference implementation, DecodeCBOR accepts null for ExtraData. An address with an unknown protocol is skipped,
-// but a malformed address makes the entire message malformed.
+// but a malformed address makes the entire message malformed. So does an address of more than 16 KiB, or one with a peer ID
+// of more than 128 bytes.
 func DecodeCBOR(b []byte) (*Message, error) {
 	m, addrs, err := decodeCBOR(cbg.NewCborReader(bytes.NewReader(b)))
 	if err != nil {
@@ -151,7 +154,7 @@ func arrayHeader(r *cbg.CborReader, otherwise string) (uint64, error) {
 func parseAddrs(raw [][]byte) ([]multiaddr.Multiaddr, error) {
 	var addrs []multiaddr.Multiaddr
 	for _, b := range raw {
-		addr, err := multiaddr.NewMultiaddrBytes(b)
+		addr, err := userinput.MultiaddrFromBytes(b)
 		switch {
 		case err == nil:
 			addrs = append(addrs, addr)

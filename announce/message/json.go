@@ -3,13 +3,13 @@ package message
 import (
 	"encoding/json"
 
-	"github.com/ipfs/go-cid"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // wireMessage is the JSON form of a message, as the reference implementation writes it. All four keys are always
 // present. Addresses and extra data are in base64, or null if empty.
 type wireMessage struct {
-	Cid       cid.Cid
+	Cid       userinput.Link
 	Addrs     [][]byte
 	ExtraData []byte
 	OrigPeer  string
@@ -21,7 +21,7 @@ func (m *Message) MarshalJSON() ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
 	}
-	w := wireMessage{Cid: m.Cid, OrigPeer: m.OrigPeer}
+	w := wireMessage{Cid: userinput.Link{Cid: m.Cid}, OrigPeer: m.OrigPeer}
 	for _, addr := range m.Addrs {
 		w.Addrs = append(w.Addrs, addr.Bytes())
 	}
@@ -49,14 +49,14 @@ func DecodeJSON(b []byte) (*Message, error) {
 	if err := json.Unmarshal(b, &w); err != nil {
 		return nil, malformedf("%w", err)
 	}
-	if err := checkLimits(w.Cid, len(w.Addrs), w.OrigPeer); err != nil {
+	if err := checkLimits(w.Cid.Cid, len(w.Addrs), w.OrigPeer); err != nil {
 		return nil, malformedf("%w", err)
 	}
 	addrs, err := parseAddrs(w.Addrs)
 	if err != nil {
 		return nil, err
 	}
-	m := &Message{Cid: w.Cid, Addrs: addrs, OrigPeer: w.OrigPeer}
+	m := &Message{Cid: w.Cid.Cid, Addrs: addrs, OrigPeer: w.OrigPeer}
 	if len(w.ExtraData) > 0 {
 		m.ExtraData = w.ExtraData
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	_ "github.com/signpost-index/signpost/internal/network/httpath" // registers the httpath multiaddr protocol
 )
 
@@ -115,7 +116,7 @@ func (m *Message) Direct() (Announce, error) {
 func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 	publisher := from
 	if m.OrigPeer != "" {
-		id, err := peer.Decode(m.OrigPeer)
+		id, err := userinput.PeerID(m.OrigPeer)
 		if err != nil {
 			return Announce{}, malformedf("bad OrigPeer in announce message: %w", err)
 		}
@@ -140,7 +141,7 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 func directMessage(a Announce) (*Message, error) {
 	// Build the /p2p/<publisher> multiaddr from bytes. peer.AddrInfoToP2pAddrs would need two more base58 conversions.
 	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
-	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))),
+	p2p, err := userinput.MultiaddrFromBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))),
 		publisher...))
 	err = cmp.Or(publisher.Validate(), err)
 	if err != nil {

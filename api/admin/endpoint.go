@@ -87,7 +87,7 @@ func peerEndpoint(f func(*http.Request, peer.ID) (any, error)) func(*http.Reques
 	return func(r *http.Request) (any, error) {
 		id, err := userinput.PeerID(path.Base(r.URL.Path))
 		if err != nil {
-			return nil, kindError{ErrBadRequest, "Cannot decode peer id"}
+			return nil, kindError{ErrBadRequest, userinput.Refusal("Cannot decode peer id", err)}
 		}
 		return f(r, id)
 	}

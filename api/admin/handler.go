@@ -14,9 +14,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
@@ -28,10 +26,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
-const (
-	maxRequestBody = 1 << 20
-	maxPeerText    = 512 // base58 decoding takes quadratic time
-)
+const maxRequestBody = 1 << 20
 
 // HandlerConfig configures a handler's access control and the optional interfaces that it serves.
 //
@@ -276,8 +271,8 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 		return o, err
 	}
 	if ad := query.Get("adcid"); ad != "" {
-		if o.Ad, err = cid.Decode(ad); err != nil {
-			return o, errors.New("cannot decode advertisement cid")
+		if o.Ad, err = userinput.CID(ad); err != nil {
+			return o, errors.New(userinput.Refusal("cannot decode advertisement cid", err))
 		}
 	}
 	var text string
@@ -286,7 +281,7 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	case errors.Is(err, errNoBody):
 		return o, nil
 	case err == nil:
-		o.Addr, err = multiaddr.NewMultiaddr(text)
+		o.Addr, err = userinput.Multiaddr(text)
 	}
 	return o, err
 }

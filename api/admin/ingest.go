@@ -21,8 +21,6 @@ const (
 	MaxTrouble = 100
 	// maxReason limits the length of the reason for skipping an advertisement.
 	maxReason = 500
-	// maxCIDText limits the length of a CID in a path, because base58 decoding takes quadratic time.
-	maxCIDText = 512
 )
 
 // IngestOperator inspects and controls an indexer's ingestion. Both the indexer and Client implement it. It is safe for
@@ -89,9 +87,9 @@ type Session struct {
 
 func adAction(r *http.Request, op IngestOperator) error {
 	text, action, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, adsPath), "/")
-	ad, err := cid.Decode(text[:min(len(text), maxCIDText)]) // decoding takes quadratic time
-	if err != nil || len(text) > maxCIDText {
-		return kindError{ErrBadRequest, "Cannot decode advertisement cid"}
+	ad, err := userinput.CID(text)
+	if err != nil {
+		return kindError{ErrBadRequest, userinput.Refusal("Cannot decode advertisement cid", err)}
 	}
 	switch action {
 	case "requeue":

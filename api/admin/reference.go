@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
@@ -37,7 +36,7 @@ func (h *handler) routeReference(mux *http.ServeMux, reg Registry) {
 }
 
 func (h *handler) markAd(r *http.Request, provider peer.ID) (any, error) {
-	ad, err := cid.Decode(r.URL.Query().Get("cid"))
+	ad, err := userinput.CID(r.URL.Query().Get("cid"))
 	if err != nil {
 		return nil, badRequest(err)
 	}

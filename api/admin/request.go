@@ -5,9 +5,13 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"regexp"
 	"strconv"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // limitBodies limits the size of request bodies, depending on the path.
@@ -35,7 +39,7 @@ func readBody(r *http.Request, v any) error {
 		return errNoBody
 	}
 	if hasOverlongBase58(b) {
-		return badRequest(errors.New("peer ID or CID too long"))
+		return badRequest(fmt.Errorf("peer ID or CID too long: limit %d characters", userinput.MaxPeerText))
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return badRequest(err)
@@ -43,8 +47,11 @@ func readBody(r *http.Request, v any) error {
 	return nil
 }
 
-// hasOverlongBase58 reports whether the JSON text b contains a string that looks like base58 and is longer than any
-// peer ID. Decoding such a string takes quadratic time.
+// overlongBase58 matches text in base58 or base36, with the prefix of a peer ID or of a CID.
+var overlongBase58 = regexp.MustCompile(`^[1QzZkK][[:alnum:]]+$`)
+
+// hasOverlongBase58 reports whether the JSON text b contains a string that looks like base58 or base36, and is longer
+// than any peer ID. Decoding such a string takes quadratic time.
 func hasOverlongBase58(b []byte) bool {
 	for {
 		at := bytes.IndexByte(b, '"')
@@ -52,7 +59,7 @@ func hasOverlongBase58(b []byte) bool {
 			return false
 		}
 		b = b[at+1:]
-		if len(b) > maxPeerText && (b[0] == '1' || b[0] == 'Q') && bytes.IndexByte(b[:maxPeerText], '"') < 0 {
+		if len(b) > userinput.MaxPeerText && overlongBase58.Match(b[:userinput.MaxPeerText+1]) {
 			return true
 		}
 	}

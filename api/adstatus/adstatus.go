@@ -12,10 +12,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // State is the state of an advertisement, as storetheindex names it.
@@ -111,10 +114,10 @@ var errBadCID = errors.New("cannot decode advertisement cid")
 
 // ParseAd parses the CID of an advertisement. Its codec must be dag-json or dag-cbor.
 func ParseAd(text string) (cid.Cid, error) {
-	if len(text) > maxCIDText {
-		return cid.Undef, errBadCID
+	if err := userinput.CheckLength(len(text), maxCIDText, "characters"); err != nil {
+		return cid.Undef, fmt.Errorf("%w: %w", errBadCID, err)
 	}
-	c, err := cid.Decode(text)
+	c, err := userinput.CID(text)
 	if err != nil {
 		return cid.Undef, errBadCID
 	}

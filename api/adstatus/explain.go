@@ -3,6 +3,7 @@ package adstatus
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -10,11 +11,11 @@ import (
 
 	"github.com/dustin/go-humanize"
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
@@ -81,12 +82,13 @@ func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name,
 // of a publisher or provider, or the CID of an advertisement or of content. Explain also returns the matching HTTP
 // status code.
 func Explain(ctx context.Context, finder find.Finder, source Source, query string) (r Report, status int) {
-	id, noPeer := peer.Decode(query[:min(len(query), maxQuery)])
+	id, noPeer := userinput.PeerID(query[:min(len(query), maxQuery)])
 	c, _, noCID := find.ParseCID(query[:min(len(query), maxQuery)])
 	ad, noAd := ParseAd(query)
 	switch {
 	case len(query) > maxQuery:
-		r = Report{Title: "This is not a peer ID or CID", Problem: "It is too long.", mood: isNoKey}
+		r = Report{Title: "This is not a peer ID or CID", Problem: fmt.Sprintf("It is too long: the limit is %d characters.", maxQuery),
+			mood: isNoKey}
 	case noPeer == nil:
 		r.publisher(ctx, finder, source, id)
 	case noAd == nil && ad.Type() == cid.DagJSON:

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"strings"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -81,7 +82,8 @@ func (h handler) ad(w http.ResponseWriter, r *http.Request) {
 	c, err := ParseAd(r.PathValue("cid"))
 	switch {
 	case errors.Is(err, errBadCID):
-		api.Error(w, http.StatusBadRequest, "Cannot decode advertisement cid") // same text as storetheindex
+		limit := strings.TrimPrefix(err.Error(), errBadCID.Error())
+		api.Error(w, http.StatusBadRequest, "Cannot decode advertisement cid"+limit) // same text as storetheindex
 		return
 	case err != nil:
 		api.Error(w, http.StatusBadRequest, err.Error())
@@ -159,7 +161,7 @@ func parsePeerRequest(w http.ResponseWriter, r *http.Request, method, name strin
 	}
 	id, err := userinput.PeerID(r.PathValue(name))
 	if err != nil {
-		api.Error(w, http.StatusBadRequest, "Cannot decode peer id")
+		api.Error(w, http.StatusBadRequest, userinput.Refusal("Cannot decode peer id", err))
 	}
 	return id, err == nil
 }

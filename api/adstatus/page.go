@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/webui"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
@@ -84,7 +85,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var tried *attempt
 	waits := false // an indexer has not answered yet
 	if query != "" {
-		if id, err := peer.Decode(query); err == nil && r.Method == http.MethodPost {
+		if id, err := userinput.PeerID(query); err == nil && r.Method == http.MethodPost {
 			tried = p.probe(r.Context(), id)
 		}
 		first, patience := r.Method != http.MethodPost && !r.URL.Query().Has(waitQuery), 2*queryTimeout

@@ -6,7 +6,11 @@ import (
 	"testing"
 
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
+
+const maxText = userinput.MaxKeyText
 
 func FuzzShortBase58AgreesWithTheLibrary(f *testing.F) {
 	for n := 1; n <= 66; n++ {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
@@ -32,7 +33,7 @@ func (h *handler) serveMultihashBatch(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.answerBatch(w, r, len(q.Multihashes), func(n int) (multihash.Multihash, string, error) {
-		mh, err := multihash.Cast(q.Multihashes[n])
+		mh, err := userinput.MultihashFromBytes(q.Multihashes[n])
 		return mh, base64.StdEncoding.EncodeToString(q.Multihashes[n]), err
 	})
 }
@@ -44,8 +45,8 @@ func (h *handler) serveCIDBatch(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	h.answerBatch(w, r, len(q.Cids), func(n int) (multihash.Multihash, string, error) {
-		if len(q.Cids[n]) > maxBatchKey {
-			return nil, q.Cids[n], errors.New("too long")
+		if err := userinput.CheckLength(len(q.Cids[n]), maxBatchKey, "characters"); err != nil {
+			return nil, q.Cids[n], err
 		}
 		mh, err := requestedCID(q.Cids[n])
 		return mh, q.Cids[n], err

@@ -9,7 +9,8 @@ import (
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // A line is a multiplexed connection from a frontend to an indexer. It carries lookups without the overhead of HTTP: a
@@ -136,14 +137,14 @@ func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 	if info, ok := providerCache.Get(key); ok {
 		return info, nil
 	}
-	id, err := peer.IDFromBytes(rawID)
+	id, err := userinput.PeerIDFromBytes(rawID)
 	if err != nil {
 		return nil, err
 	}
 	info, r := &peer.AddrInfo{ID: id}, lineReader{b: addrs}
 	for range r.number() {
 		// Skip addresses that cannot be parsed, as the JSON decoder does.
-		if a, err := multiaddr.NewMultiaddrBytes(r.bytes()); err == nil {
+		if a, err := userinput.MultiaddrFromBytes(r.bytes()); err == nil {
 			info.Addrs = append(info.Addrs, a)
 		}
 	}

@@ -14,9 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/multiformats/go-multihash"
-
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
@@ -254,7 +253,7 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 			b = byHTTP()
 		}
 	}()
-	mh, err := multihash.Cast(key)
+	mh, err := userinput.MultihashFromBytes(key)
 	if err != nil {
 		return byHTTP()
 	}

@@ -131,7 +131,7 @@ func (r *MultihashResult) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, &wire); err != nil {
 		return err
 	}
-	mh, err := multihash.Cast(wire.Multihash)
+	mh, err := userinput.MultihashFromBytes(wire.Multihash)
 	if err != nil {
 		return fmt.Errorf("multihash of a result: %w", err)
 	}

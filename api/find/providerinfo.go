@@ -11,6 +11,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // ProviderInfo is a node's record of a provider. Treat it as immutable once it is shared: to change it, replace it with
@@ -133,6 +135,9 @@ func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 		ExtendedProviders     *extendedSet
 		FrozenAtTime          string
 		LastErrorTime         string
+		LastAdvertisement     userinput.Link
+		FrozenAt              userinput.Link
+		Heads                 []userinput.Link
 	}{plain: &info}
 	if err := json.Unmarshal(b, &wire); err != nil {
 		return err
@@ -145,6 +150,10 @@ func (p *ProviderInfo) UnmarshalJSON(b []byte) error {
 		return errors.New("provider record without peer ID")
 	}
 	info.AddrInfo = *provider
+	info.LastAdvertisement, info.FrozenAt = wire.LastAdvertisement.Cid, wire.FrozenAt.Cid
+	for _, head := range wire.Heads {
+		info.Heads = append(info.Heads, head.Cid)
+	}
 	info.LastAdvertisementTime, info.FrozenAtTime, info.LastErrorTime = textTime(wire.LastAdvertisementTime),
 		textTime(wire.FrozenAtTime), textTime(wire.LastErrorTime)
 	if wire.FrozenAtTime != "" && info.FrozenAtTime.IsZero() {

@@ -13,37 +13,31 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
-const (
-	// maxText is the maximum length of a CID or multihash to decode. A limit is needed because base58 decoding takes
-	// quadratic time. A multihash with the longest digest in use (128 bytes) is 268 characters in hex.
-	maxText = 2048
-	// maxShown is the maximum number of input characters quoted in an error.
-	maxShown = 80
-)
+// maxShown is the maximum number of input characters quoted in an error.
+const maxShown = 80
 
 var (
 	errBadMultihash = errors.New("input is not a valid base58 or hex encoded multihash")
-	errLongText     = errors.New("too long")
 	errNoKey        = errors.New("neither a CID nor a multihash in base58 or hex")
 )
 
 // ParseMultihash parses a multihash in base58 or, failing that, in hex.
 func ParseMultihash(s string) (multihash.Multihash, error) {
-	if len(s) > maxText {
-		return nil, errBadMultihash
+	if err := userinput.CheckLength(len(s), userinput.MaxKeyText, "characters"); err != nil {
+		return nil, fmt.Errorf("%w: %w", errBadMultihash, err)
 	}
 	if b := decodeShortBase58(s); b != nil {
 		if mh, err := multihash.Cast(b); err == nil {
 			return mh, nil
 		}
 	}
-	if mh, err := multihash.FromB58String(s); err == nil {
+	if mh, err := userinput.Base58Multihash(s); err == nil {
 		return mh, nil
 	}
 	if b, err := hex.DecodeString(s); err == nil {
@@ -98,10 +92,10 @@ func ParseKey(s string) (multihash.Multihash, error) {
 
 // readKey parses a CID or multihash. Its error messages complete the sentence "<input> is ...".
 func readKey(s string) (cid.Cid, error) {
-	c, err := decodeCID(s)
+	c, err := userinput.CID(s)
 	if err != nil {
 		mh, err := ParseMultihash(s)
-		if err != nil && len(s) <= maxText {
+		if err != nil && len(s) <= userinput.MaxKeyText {
 			b, _ := base64.StdEncoding.DecodeString(s)
 			mh, err = multihash.Cast(b)
 		}
@@ -155,7 +149,7 @@ func cutKey(s string) (key, below string, err error) {
 	case "http", "https":
 		return "", "", errors.New("a URL without /ipfs/CID")
 	case "":
-		if _, err := multiaddr.NewMultiaddr(s); err == nil {
+		if _, err := userinput.Multiaddr(s); err == nil {
 			return "", "", errors.New("a multiaddr, which is the address of a peer and does not identify content")
 		}
 	}
@@ -179,22 +173,14 @@ func isIPFS(word string) bool {
 }
 
 func isCID(s string) bool {
-	_, err := decodeCID(s)
+	_, err := userinput.CID(s)
 	return err == nil
-}
-
-// decodeCID is cid.Decode with a length limit.
-func decodeCID(s string) (cid.Cid, error) {
-	if len(s) > maxText {
-		return cid.Undef, cid.ErrInvalidCid{Err: errLongText}
-	}
-	return cid.Decode(s)
 }
 
 // requestedCID parses the CID in a request and returns its multihash.
 func requestedCID(s string) (multihash.Multihash, error) {
 	return parseRequestKey(s, func(s string) (multihash.Multihash, error) {
-		c, err := decodeCID(s)
+		c, err := userinput.CID(s)
 		if err != nil {
 			return nil, err
 		}

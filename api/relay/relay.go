@@ -30,7 +30,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
@@ -39,6 +38,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Path is the base path of the relay API. The URL configured in the client must end with it.
@@ -54,8 +54,6 @@ const (
 	// length.
 	maxEntries = 1 << 18
 	maxDigest  = 128
-	// maxKey is the maximum length of a multihash or CID in text form.
-	maxKey = 512
 )
 
 // ErrNoContent means that a Store currently accepts no new multihashes. The Store's errors wrap it.
@@ -163,13 +161,10 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 
 // parseKey parses a base58 multihash or a CID.
 func parseKey(text string) (multihash.Multihash, error) {
-	if len(text) > maxKey {
-		return nil, fmt.Errorf("the multihash is too long: %d characters", len(text))
-	}
-	if mh, err := multihash.FromB58String(text); err == nil {
+	if mh, err := userinput.Base58Multihash(text); err == nil {
 		return mh, nil
 	}
-	c, err := cid.Decode(text)
+	c, err := userinput.CID(text)
 	if err != nil {
 		return nil, fmt.Errorf("neither a multihash in base58 nor a CID: %w", err)
 	}
@@ -245,7 +240,7 @@ func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 
 // parseRecord parses the provider and context ID in the request path.
 func parseRecord(r *http.Request) (v Value, err error) {
-	if v.Provider, err = peer.Decode(r.PathValue("provider")); err != nil {
+	if v.Provider, err = userinput.PeerID(r.PathValue("provider")); err != nil {
 		return v, fmt.Errorf("provider: %w", err)
 	}
 	if v.ContextID, err = base64.URLEncoding.DecodeString(r.PathValue("context")); err != nil {

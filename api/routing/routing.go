@@ -36,7 +36,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
@@ -55,7 +54,6 @@ const (
 	providersPath  = "/routing/v1/providers"
 	peersPath      = "/routing/v1/peers"
 	maxRequestBody = 8 << 10
-	maxCIDText     = 2048 // limited because base58 decoding takes quadratic time
 )
 
 const served = "not served here: this is a content index and answers " + providersPath + "/{cid} and " + peersPath + "/{peer ID}"
@@ -239,11 +237,8 @@ func (h *handler) parseRequest(w http.ResponseWriter, r *http.Request) (q *query
 
 // parseCID returns the multihash of a CID. It also accepts the pasted forms that find.ParseCID accepts.
 func parseCID(s string) (multihash.Multihash, error) {
-	if len(s) > maxCIDText {
-		return nil, errors.New("too long")
-	}
-	c, err := cid.Decode(s)
-	if err != nil {
+	c, err := userinput.CID(s)
+	if err != nil && !errors.Is(err, userinput.ErrTooLong) {
 		c, _, err = find.ParseCID(s)
 	}
 	if err != nil {
@@ -299,7 +294,8 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	}
 	id, err := userinput.PeerID(r.PathValue("peer"))
 	if err != nil {
-		api.Error(w, http.StatusUnprocessableEntity, "invalid peer ID: want base58 (12D3Koo..., Qm...) or a CID of a libp2p key")
+		const want = "invalid peer ID: want base58 (12D3Koo..., Qm...) or a CID of a libp2p key"
+		api.Error(w, http.StatusUnprocessableEntity, userinput.Refusal(want, err))
 		return
 	}
 	q, ndjson, ok := h.parseRequest(w, r)

@@ -30,6 +30,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
@@ -377,7 +378,7 @@ func TestHandlerRejectsUnsupportedRequests(t *testing.T) {
 		{"GET", providersPath, "", 400},
 		{"GET", providersPath + "/", "", 400},
 		{"GET", providersPath + "/zzz", "", 400},
-		{"GET", providersPath + "/b" + strings.Repeat("a", maxCIDText), "", 400},
+		{"GET", providersPath + "/b" + strings.Repeat("a", userinput.MaxKeyText), "", 400},
 		{"GET", providersPath + "/" + anyCID, "a b", 400},
 		{"GET", providersPath + "/" + anyCID, "text/html", 200},
 		{"GET", providersPath + "/" + anyCID + "/more", "", 200},

@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -285,7 +286,7 @@ type Publisher struct {
 func (p Publisher) Indexers() []peer.ID {
 	var ids []peer.ID
 	for owner := range strings.FieldsSeq(p.Owners) {
-		if id, err := peer.Decode(owner); err == nil {
+		if id, err := userinput.PeerID(owner); err == nil {
 			ids = append(ids, id)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // maxLines limits the number of events, or groups of events, on the page.
@@ -27,7 +28,7 @@ var daemonURL = regexp.MustCompile(`\bhttps?://([^\s/?#"]+)(\s|$)`)
 // plain returns s with the names of indexers in place of their IDs and URLs, cut to maxText characters.
 func (p *Pool) plain(s string) string {
 	name := func(id string) string {
-		if decoded, err := peer.Decode(id); err == nil {
+		if decoded, err := userinput.PeerID(id); err == nil {
 			return p.name(decoded)
 		}
 		return text.Short(id)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // maxHeadBytes is the maximum size of a head file.
@@ -43,7 +45,7 @@ func (m *Mirror) Head(ctx context.Context, provider peer.ID) (cid.Cid, error) {
 	if err != nil {
 		return cid.Undef, fmt.Errorf("read %s: %w", name, err)
 	}
-	head, err := cid.Decode(strings.TrimSpace(string(text))) // truncated text does not parse as a CID
+	head, err := userinput.CID(strings.TrimSpace(string(text))) // truncated text does not parse as a CID
 	if err != nil {
 		return cid.Undef, fmt.Errorf("read %s: %w", name, corrupt(err))
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -41,8 +42,8 @@ func (m *Mirror) recoverUploads(entries []fs.DirEntry) {
 			continue
 		}
 		blocks, blocksErr := strconv.Atoi(match[1])
-		publisher, publisherErr := peer.Decode(match[2])
-		ad, adErr := cid.Decode(match[4])
+		publisher, publisherErr := userinput.PeerID(match[2])
+		ad, adErr := userinput.CID(match[4])
 		info, err := e.Info()
 		if errors.Join(blocksErr, publisherErr, adErr, err) != nil {
 			continue

@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // A catalog is an index from paths to the content that is published from them. Without the index, each path of a batch
@@ -195,7 +196,7 @@ func (s *state) byName(name string) (*content, error) {
 			return parts[0], nil
 		}
 	}
-	root, err := cid.Decode(name)
+	root, err := userinput.CID(name)
 	if err != nil {
 		return nil, ErrNotPublished
 	}

@@ -18,6 +18,8 @@ import (
 	"github.com/ipfs/boxo/verifcid"
 	"github.com/ipfs/go-cid"
 	format "github.com/ipfs/go-ipld-format"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // The trustless gateway (https://specs.ipfs.tech/http-gateways/trustless-gateway/) is built on the gateway of boxo,
@@ -110,7 +112,7 @@ func (g trustlessGateway) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 // rootOf returns the CID in the path of a GET or HEAD request.
 func rootOf(r *http.Request) (root cid.Cid, ok bool) {
 	name, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/ipfs/"), "/")
-	root, err := cid.Decode(name)
+	root, err := userinput.CID(name)
 	return root, err == nil && (r.Method == http.MethodGet || r.Method == http.MethodHead)
 }
 

@@ -7,6 +7,8 @@ import (
 	"github.com/ipld/go-ipld-prime/datamodel"
 	"github.com/ipld/go-ipld-prime/fluent/qp"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Advertisement is one element of an advertisement chain. It describes one change to the content that a provider
@@ -203,17 +205,10 @@ func (a *Advertisement) ProviderID() (peer.ID, error) {
 	return id, nil
 }
 
-// maxPeerIDText limits the length of a textual peer ID, because decoding base58 takes quadratic time. The longest form
-// in use, an Ed25519 key as a CID, has 62 characters.
-const maxPeerIDText = 256
-
 func parsePeerID(text string) (peer.ID, error) {
-	if len(text) > maxPeerIDText {
-		return "", fmt.Errorf("%w: peer ID of %d characters", ErrMalformed, len(text))
-	}
-	id, err := peer.Decode(text)
+	id, err := userinput.PeerID(text)
 	if err != nil {
-		return "", fmt.Errorf("%w: peer ID %q: %v", ErrMalformed, text, err)
+		return "", fmt.Errorf("%w: peer ID %.200q: %v", ErrMalformed, text, err)
 	}
 	return id, nil
 }

@@ -10,6 +10,8 @@ import (
 	"math/bits"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // maxDepth is the maximum nesting depth of a value that is skipped.
@@ -325,7 +327,7 @@ func (r *reader) linkText(dst *cid.Cid) bool {
 	if len(text) > maxLinkText {
 		return r.fail(fmt.Sprintf("a shorter link, not a link of %d characters", len(text)))
 	}
-	c, err := cid.Decode(string(text))
+	c, err := userinput.CID(string(text))
 	return r.setLink(dst, c, err)
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -165,6 +166,10 @@ func (t *Table) loadRecords(s salt, b []byte) {
 			return
 		}
 		e, isUnassigned, err := decode(payload)
+		if errors.Is(err, userinput.ErrTooLong) { // an earlier release has accepted it, but no indexer can
+			t.log.Info("discarded an invalid announce from the journal", "file", t.journal.path(), "err", err)
+			return
+		}
 		if err != nil || kind != recordPut {
 			bad++
 			return

@@ -333,7 +333,7 @@ func PeerList(ids []peer.ID) string { return strings.Join(text.All(ids), ",") }
 
 // DecodePeer parses a peer ID.
 func DecodePeer(s string) (peer.ID, error) {
-	id, err := userinput.PeerID(s)
+	id, err := userinput.StoredPeerID(s)
 	if err != nil {
 		return "", fmt.Errorf("%.100q: want a peer ID: %w", s, err)
 	}

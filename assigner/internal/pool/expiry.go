@@ -4,11 +4,11 @@ import (
 	"context"
 	"slices"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
@@ -71,7 +71,7 @@ func newlyReturned(old, f *Facts) (announces []message.Announce) {
 		if old != nil && slices.ContainsFunc(old.returned, isSame) {
 			continue
 		}
-		head, err := cid.Decode(o.Mark)
+		head, err := userinput.CID(o.Mark)
 		if err == nil && o.Publisher.Validate() == nil {
 			publisher := peer.AddrInfo{ID: o.Publisher, Addrs: httpath.Parse(o.Addrs)}
 			announces = append(announces, message.Announce{Publisher: publisher, Head: head})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // This file has the methods that package delivery calls on the pool and its members.
@@ -72,7 +73,7 @@ func (rt *Router) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 			if n.facts == nil || n.facts.Role(id) == nil {
 				continue
 			}
-			if addr, err := multiaddr.NewMultiaddr(n.facts.Role(id).Addr); err == nil {
+			if addr, err := userinput.Multiaddr(n.facts.Role(id).Addr); err == nil {
 				publishers[id] = addr
 			}
 		}

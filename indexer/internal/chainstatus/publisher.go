@@ -7,10 +7,10 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
@@ -49,7 +49,7 @@ func (s *Source) Publisher(_ context.Context, id peer.ID) (json.RawMessage, erro
 
 // acceptedSince reports whether a rejected advertisement has since been retried successfully.
 func (s *Source) acceptedSince(refused ingest.RefusedAd) bool {
-	ad, _ := cid.Decode(refused.Ad) // an undefined CID has no state
+	ad, _ := userinput.CID(refused.Ad) // an undefined CID has no state
 	st, _, _ := s.cfg.Store.AdState(ad)
 	return (st.Verdict == store.Applied || st.Verdict == store.Superseded) && !st.Time.Before(refused.Time)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -80,7 +81,7 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 				noteEmpty()
 				continue
 			}
-			p.Top, _ = cid.Decode(p.Offer.Mark)
+			p.Top, _ = userinput.CID(p.Offer.Mark)
 		}
 		if err := storeapi.Of(h.Store).Bulk.NameOffChain(p.Publisher); err != nil {
 			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)

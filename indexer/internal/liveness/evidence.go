@@ -13,6 +13,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
@@ -136,7 +137,7 @@ func (t *Tracker) knownAddrs(id peer.ID) []multiaddr.Multiaddr {
 func (t *Tracker) findWitness(ctx context.Context, kind network) bool {
 	asked, resolved := 0, 0
 	for _, c := range t.witnessCandidates() {
-		addr, err := multiaddr.NewMultiaddr(c.addr)
+		addr, err := userinput.Multiaddr(c.addr)
 		if err != nil {
 			continue
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/recent"
 )
@@ -82,7 +83,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		known := r.FormValue("failures")
 		return known != "" && (since == 0 || known != strconv.FormatUint(failed.Version, 10))
 	}
-	if from, err := peer.Decode(r.FormValue("from")); err == nil && !hasNewFailures() {
+	if from, err := userinput.PeerID(r.FormValue("from")); err == nil && !hasNewFailures() {
 		if m := h.members()[from]; m != nil {
 			m.noteWatching()
 		}
@@ -128,9 +129,9 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 // parse returns the parameter "publisher" and the named CID, which is undefined if it is absent. If either is invalid, it
 // responds with an error and returns false.
 func parse(w http.ResponseWriter, r *http.Request, name string) (publisher peer.ID, c cid.Cid, ok bool) {
-	publisher, err := peer.Decode(r.FormValue("publisher"))
+	publisher, err := userinput.PeerID(r.FormValue("publisher"))
 	if text := r.FormValue(name); err == nil && text != "" {
-		c, err = cid.Decode(text)
+		c, err = userinput.CID(text)
 	}
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "invalid publisher or "+name+": "+err.Error())

@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store"
@@ -153,7 +154,7 @@ func headOf(s ingest.SyncStatus) (head cid.Cid, emptyChain bool) {
 		runs = append([]ingest.ScanRun{*s.Scan}, runs...)
 	}
 	for _, run := range runs {
-		if head, err := cid.Decode(run.HeadAd); err == nil {
+		if head, err := userinput.CID(run.HeadAd); err == nil {
 			return head, false
 		}
 	}

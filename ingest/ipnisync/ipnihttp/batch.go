@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // BlocksPath is the path prefix of the batch endpoint, which returns several blocks in one response. The prefix is
@@ -99,9 +101,9 @@ func (h *handler) serveBlocks(w http.ResponseWriter, r *http.Request, list strin
 	}
 	var out bytes.Buffer
 	for _, text := range texts {
-		c, err := cid.Decode(text)
+		c, err := userinput.CID(text)
 		if err != nil {
-			http.Error(w, "want comma-separated CIDs", http.StatusBadRequest)
+			http.Error(w, userinput.Refusal("want comma-separated CIDs", err), http.StatusBadRequest)
 			return
 		}
 		block, err := h.src.Block(r.Context(), c)

@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Source provides the chain that a handler serves. Its methods may be called concurrently.
@@ -81,9 +82,9 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveHead(w, r)
 		return
 	}
-	c, err := cid.Decode(resource) // any multibase
+	c, err := userinput.CID(resource) // any multibase
 	if err != nil {
-		http.Error(w, "not a CID", http.StatusBadRequest)
+		http.Error(w, userinput.Refusal("not a CID", err), http.StatusBadRequest)
 		return
 	}
 	h.serveBlock(w, r, c)

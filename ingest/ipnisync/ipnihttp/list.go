@@ -11,6 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Each advertisement links only to its predecessor, so walking a chain normally costs one round trip per advertisement.
@@ -67,7 +68,7 @@ const MaxListBytes = MaxListed * maxListedText
 func DecodeList(body []byte) ([]cid.Cid, error) {
 	list := make([]cid.Cid, 0, MaxListed)
 	for line := range strings.Lines(string(body)) {
-		c, err := cid.Decode(strings.TrimSpace(line[:min(len(line), maxListedText)]))
+		c, err := userinput.CID(strings.TrimSpace(line[:min(len(line), maxListedText)]))
 		if err != nil || len(list) == MaxListed {
 			return nil, fmt.Errorf("line %d: %w", len(list)+1, errImplausible)
 		}
@@ -82,9 +83,9 @@ const maxListing = 4
 // serveList serves ListPath. It ignores the publisher ID in the path, because the advertisement in the query already
 // determines the chain.
 func (h *handler) serveList(w http.ResponseWriter, r *http.Request) {
-	before, err := cid.Decode(r.URL.Query().Get("before"))
+	before, err := userinput.CID(r.URL.Query().Get("before"))
 	if err != nil {
-		http.Error(w, "want ?before=CID of an advertisement", http.StatusBadRequest)
+		http.Error(w, userinput.Refusal("want ?before=CID of an advertisement", err), http.StatusBadRequest)
 		return
 	}
 	select {

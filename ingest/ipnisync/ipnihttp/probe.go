@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // probeTimeout limits an entire probe. All addresses are probed concurrently.
@@ -241,7 +242,7 @@ func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *s
 	case err != nil:
 		p.fail(ProblemAd, "advertisement %s is not valid: %v", c, err)
 	default:
-		if provider, err := peer.Decode(ad.Provider); err == nil && signer == provider && p.id == provider {
+		if provider, err := userinput.PeerID(ad.Provider); err == nil && signer == provider && p.id == provider {
 			return ad
 		}
 		p.fail(ProblemNotProvider, "advertisement %s is for provider %s, signed by %s and published by %s: by default, "+

@@ -1,5 +1,6 @@
 // Package userinput normalizes input from users, such as text files saved by any editor, URLs without a scheme, and
-// paths that start with "~". CIDs are parsed by package api/find.
+// paths that start with "~". It also parses the identifiers that come from other programs, within limits on their length. CIDs
+// that a user has pasted are parsed by package api/find.
 package userinput
 
 import (
@@ -11,8 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-
-	"github.com/libp2p/go-libp2p/core/peer"
 )
 
 var errUTF16 = errors.New("it is UTF-16 or binary: save it as UTF-8")
@@ -82,16 +81,4 @@ func URL(s string) string {
 func LocalHost(host string) bool {
 	ip, err := netip.ParseAddr(host)
 	return strings.EqualFold(host, "localhost") || err == nil && ip.Unmap().IsLoopback()
-}
-
-// maxPeerID is the maximum length of a peer ID to decode. A limit is needed because base58 decoding takes quadratic
-// time.
-const maxPeerID = 512
-
-// PeerID parses a peer ID in any of its text encodings.
-func PeerID(text string) (peer.ID, error) {
-	if len(text) > maxPeerID {
-		return "", errors.New("failed to parse peer ID: too long")
-	}
-	return peer.Decode(text)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // View describes the members of the pool according to one version of the pool map. It is immutable.
@@ -86,7 +87,7 @@ func (v *View) addBoundaries(p admin.MappedPublisher) {
 	for _, r := range slices.Concat(p.Spans, p.Ranges) {
 		for _, text := range []string{r.From, r.To} {
 			known := v.boundaries[p.Publisher]
-			if ad, err := cid.Decode(text); err == nil && len(known) < maxBoundaries && !slices.Contains(known, ad) {
+			if ad, err := userinput.CID(text); err == nil && len(known) < maxBoundaries && !slices.Contains(known, ad) {
 				v.boundaries[p.Publisher] = append(known, ad)
 			}
 		}

@@ -28,6 +28,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
@@ -98,7 +99,7 @@ func (p *Policy) addRule(key, value string) bool {
 	if prefix != exceptPrefix && prefix != BlockPrefix && prefix != DelegatePrefix && prefix != UnselectedPrefix {
 		return false
 	}
-	id, err := peer.Decode(subject)
+	id, err := userinput.StoredPeerID(subject)
 	if err != nil || id.String() != subject { // no command could delete an entry with another form of the ID
 		return false
 	}
@@ -113,7 +114,7 @@ func (p *Policy) addRule(key, value string) bool {
 	case prefix == DelegatePrefix:
 		list := admin.PublisherList{Provider: id}
 		for word := range strings.FieldsSeq(strings.TrimPrefix(value, delegateWord)) {
-			if publisher, err := peer.Decode(word); err == nil {
+			if publisher, err := userinput.StoredPeerID(word); err == nil {
 				list.Publishers = append(list.Publishers, publisher)
 			}
 		}

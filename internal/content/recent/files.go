@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // This file writes and deletes the files of a Cache. Apart from load, its functions are called only by Run.
@@ -73,7 +75,7 @@ func (c *Cache) load() error {
 
 func parseName(name string) (publisher peer.ID, number uint64, ok bool) {
 	id, digits, _ := strings.Cut(strings.TrimSuffix(name, fileSuffix), ".")
-	publisher, idErr := peer.Decode(id)
+	publisher, idErr := userinput.PeerID(id)
 	number, numberErr := strconv.ParseUint(digits, 10, 63)
 	return publisher, number, idErr == nil && numberErr == nil
 }

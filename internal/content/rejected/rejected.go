@@ -12,6 +12,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // ByPolicy stands for all advertisements that the policy had rejected and now allows, in the list of advertisements of a
@@ -59,8 +61,8 @@ func CauseOf(reason string) (c Cause) {
 		return c
 	}
 	actorText, providerText, _ := strings.Cut(rest, ", which may not publish for provider ")
-	actor, actorErr := peer.Decode(actorText)
-	provider, providerErr := peer.Decode(providerText)
+	actor, actorErr := userinput.StoredPeerID(actorText)
+	provider, providerErr := userinput.StoredPeerID(providerText)
 	if actorErr == nil && providerErr == nil {
 		c.Policy, c.Actor, c.Provider = true, actor, provider
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Limits on a provider list. The sizes apply after decompression.
@@ -28,9 +30,9 @@ const (
 // record holds the fields of a /providers entry that this package uses.
 type record struct {
 	AddrInfo              addrInfo
-	LastAdvertisement     cid.Cid
-	LastAdvertisementTime string    `json:",omitempty"`
-	Heads                 []cid.Cid `json:",omitempty"`
+	LastAdvertisement     userinput.Link
+	LastAdvertisementTime string           `json:",omitempty"`
+	Heads                 []userinput.Link `json:",omitempty"`
 	Publisher             addrInfo
 	Inactive              bool   `json:",omitempty"`
 	LastError             string `json:",omitempty"`
@@ -136,7 +138,7 @@ func (l list) addRecord(raw []byte) bool {
 	if json.Unmarshal(raw, &r) != nil || max(len(r.AddrInfo.ID), len(r.Publisher.ID), r.LastAdvertisement.ByteLen()) > maxIDBytes {
 		return false
 	}
-	provider, err := peer.Decode(r.AddrInfo.ID)
+	provider, err := userinput.PeerID(r.AddrInfo.ID)
 	if err != nil {
 		return false
 	}
@@ -144,14 +146,18 @@ func (l list) addRecord(raw []byte) bool {
 		l.addChainless(provider)
 		return true
 	}
-	publisher, err := peer.Decode(r.Publisher.ID)
+	publisher, err := userinput.PeerID(r.Publisher.ID)
 	if err != nil {
 		return false
 	}
 	// Ignore an invalid time. It only affects the order in which heads are fetched.
 	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime)
+	var heads []cid.Cid
+	for _, head := range r.Heads {
+		heads = append(heads, head.Cid)
+	}
 	l.add(publisher, listing{
-		provider: listedProvider{provider, r.LastAdvertisement}, heads: r.Heads,
+		provider: listedProvider{provider, r.LastAdvertisement.Cid}, heads: heads,
 		addrs: r.Publisher.Addrs, providerAddrs: r.AddrInfo.Addrs,
 		updated: updated, failing: r.Inactive || r.LastError != "",
 	})
@@ -163,7 +169,9 @@ func (h *hint) records(publisher peer.ID) []record {
 	var r record
 	r.Publisher.ID = publisher.String()
 	r.Publisher.Addrs = h.addrs
-	r.Heads = h.heads
+	for _, head := range h.heads {
+		r.Heads = append(r.Heads, userinput.Link{Cid: head})
+	}
 	if !h.updated.IsZero() {
 		r.LastAdvertisementTime = h.updated.UTC().Format(time.RFC3339)
 	}
@@ -173,7 +181,7 @@ func (h *hint) records(publisher peer.ID) []record {
 	records := make([]record, len(h.providers))
 	for n, p := range h.providers {
 		r.AddrInfo.ID = p.id.String()
-		r.LastAdvertisement = p.ad
+		r.LastAdvertisement.Cid = p.ad
 		records[n] = r
 		if p.id == publisher {
 			records[n].AddrInfo.Addrs = h.providerAddrs

@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 )
@@ -169,7 +170,7 @@ func (s *selector) decide(values map[string]string, selected, unselected []peer.
 // StoppedIn returns the publishers that the given decisions stop.
 func StoppedIn(values map[string]string) (stopped []peer.ID) {
 	for key, value := range values {
-		id, err := peer.Decode(strings.TrimPrefix(key, poolpolicy.UnselectedPrefix))
+		id, err := userinput.PeerID(strings.TrimPrefix(key, poolpolicy.UnselectedPrefix))
 		if err == nil && value == poolpolicy.Stopped {
 			stopped = append(stopped, id)
 		}

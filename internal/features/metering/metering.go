@@ -76,7 +76,7 @@ func Handler(getReport func(context.Context, http.Header) (*Report, error), next
 		if one {
 			id, err := userinput.PeerID(provider)
 			if err != nil {
-				api.Error(w, http.StatusBadRequest, "Cannot decode peer id")
+				api.Error(w, http.StatusBadRequest, userinput.Refusal("Cannot decode peer id", err))
 				return
 			}
 			provider = id.String()

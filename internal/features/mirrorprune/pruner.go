@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -100,7 +101,7 @@ func (p *Pruner) runDueRounds(ctx context.Context) {
 func (p *Pruner) forgetOthers(chains map[peer.ID]cid.Cid) {
 	files, _ := os.ReadDir(p.cfg.Dir) // it does not exist before the first round
 	for _, file := range files {
-		if publisher, err := peer.Decode(file.Name()); err == nil && !chains[publisher].Defined() {
+		if publisher, err := userinput.PeerID(file.Name()); err == nil && !chains[publisher].Defined() {
 			_ = os.Remove(filepath.Join(p.cfg.Dir, file.Name())) // the next call tries again
 		}
 	}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
+
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // Code is the protocol code of httpath. The value of an httpath component is a percent-encoded path.
@@ -71,7 +73,7 @@ func ToURL(a multiaddr.Multiaddr) (*url.URL, error) {
 func Parse(texts []string) []multiaddr.Multiaddr {
 	addrs := make([]multiaddr.Multiaddr, 0, len(texts))
 	for _, t := range texts {
-		if a, err := multiaddr.NewMultiaddr(t); err == nil {
+		if a, err := userinput.Multiaddr(t); err == nil {
 			addrs = append(addrs, a)
 		}
 	}
@@ -197,5 +199,5 @@ func fromURL(u *url.URL) (multiaddr.Multiaddr, error) {
 	if u.Path != "" {
 		text += "/http-path/" + url.QueryEscape(u.Path)
 	}
-	return multiaddr.NewMultiaddr(text)
+	return userinput.Multiaddr(text)
 }

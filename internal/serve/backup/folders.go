@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -54,7 +53,7 @@ func Folders(ctx context.Context, url string) ([]string, error) {
 			return nil, fmt.Errorf("%s has more than %d files", place, maxListed)
 		}
 		folder, _, inFolder := strings.Cut(info.Name, "/")
-		if _, err := peer.Decode(folder); err == nil && inFolder {
+		if _, err := userinput.PeerID(folder); err == nil && inFolder {
 			urls[folderURL(url, folder)] = true
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
@@ -135,7 +136,7 @@ func (d *Directory) abandonment(adminURL string) poolstate.Set {
 func (d *Directory) Successors() map[peer.ID]peer.ID {
 	successors := make(map[peer.ID]peer.ID)
 	for text, m := range d.backedUp {
-		id, err := peer.Decode(text)
+		id, err := userinput.PeerID(text)
 		_, remains := d.Machine(id)
 		if _, listed := d.Machine(m.Successor); err == nil && listed && !remains {
 			successors[id] = m.Successor

@@ -5,10 +5,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // If only the link between the active assigner's machine and another fails, that machine's indexer would miss announces, just when its
@@ -37,7 +36,7 @@ func (m *Member) detour(announceURL string) (via string, linkFails bool) {
 
 // serveDetour passes an announce to the indexer of a listed machine.
 func (m *Member) serveDetour(w http.ResponseWriter, r *http.Request) {
-	id, err := peer.Decode(r.PathValue("machine"))
+	id, err := userinput.PeerID(r.PathValue("machine"))
 	target, listed := m.Directory().Machine(id)
 	if err != nil || !listed {
 		api.Error(w, http.StatusNotFound, "the pool has no such machine")

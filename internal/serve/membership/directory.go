@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
@@ -129,7 +130,7 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		err = json.Unmarshal([]byte(value), &d.Assigners)
 	case kind+" " == removedPrefix:
 		var id peer.ID
-		id, err = peer.Decode(subject)
+		id, err = userinput.PeerID(subject)
 		d.removed[id] = true
 	case kind+" " == awaitedPrefix:
 		err = d.parseBackedUp(subject, value)
@@ -138,7 +139,7 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		d.Settings[name], d.setBy[name] = json.RawMessage(value), machine
 	case kind+" " == machinePrefix:
 		var m Machine
-		if m.ID, err = peer.Decode(subject); err != nil {
+		if m.ID, err = userinput.PeerID(subject); err != nil {
 			return err
 		}
 		if err := json.Unmarshal([]byte(value), &m); err != nil {

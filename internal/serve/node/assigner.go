@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -25,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/internal/base/metrics"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/network/host"
@@ -225,7 +225,7 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 // openGossip is like gossip.Open, but fails if another libp2p program has the port. The two would otherwise share its connections.
 func openGossip(cfg gossip.Config) (*gossip.Node, error) {
 	for _, text := range cfg.Listen {
-		addr, err := multiaddr.NewMultiaddr(text)
+		addr, err := userinput.Multiaddr(text)
 		if err != nil {
 			return nil, err
 		}

@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
 	"github.com/signpost-index/signpost/internal/network/httpath"
@@ -63,8 +64,8 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 		return
 	}
 	content, provider, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, Path), "/")
-	c, err := cid.Decode(content)
-	id, noPeer := peer.Decode(provider)
+	c, err := userinput.CID(content)
+	id, noPeer := userinput.PeerID(provider)
 	if err := errors.Join(err, noPeer); err != nil {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
