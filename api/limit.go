@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 const (
@@ -27,9 +28,6 @@ const (
 	// enough to load a web page.
 	burstSeconds = 2
 	leastBurst   = 10
-	// clientBits is the length of the IPv6 prefix that identifies a client. A single host usually controls an entire
-	// /64.
-	clientBits = 64
 	// bytesPerLookup is the number of response bytes for which the rate limit charges one additional lookup.
 	bytesPerLookup = 32 << 10
 )
@@ -40,7 +38,7 @@ type LimitConfig struct {
 	// the rate, but at least ten. A Rate of 0 means no limit.
 	Rate float64
 	// TrustedProxies lists the proxies whose X-Forwarded-For header is honored. The client is the last address in that
-	// header that is not a trusted proxy.
+	// header that is not a trusted proxy. It identifies clients for queues and long polls too, even if Rate is 0.
 	TrustedProxies []netip.Prefix
 	// Registerer may be nil.
 	Registerer prometheus.Registerer
@@ -58,7 +56,7 @@ func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 //
 // This is an implementation detail of Signpost.
 type Limit struct {
-	current atomic.Pointer[clientLimit] // nil if there is no limit
+	current atomic.Pointer[clientLimit] // nil if there is neither a limit nor a trusted proxy
 	refused prometheus.Counter
 }
 
@@ -77,7 +75,7 @@ func NewLimit(cfg LimitConfig) *Limit {
 
 // Set replaces the configuration and resets the token buckets of all clients. It ignores cfg.Registerer.
 func (l *Limit) Set(cfg LimitConfig) {
-	if cfg.Rate <= 0 {
+	if cfg.Rate <= 0 && len(cfg.TrustedProxies) == 0 {
 		l.current.Store(nil)
 		return
 	}
@@ -87,7 +85,10 @@ func (l *Limit) Set(cfg LimitConfig) {
 }
 
 // Unlimited reports whether no limit is currently set.
-func (l *Limit) Unlimited() bool { return l.current.Load() == nil }
+func (l *Limit) Unlimited() bool {
+	now := l.current.Load()
+	return now == nil || now.cfg.Rate <= 0
+}
 
 // Handler wraps h and responds with 429 to clients that exceed the limit. Each request is charged as one lookup, and h
 // can charge more with [Charge]. These requests are exempt:
@@ -123,14 +124,18 @@ type account struct {
 type accountKey struct{}
 
 func (l *clientLimit) serve(w http.ResponseWriter, r *http.Request, next http.Handler) {
-	if r.Method == http.MethodOptions || r.URL.Path == "/health" || strings.HasPrefix(r.URL.Path, "/signpost/v1/") {
-		next.ServeHTTP(w, r)
+	client := l.client(r)
+	ctx := r.Context()
+	if len(l.cfg.TrustedProxies) > 0 {
+		ctx = fair.WithClient(ctx, client)
+	}
+	if l.cfg.Rate <= 0 || r.Method == http.MethodOptions || r.URL.Path == "/health" || strings.HasPrefix(r.URL.Path, "/signpost/v1/") {
+		next.ServeHTTP(w, r.WithContext(ctx))
 		return
 	}
-	client := l.client(r)
 	a := &account{limit: l, client: client, bucket: l.buckets.Of(client)}
 	if a.take(w, 1, 0) {
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), accountKey{}, a)))
+		next.ServeHTTP(w, r.WithContext(context.WithValue(ctx, accountKey{}, a)))
 	}
 }
 
@@ -188,12 +193,7 @@ func (l *clientLimit) client(r *http.Request) netip.Addr {
 	if l.trusted(from) {
 		from = l.forwardedClient(from, r.Header.Values("X-Forwarded-For"))
 	}
-	if from.Is6() {
-		if p, err := from.WithZone("").Prefix(clientBits); err == nil {
-			return p.Addr()
-		}
-	}
-	return from
+	return fair.ClientAt(from)
 }
 
 // forwardedClient scans the X-Forwarded-For headers from right to left and returns the first address that is not a

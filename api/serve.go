@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"runtime/debug"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 	"github.com/signpost-index/signpost/internal/network/mount"
@@ -46,9 +48,9 @@ const (
 // seconds to finish, then closes the remaining connections and cancels their contexts. When Serve returns, all handlers
 // have returned, unless one ignores its context, in which case Serve logs an error.
 //
-// At most 8000 connections are served concurrently; further ones wait in the kernel's accept queue. A panic in a
-// handler closes only that handler's connection. Serve returns nil if it stopped because ctx was done, and the
-// listener's error otherwise.
+// At most 8000 connections are served concurrently. To make room for another, Serve closes a connection of the client
+// that has most, preferably an idle one. A panic in a handler closes only that handler's connection. Serve returns nil
+// if it stopped because ctx was done, and the listener's error otherwise.
 //
 // This is an implementation detail of Signpost.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
@@ -61,6 +63,11 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 //
 // This is an implementation detail of Signpost.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
+	return serve(ctx, draining, ln, h, log, maxConns)
+}
+
+// serve implements ServeDraining for the given number of connections.
+func serve(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger, capacity int) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if shared, ok := ln.(mount.Listener); ok {
 		serveMounted(ctx, draining, shared, h, log)
@@ -74,10 +81,15 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	if useFastPath {
 		h = lookups.Handler
 	}
-	gate := newGate(ln, maxConns)
+	warning := rate.Sometimes{Interval: time.Minute}
+	conns := fair.LimitConns(ln, capacity, func(client netip.Addr, left int) {
+		warning.Do(func() {
+			log.Warn("too many connections; closing some to make room", "listener", ln.Addr(), "client", client, "connections", left)
+		})
+	})
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
 	srv := &http.Server{
-		Handler:           trackRunning(logPanics(closeWhenDraining(h, draining), log), &running),
+		Handler:           fair.MarkBusy(trackRunning(logPanics(closeWhenDraining(h, draining), log), &running)),
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       readHeaderTimeout, // trackRunning extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
@@ -85,12 +97,13 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 		MaxHeaderBytes:    maxHeaderBytes,
 		ErrorLog:          slog.NewLogLogger(limitedLog{log.Handler(), rate.NewLimiter(errorsPerSecond, errorBurst)}, slog.LevelWarn),
 		BaseContext:       func(net.Listener) context.Context { return requests },
-		ConnState:         gate.connState,
+		ConnContext:       conns.ConnContext,
+		ConnState:         conns.ConnState,
 	}
-	var listener net.Listener = gate
+	var listener net.Listener = conns
 	shutdownFastPath := func(context.Context) error { return nil }
 	if useFastPath {
-		fast := fastpath.NewListener(requests, gate, srv)
+		fast := fastpath.NewListener(requests, conns, srv)
 		listener = fast
 		shutdownFastPath = fast.Shutdown
 	}
@@ -111,7 +124,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	_ = srv.Close() // the listener's own error, if any, was already returned by srv.Serve
 	cancelRequests()
 	_ = shutdownFastPath(requests) // does not wait, because the context is already canceled
-	if !gate.drain(stragglerTimeout) || !waitFor(&running, stragglerTimeout) {
+	if !conns.Drain(stragglerTimeout) || !waitFor(&running, stragglerTimeout) {
 		log.Error("request handler still running after shutdown")
 	}
 	return err
@@ -176,61 +189,6 @@ func logPanics(h http.Handler, log *slog.Logger) http.Handler {
 		}()
 		h.ServeHTTP(w, r)
 	})
-}
-
-// gate is a listener that limits the number of open connections. It acquires a slot before it accepts a connection, and
-// connState releases the slot when the server has finished with the connection and its handler. Connections are not
-// wrapped, so that net/http still recognizes TLS connections.
-type gate struct {
-	net.Listener
-	slots  chan struct{} // one element per open connection
-	once   sync.Once
-	closed chan struct{}
-}
-
-func newGate(ln net.Listener, n int) *gate {
-	return &gate{Listener: ln, slots: make(chan struct{}, n), closed: make(chan struct{})}
-}
-
-func (g *gate) Accept() (net.Conn, error) {
-	select {
-	case g.slots <- struct{}{}:
-	case <-g.closed:
-		return nil, net.ErrClosed
-	}
-	conn, err := g.Listener.Accept()
-	if err != nil {
-		<-g.slots
-	}
-	return conn, err
-}
-
-func (g *gate) Close() error {
-	g.once.Do(func() { close(g.closed) })
-	return g.Listener.Close()
-}
-
-// connState frees a connection's place in g.slots when the connection is closed or hijacked. Exactly one of these two
-// states is reported for each connection, either by net/http or by package fastpath.
-func (g *gate) connState(_ net.Conn, state http.ConnState) {
-	if state == http.StateClosed || state == http.StateHijacked {
-		<-g.slots
-	}
-}
-
-// drain waits up to d for all connections to end, and reports whether they did. It waits by acquiring every slot. The
-// gate must already be closed.
-func (g *gate) drain(d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	for range cap(g.slots) {
-		select {
-		case g.slots <- struct{}{}:
-		case <-timer.C:
-			return false
-		}
-	}
-	return true
 }
 
 type drainKey struct{}

@@ -191,51 +191,6 @@ func testServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T, kind serverKind) {
 	})
 }
 
-// TestGateAcceptsNoMoreThanItsSlots checks that a gate, the listener that limits open connections, accepts no more than its limit. It must
-// accept a waiting connection once another has closed.
-func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ln := newPipeListener()
-		g := newGate(ln, 2)
-		accepted := make(chan net.Conn, 3)
-		go func() {
-			for {
-				conn, err := g.Accept()
-				if err != nil {
-					close(accepted)
-					return
-				}
-				accepted <- conn
-			}
-		}()
-		for range 3 {
-			go ln.dial()
-		}
-		synctest.Wait()
-		if len(accepted) != 2 {
-			t.Fatalf("%d accepted, want 2", len(accepted))
-		}
-		if g.drain(time.Second) {
-			t.Fatal("drained with two connections open")
-		}
-		g.connState(nil, http.StateActive) // does not release a slot
-		g.connState(nil, http.StateClosed)
-		synctest.Wait()
-		if len(accepted) != 3 {
-			t.Fatalf("%d accepted after one closed, want 3", len(accepted))
-		}
-		g.Close()
-		g.connState(nil, http.StateClosed)
-		g.connState(nil, http.StateHijacked)
-		synctest.Wait()
-		for range accepted {
-		}
-		if !g.drain(time.Second) {
-			t.Fatal("not drained with no connection open")
-		}
-	})
-}
-
 // pipeListener is a listener whose connections are pipes.
 type pipeListener struct {
 	conns  chan net.Conn

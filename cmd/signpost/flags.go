@@ -284,7 +284,7 @@ func clientFlags(drain time.Duration) []cli.Flag {
 		&cli.Float64Flag{Name: flagClientRate, EnvVars: settings.Env(flagClientRate),
 			Usage: "allow each client address (IPv6: each /64) an average of `COUNT` lookups per second; 0 for no limit"},
 		settings.ListFlag(flagTrustedProxies,
-			"`CIDR` of proxies whose X-Forwarded-For header identifies the client for --client-rate; repeatable or comma-separated"),
+			"`CIDR` of proxies whose X-Forwarded-For header identifies the client for limits and queues; repeatable or comma-separated"),
 		drainFlag(drain, "lookups are still answered"),
 	}
 }

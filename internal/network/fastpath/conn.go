@@ -38,6 +38,9 @@ type serverConn struct {
 
 func newServerConn(l *Listener, conn net.Conn) *serverConn {
 	ctx, cancel := context.WithCancel(l.ctx)
+	if l.server.ConnContext != nil {
+		ctx = l.server.ConnContext(ctx, conn)
+	}
 	c := &serverConn{
 		l:       l,
 		conn:    conn,

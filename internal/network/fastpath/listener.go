@@ -36,7 +36,7 @@ type Listener struct {
 //
 // The fast path uses the server's Handler, ReadHeaderTimeout, IdleTimeout and WriteTimeout, which must all be set. If
 // it closes a connection that net/http has never seen, it reports [http.StateClosed] to the server's ConnState hook. It
-// reports no other states.
+// reports no other states. The ConnContext hook is called again for a connection that is passed to net/http.
 func NewListener(ctx context.Context, inner net.Listener, server *http.Server) *Listener {
 	l := &Listener{
 		inner:    inner,
@@ -175,6 +175,9 @@ type replayConn struct {
 	net.Conn
 	first []byte
 }
+
+// NetConn returns the wrapped connection, like the method of tls.Conn.
+func (c *replayConn) NetConn() net.Conn { return c.Conn }
 
 func (c *replayConn) Read(b []byte) (int, error) {
 	if len(c.first) == 0 {
