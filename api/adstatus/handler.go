@@ -37,7 +37,7 @@ type handler struct {
 // status of advertisements with a wait parameter, such as ?wait=30s, is a long poll: it returns as soon as every
 // advertisement is either findable or permanently rejected. log may be nil.
 func NewHandler(s Source, log *slog.Logger) http.Handler {
-	h := handler{source: s, watcher: &watcher{source: s}, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	h := handler{source: s, watcher: newWatcher(s), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	mux := http.NewServeMux()
 	mux.HandleFunc(adsPath, h.ads)
 	mux.HandleFunc("/sync/status/ad/{cid}", h.ad)

@@ -64,7 +64,7 @@ func parseWait(text string) (time.Duration, error) {
 func (h handler) awaitStatuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
 	var last *reading
 	if d > 0 {
-		waiter := h.watcher.add(ads)
+		waiter := h.watcher.add(r.Context(), ads)
 		if waiter == nil {
 			w.Header().Set("Retry-After", "5")
 			api.Error(w, http.StatusTooManyRequests, "too many requests are waiting: try again later, or ask without the wait parameter")
@@ -91,8 +91,8 @@ func (h handler) awaitStatuses(w http.ResponseWriter, r *http.Request, ads []cid
 }
 
 // await waits for a poll result in which every advertisement is indexed or permanently rejected, or for a failed poll.
-// It gives up after d, or when the client disconnects or the server stops. It returns the last poll result, or nil if
-// there was none.
+// It gives up after d, when another client needs its slot, or when the client disconnects or the server stops. It
+// returns the last poll result, or nil if there was none.
 func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	timeout := time.After(d)
 	for {
@@ -103,6 +103,8 @@ func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 				return last
 			}
 		case <-timeout:
+			return last
+		case <-w.slot.Displaced():
 			return last
 		case <-api.Stopping(r.Context()):
 			return last

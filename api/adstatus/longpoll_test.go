@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"path"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 var findable = Ad{State: Indexed, Indexed: true}
@@ -202,6 +204,30 @@ func TestWaitersAreBounded(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOneClientCannotHoldAllLongPolls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := NewHandler(newChangingSource(), nil)
+		greedy := fair.WithClient(t.Context(), netip.MustParseAddr("192.0.2.1"))
+		ended := make(chan int, maxWaiters)
+		for range maxWaiters {
+			go func() { ended <- request(greedy, h, "?wait=50s", anAd).Code }()
+		}
+		synctest.Wait()
+		start := time.Now()
+		if w := request(t.Context(), h, "?wait=1s", anAd); w.Code != http.StatusOK || time.Since(start) != time.Second {
+			t.Errorf("the other client got %d after %v, want 200 after its wait", w.Code, time.Since(start))
+		}
+		if len(ended) != 1 {
+			t.Errorf("%d long polls of the first client have ended, want 1", len(ended))
+		}
+		for range maxWaiters {
+			if status := <-ended; status != http.StatusOK {
+				t.Errorf("the first client got %d, want 200", status)
+			}
+		}
+	})
 }
 
 // inMemoryPool returns a Pool whose indexers are the handlers. It uses no network, so it works with synctest.

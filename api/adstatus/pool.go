@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -66,7 +67,7 @@ type Pool struct {
 	indexers   func() []Indexer
 	client     *http.Client
 	timeout    time.Duration // timeout of a query
-	querySlots chan struct{} // semaphore for queries in progress
+	querySlots *fair.Queue   // limits the queries in progress
 	direct     bool          // set by NewClient: one server is queried, and no other has to confirm its statuses
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 
@@ -81,7 +82,7 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	if client == nil {
 		client = api.NewHTTPClient()
 	}
-	return &Pool{indexers: indexers, client: client, timeout: queryTimeout, querySlots: make(chan struct{}, maxPoolQueries)}
+	return &Pool{indexers: indexers, client: client, timeout: queryTimeout, querySlots: fair.NewQueue(maxPoolQueries, fair.Unbounded)}
 }
 
 // Awaiting makes p wait for indexers that have not seen an advertisement yet, because it may remove content that they return.
@@ -272,11 +273,9 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 	indexers := p.indexers()
 	var got []T
 	errs := slices.Repeat([]error{context.DeadlineExceeded}, len(indexers))
-	select {
-	case p.querySlots <- struct{}{}:
-		defer func() { <-p.querySlots }()
+	if p.querySlots.Enter(ctx) == nil { // otherwise the pool is overloaded, and all indexers are reported as missing
+		defer p.querySlots.Leave()
 		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return askOne(ctx, p, ix, ask) })
-	case <-ctx.Done(): // overloaded: report all indexers as missing
 	}
 	var missing []string
 	for n, err := range errs {

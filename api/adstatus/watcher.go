@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 const (
@@ -35,17 +36,18 @@ const (
 // Pool's maxPoolQueries slots.
 type watcher struct {
 	source Source
+	slots  *fair.Slots // holds maxWatchedAds; see sizeOf
 
 	mu       sync.Mutex
 	queue    []*waiter // the waiter that is polled next comes first
-	watched  int       // the number of advertisements of all waiters
 	nextPoll time.Time
 	stop     func() // stops the goroutine and waits for it; nil if there are no waiters
 }
 
 // waiter represents one long-polling request.
 type waiter struct {
-	ads      []cid.Cid    // at most maxAds
+	ads      []cid.Cid // at most maxAds
+	slot     *fair.Slot
 	readings chan reading // buffers the newest poll result until the waiter receives it
 }
 
@@ -55,17 +57,24 @@ type reading struct {
 	err      error
 }
 
-// add registers a waiter, which the caller must pass to remove. It returns nil if maxWaiters or maxWatchedAds would be
-// exceeded.
-func (w *watcher) add(ads []cid.Cid) *waiter {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if len(w.queue) >= maxWaiters || w.watched+len(ads) > maxWatchedAds {
+func newWatcher(source Source) *watcher {
+	return &watcher{source: source, slots: fair.NewSlots(maxWatchedAds)}
+}
+
+// sizeOf returns the share of maxWatchedAds that a waiter uses. The minimum enforces maxWaiters.
+func sizeOf(ads []cid.Cid) int { return max(len(ads), maxWatchedAds/maxWaiters) }
+
+// add registers a waiter for the client of ctx, which the caller must pass to remove. It returns nil if there is no room,
+// and no other client uses more.
+func (w *watcher) add(ctx context.Context, ads []cid.Cid) *waiter {
+	slot := w.slots.Acquire(ctx, sizeOf(ads))
+	if slot == nil {
 		return nil
 	}
-	added := &waiter{ads: ads, readings: make(chan reading, 1)}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	added := &waiter{ads: ads, slot: slot, readings: make(chan reading, 1)}
 	w.queue = append(w.queue, added)
-	w.watched += len(ads)
 	if w.stop == nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
@@ -81,9 +90,9 @@ func (w *watcher) add(ads []cid.Cid) *waiter {
 // remove unregisters a waiter. If it was the last one, remove waits for the goroutine to exit, so that the source is
 // not used after the server's handlers have returned.
 func (w *watcher) remove(removed *waiter) {
+	removed.slot.Release()
 	w.mu.Lock()
 	w.queue = slices.DeleteFunc(w.queue, func(other *waiter) bool { return other == removed })
-	w.watched -= len(removed.ads)
 	var stop func()
 	if len(w.queue) == 0 {
 		stop, w.stop = w.stop, nil

@@ -2,10 +2,11 @@ package fanout
 
 import (
 	"context"
-	"sync/atomic"
+	"errors"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 const (
@@ -18,59 +19,52 @@ const (
 	maxQueueTime = 2 * time.Second
 )
 
-// queue admits lookups in order of arrival. In an overload, they wait here instead of at the backends, which would otherwise time out and
-// miss their polls as if they had failed. It is safe for concurrent use.
+// queue admits lookups, and lets the waiting clients take turns. In an overload, lookups wait here instead of at the backends, which would
+// otherwise time out and miss their polls as if they had failed. It is safe for concurrent use.
 type queue struct {
-	running chan struct{} // one element for each admitted lookup
+	turns *fair.Queue
 	// refusals has one element for each prompt refusal that is allowed. Each lookup that leaves the queue allows another, so that refusals
 	// cannot take all of the CPU time.
 	refusals chan struct{}
-	waiting  atomic.Int32
 	metrics  *finderMetrics
 }
 
 func newQueue(running int, metrics *finderMetrics) *queue {
-	return &queue{running: make(chan struct{}, running), refusals: make(chan struct{}, running), metrics: metrics}
+	return &queue{turns: fair.NewQueue(running, maxQueued), refusals: make(chan struct{}, running), metrics: metrics}
 }
 
 // admission is the permission for one lookup to run.
-type admission struct{ running chan struct{} }
+type admission struct{ turns *fair.Queue }
 
 // leave admits the next lookup. Only the first call has an effect.
 func (a *admission) leave() {
-	if a.running != nil {
-		<-a.running
-		a.running = nil
+	if a.turns != nil {
+		a.turns.Leave()
+		a.turns = nil
 	}
 }
 
 // enter waits until a lookup may run. It returns false if the lookup is refused or ctx ends.
 func (q *queue) enter(ctx context.Context) (admission, bool) {
-	select {
-	case q.running <- struct{}{}:
-		return admission{q.running}, true
-	default:
+	if q.turns.TryEnter() {
+		return admission{q.turns}, true
 	}
-	timeout := time.NewTimer(maxQueueTime)
-	defer timeout.Stop()
-	var running, refusals chan struct{} // the lookup waits for one of them
-	if q.waiting.Add(1) <= maxQueued {
-		defer q.waiting.Add(-1)
-		running = q.running
-	} else {
-		q.waiting.Add(-1)
-		refusals = q.refusals
-	}
-	select {
-	case running <- struct{}{}:
+	waiting, cancel := context.WithTimeout(ctx, maxQueueTime)
+	defer cancel()
+	err := q.turns.Enter(waiting)
+	if err == nil {
 		q.metrics.delayed.Inc()
 		wait.Wake(q.refusals)
-		return admission{q.running}, true
-	case <-ctx.Done():
-		return admission{}, false
-	case <-refusals:
-	case <-timeout.C:
+		return admission{q.turns}, true
 	}
-	q.metrics.refused.Inc()
+	if errors.Is(err, fair.ErrFull) {
+		select {
+		case <-q.refusals:
+		case <-waiting.Done():
+		}
+	}
+	if ctx.Err() == nil {
+		q.metrics.refused.Inc()
+	}
 	return admission{}, false
 }

@@ -3,6 +3,7 @@ package fanout
 import (
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 func TestExcessLookupsWaitAndAreThenRefused(t *testing.T) {
@@ -59,6 +61,25 @@ func TestExcessLookupsWaitAndAreThenRefused(t *testing.T) {
 		if took, missing := oneFind(t, f); took != 900*time.Millisecond || len(missing) > 0 {
 			t.Errorf("after the overload, a lookup took %v and lacked %v", took, missing)
 		}
+	})
+}
+
+func TestOverloadDelaysOnlyTheClientThatCausesIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends, ds := dials("a")
+		ds[0].set("wait 100ms")
+		f := New(Config{Backends: backends})
+		f.queue = newQueue(1, f.metrics)
+		greedy := fair.WithClient(t.Context(), netip.MustParseAddr("192.0.2.1"))
+		var lookups sync.WaitGroup
+		for n := range 2 * maxQueued {
+			lookups.Go(func() { _, _ = f.FindBatch(greedy, []multihash.Multihash{numberedKey(n)}) })
+		}
+		synctest.Wait()
+		if took, missing := oneFind(t, f); took > 300*time.Millisecond || len(missing) > 0 {
+			t.Errorf("the other client's lookup took %v and lacked %v, want an answer after two lookups of the first", took, missing)
+		}
+		lookups.Wait()
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 const (
@@ -53,15 +54,17 @@ func SizeOf(it selection.Item) int {
 // throttle limits the CPU time of large answers, so that they do not slow down ordinary lookups. It limits both the
 // number of concurrent large lookups and the rate at which large bodies are written.
 type throttle struct {
-	slots chan struct{} // semaphore for lookups with more than heavyResults results
-	bytes *rate.Limiter // limits the rate at which large bodies are written
+	slots   *fair.Queue   // semaphore for lookups with more than heavyResults results
+	writers *fair.Queue   // admits the responses that may wait for bytes, so that clients take turns
+	bytes   *rate.Limiter // limits the rate at which large bodies are written
 }
 
 func newThrottle() *throttle {
 	cpus := runtime.GOMAXPROCS(0)
 	return &throttle{
-		slots: make(chan struct{}, max(1, cpus/4)),
-		bytes: rate.NewLimiter(rate.Limit(cpus*pacedBytesPerCPU), pacedBurst),
+		slots:   fair.NewQueue(max(1, cpus/4), fair.Unbounded),
+		writers: fair.NewQueue(pacedWriters*cpus, fair.Unbounded),
+		bytes:   rate.NewLimiter(rate.Limit(cpus*pacedBytesPerCPU), pacedBurst),
 	}
 }
 
@@ -81,12 +84,10 @@ func throttleFor(q *selection.Query) *throttle {
 
 // acquire waits for a slot and returns the function that releases it. If ctx ends first, it returns nil.
 func (l *throttle) acquire(ctx context.Context) (release func()) {
-	select {
-	case l.slots <- struct{}{}:
-	case <-ctx.Done():
+	if l.slots.Enter(ctx) != nil {
 		return nil
 	}
-	free := sync.OnceFunc(func() { <-l.slots })
+	free := sync.OnceFunc(l.slots.Leave)
 	lease := time.AfterFunc(slotLease, free)
 	return func() {
 		lease.Stop()

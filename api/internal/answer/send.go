@@ -2,6 +2,7 @@ package answer
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"strconv"
 	"sync"
@@ -24,6 +25,8 @@ const (
 	pacedPiece       = 32 << 10
 	pacedBurst       = 256 << 10
 	pacedBytesPerCPU = 32 << 20
+	// pacedWriters is the number of pieces per CPU that wait for that rate in order of arrival.
+	pacedWriters = 4
 )
 
 // Answer is the encoded outcome of a lookup. Several requests may share it, so it must not be modified.
@@ -139,7 +142,7 @@ func (l *throttle) write(w http.ResponseWriter, r *http.Request, body []byte, si
 	control := http.NewResponseController(w)
 	for pieces := (size + pacedPiece - 1) / pacedPiece; pieces > 0; pieces-- {
 		// Skip the rate limit while the server is shutting down, because it must finish quickly.
-		if !api.Draining(r.Context()) && l.bytes.WaitN(r.Context(), pacedPiece) != nil {
+		if !api.Draining(r.Context()) && l.awaitPiece(r.Context()) != nil {
 			panic(http.ErrAbortHandler)
 		}
 		_ = control.SetWriteDeadline(time.Now().Add(api.WriteTimeout))
@@ -149,4 +152,13 @@ func (l *throttle) write(w http.ResponseWriter, r *http.Request, body []byte, si
 		}
 		body = body[n:]
 	}
+}
+
+// awaitPiece waits until the client of ctx may be sent another piece of a large body.
+func (l *throttle) awaitPiece(ctx context.Context) error {
+	if err := l.writers.Enter(ctx); err != nil {
+		return err
+	}
+	defer l.writers.Leave()
+	return l.bytes.WaitN(ctx, pacedPiece)
 }

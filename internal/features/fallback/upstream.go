@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 const (
@@ -52,6 +54,7 @@ type upstream struct {
 	prober    *prober
 	transport *transport
 	limiter   *rate.Limiter
+	turns     *fair.Queue   // admits one request at a time to wait for limiter
 	reserved  float64       // the tokens of limiter that only misses may use
 	running   atomic.Int64  // the requests in progress
 	large     chan struct{} // a semaphore for large responses
@@ -76,6 +79,7 @@ func newUpstream(target Target, hc *http.Client, cfg Config, counters *stats) (*
 		name:         public.String(),
 		allowPrivate: cfg.AllowPrivate,
 		transport:    &transport{next: hc.Transport},
+		turns:        fair.NewQueue(1, max(1, int(float64(cfg.Rate)*maxQueueTime.Seconds()))),
 		reserved:     float64(burst),
 		large:        make(chan struct{}, maxLargeReplies),
 		cache:        newCache(),
@@ -120,7 +124,8 @@ func (u *upstream) get(ctx context.Context, k key, d demand, early func([]find.P
 		return reply{err: errRateLimited}
 	}
 	if isNew {
-		go func() { u.cache.finish(k, u.request(k, d.isHit, shared.store)) }()
+		client := fair.Client(ctx)
+		go func() { u.cache.finish(k, u.request(client, k, d.isHit, shared.store)) }()
 	}
 	r := shared.wait(ctx, d, early)
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -141,8 +146,8 @@ func (u *upstream) takeSpareToken() bool {
 }
 
 // request asks the other index for a key. It calls progress after each result.
-func (u *upstream) request(k key, hasToken bool, progress func(reply)) reply {
-	if !hasToken && !u.awaitToken() {
+func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress func(reply)) reply {
+	if !hasToken && !u.awaitToken(client) {
 		return reply{err: errRateLimited}
 	}
 	defer u.running.Add(-1)
@@ -202,10 +207,17 @@ func abridge(err error) error {
 	return errors.New(strings.Clone(api.PlainText(err.Error(), maxText)))
 }
 
-// awaitToken reports whether the rate limit admits a request within maxQueueTime.
-func (u *upstream) awaitToken() bool {
-	ctx, cancel := context.WithTimeout(u.ctx, maxQueueTime)
+// awaitToken reports whether the rate limit admits a request within maxQueueTime. Clients take turns for the tokens.
+func (u *upstream) awaitToken(client netip.Addr) bool {
+	if u.limiter.Allow() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(fair.WithClient(u.ctx, client), maxQueueTime)
 	defer cancel()
+	if u.turns.Enter(ctx) != nil {
+		return false
+	}
+	defer u.turns.Leave()
 	return u.limiter.Wait(ctx) == nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptest"
+	"net/netip"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
 func respond(status int, header, value, body string) http.HandlerFunc {
@@ -240,6 +243,22 @@ func TestOnlyTheRateLimitsRequests(t *testing.T) {
 			ix.expectSent(t, c.want)
 		})
 	}
+}
+
+func TestOneClientCannotUseTheWholeRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newPair(t, Config{Rate: 10})
+		greedy := fair.WithClient(t.Context(), netip.MustParseAddr("192.0.2.1"))
+		var lookups sync.WaitGroup
+		for n := range 200 {
+			lookups.Go(func() {
+				ix.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(greedy, "GET", "/cid/"+cidOf(n), nil))
+			})
+		}
+		synctest.Wait()
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		lookups.Wait()
+	})
 }
 
 func TestFullBatchFromADistantIndex(t *testing.T) {

@@ -1,11 +1,11 @@
 package follow
 
 import (
+	"bytes"
 	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -16,7 +16,9 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
@@ -41,7 +43,7 @@ const (
 	// interval grows to the read's duration multiplied by feedPauseFactor. This bounds the load that anonymous clients
 	// can cause.
 	feedRefresh     = 250 * time.Millisecond
-	feedPauseFactor = 5
+	feedPauseFactor = 20
 	// maxFeedRequests limits the concurrent requests. maxCursors is the number of recent list versions from which a
 	// client can resume.
 	maxFeedRequests = 256
@@ -56,7 +58,9 @@ const (
 // list.
 type Feed struct {
 	providers func(context.Context) ([]find.ProviderInfo, error)
-	requests  chan struct{} // semaphore
+	requests  *fair.Slots
+	// body is the most recent response, which followers with the same cursor share.
+	body memo.Last[feedResponse, []byte]
 
 	// lock is a mutex that guards the fields below. It is a channel so that a request can stop waiting while another
 	// request's read is slow.
@@ -76,7 +80,9 @@ type feedState struct {
 
 // NewFeed returns a Feed that calls the given function to read the provider list.
 func NewFeed(providers func(context.Context) ([]find.ProviderInfo, error)) *Feed {
-	return &Feed{providers: providers, requests: make(chan struct{}, maxFeedRequests), lock: make(chan struct{}, 1)}
+	f := &Feed{providers: providers, requests: fair.NewSlots(maxFeedRequests), lock: make(chan struct{}, 1)}
+	f.body.Age = time.Minute
+	return f
 }
 
 // Handler serves the feed at FeedPath and passes other requests to next. It adds a header to /providers responses that
@@ -101,20 +107,20 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
 	}
-	select {
-	case f.requests <- struct{}{}:
-		defer func() { <-f.requests }()
-	default:
+	slot := f.requests.Acquire(r.Context(), 1)
+	if slot == nil {
 		api.Error(w, http.StatusTooManyRequests, "too many clients are waiting for changes: poll /providers instead")
 		return
 	}
+	defer slot.Release()
 	after := r.URL.Query().Get("after")
-	state, err := f.await(r.Context(), after)
+	state, err := f.await(r.Context(), after, slot.Displaced())
 	if err != nil {
 		api.Error(w, http.StatusServiceUnavailable, "the providers cannot be listed")
 		return
 	}
-	records, complete := state.changesSince(after)
+	seen := state.versionOf(after)
+	complete := seen == 0
 	w.Header().Set("Content-Type", api.MediaJSON)
 	w.Header().Set("Vary", "Accept-Encoding")
 	w.Header().Set(queryHeader, feedQuery(after, r.URL.Query().Get("nonce")))
@@ -122,14 +128,32 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(completeHeader, strconv.FormatBool(complete))
 	// Renew the write deadline after the wait. If that fails, the earlier deadline applies.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
-	var body io.Writer = w
-	if complete && httpheader.AcceptsGzip(r) {
+	response := feedResponse{state: state, seen: seen, compressed: complete && httpheader.AcceptsGzip(r)}
+	if response.compressed {
 		w.Header().Set("Content-Encoding", "gzip")
-		compressed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
-		defer compressed.Close()
-		body = compressed
 	}
-	_ = json.NewEncoder(body).Encode(records) // fails only if the client has left
+	_, _ = w.Write(f.body.Get(response, func(time.Time) []byte { return response.encode() })) // fails only if the client has left
+}
+
+// feedResponse identifies the body of a response.
+type feedResponse struct {
+	state      *feedState
+	seen       int // the version that the client has, or 0
+	compressed bool
+}
+
+// encode returns the body. It ignores errors, because it writes to memory.
+func (r feedResponse) encode() []byte {
+	var body bytes.Buffer
+	records := r.state.changesSince(r.seen)
+	if !r.compressed {
+		_ = json.NewEncoder(&body).Encode(records)
+		return body.Bytes()
+	}
+	compressed, _ := gzip.NewWriterLevel(&body, gzip.BestSpeed) // fails only for an invalid level
+	_ = json.NewEncoder(compressed).Encode(records)
+	_ = compressed.Close()
+	return body.Bytes()
 }
 
 // feedQuery returns the query of a request for the feed. The nonce makes each URL unique, so that a cache cannot answer
@@ -142,8 +166,8 @@ func feedQuery(after, nonce string) string {
 }
 
 // await waits until the feed's cursor differs from the given cursor, and returns the current state. It returns the
-// unchanged state after feedWait, or when the server is stopping.
-func (f *Feed) await(ctx context.Context, after string) (*feedState, error) {
+// unchanged state after feedWait, when displaced is closed, or when the server is stopping.
+func (f *Feed) await(ctx context.Context, after string, displaced <-chan struct{}) (*feedState, error) {
 	timeout := time.After(feedWait)
 	for {
 		state, expires, err := f.state(ctx)
@@ -153,6 +177,8 @@ func (f *Feed) await(ctx context.Context, after string) (*feedState, error) {
 		select {
 		case <-time.After(time.Until(expires)):
 		case <-timeout:
+			return state, nil
+		case <-displaced:
 			return state, nil
 		case <-api.Stopping(ctx):
 			return state, nil
@@ -239,20 +265,24 @@ func (s *feedState) withList(hints list, partial bool) *feedState {
 
 func (s *feedState) cursor() string { return s.cursors[len(s.cursors)-1] }
 
-// changesSince returns the records of the publishers that have changed after the version with the given cursor. If the
-// cursor is unknown, it returns all records, and reports that the list is complete.
-func (s *feedState) changesSince(cursor string) (records []record, complete bool) {
-	seen := 0
+// versionOf returns the version that has the given cursor, or 0 if the cursor is unknown.
+func (s *feedState) versionOf(cursor string) (version int) {
 	for n, c := range s.cursors {
 		if c == cursor {
-			seen = s.version - (len(s.cursors) - 1 - n)
+			version = s.version - (len(s.cursors) - 1 - n)
 		}
 	}
-	records = []record{}
+	return version
+}
+
+// changesSince returns the records of the publishers that have changed after the given version. For version 0, it
+// returns all records.
+func (s *feedState) changesSince(version int) []record {
+	records := []record{}
 	for id := range s.hints {
-		if s.changed[id] > seen {
+		if s.changed[id] > version {
 			records = append(records, s.hints[id].records(id)...)
 		}
 	}
-	return records, seen == 0
+	return records
 }

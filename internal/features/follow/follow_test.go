@@ -400,7 +400,8 @@ func TestFeedCursors(t *testing.T) {
 	}
 	want := func(cursor string, wantRecords int, wantComplete bool) {
 		t.Helper()
-		if records, complete := state.changesSince(cursor); len(records) != wantRecords || complete != wantComplete {
+		seen := state.versionOf(cursor)
+		if records, complete := state.changesSince(seen), seen == 0; len(records) != wantRecords || complete != wantComplete {
 			t.Errorf("got %d records, complete %t; want %d, %t", len(records), complete, wantRecords, wantComplete)
 		}
 	}

@@ -33,6 +33,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
+	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/network/p2pdial"
 )
@@ -55,11 +56,11 @@ const (
 // NewHandler returns a handler that serves checks at Path. It contacts only addresses that the given Finder returns for
 // the content. Unless allowPrivate is set, the addresses must also be public.
 func NewHandler(finder find.Finder, allowPrivate bool) http.Handler {
-	slots := make(chan struct{}, maxConcurrentChecks)
+	slots := fair.NewQueue(maxConcurrentChecks, fair.Unbounded)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(w, r, finder, allowPrivate, slots) })
 }
 
-func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPrivate bool, slots chan struct{}) {
+func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPrivate bool, slots *fair.Queue) {
 	if !api.Method(w, r, http.MethodPost) {
 		return
 	}
@@ -72,13 +73,11 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 	defer cancel()
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	case <-ctx.Done():
+	if slots.Enter(ctx) != nil {
 		api.Error(w, http.StatusServiceUnavailable, "too many checks are in progress; try again in a few seconds")
 		return
 	}
+	defer slots.Leave()
 	at, offers := peer.AddrInfo{ID: id}, make(map[metadata.Code]bool)
 	var result find.ProviderResult
 	for result, err = range finder.Find(ctx, c.Hash()) {
