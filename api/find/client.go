@@ -265,10 +265,14 @@ func preferReadError(readErr, decodeErr error) error {
 	return decodeErr
 }
 
-// Providers returns all providers that the server knows.
+// Providers returns all providers that the server knows. The records may share memory.
 func (c *Client) Providers(ctx context.Context) ([]ProviderInfo, error) {
-	var infos []ProviderInfo
-	err := c.getJSON(ctx, maxProvidersBytes, &infos, "providers")
+	var records []json.RawMessage
+	err := c.getJSON(ctx, maxProvidersBytes, &records, "providers")
+	infos, decodeErr := unmarshalProviders(records)
+	if decodeErr != nil {
+		return nil, fmt.Errorf("providers of %s: %w: %w", c, ErrMalformed, decodeErr)
+	}
 	if errors.Is(err, ErrNotFound) {
 		err = fmt.Errorf("providers of %s: %w", c, err)
 	}

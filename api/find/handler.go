@@ -79,6 +79,7 @@ func (c *Config) isComplete() bool { return c.Frontend || c.Standalone }
 type handler struct {
 	mux     http.Handler
 	size    memo.Last[struct{}, *pageSize]
+	list    providerList
 	finder  Finder
 	source  selection.Source[ProviderResult, Batch] // finder, adapted for lookups
 	answers answer.Server[ProviderResult, *ProviderResult]
@@ -240,18 +241,6 @@ func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash
 	}
 }
 
-// serveProviders handles GET /providers.
-func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
-	if !h.jsonGet(w, r) {
-		return
-	}
-	infos, err := h.finder.Providers(r.Context())
-	if infos == nil {
-		infos = []ProviderInfo{}
-	}
-	h.writeJSONResult(w, r, infos, len(infos) > 0, err)
-}
-
 // serveProvider handles GET /providers/{peer ID}.
 func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
 	if !h.jsonGet(w, r) {
@@ -282,6 +271,13 @@ func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
 // writeJSONResult writes v as JSON, or an error response if err is not nil. As an exception, if err is a *PartialError
 // and hasData is true, writeJSONResult writes v and marks the response as partial.
 func (h *handler) writeJSONResult(w http.ResponseWriter, r *http.Request, v any, hasData bool, err error) {
+	if h.checkResult(w, r, hasData, err) {
+		api.JSON(w, http.StatusOK, v)
+	}
+}
+
+// checkResult reports whether a result may be sent, and marks it if it is partial. Otherwise it writes an error response.
+func (h *handler) checkResult(w http.ResponseWriter, r *http.Request, hasData bool, err error) bool {
 	var partial *PartialError
 	switch {
 	case err == nil:
@@ -289,9 +285,9 @@ func (h *handler) writeJSONResult(w http.ResponseWriter, r *http.Request, v any,
 		h.markPartial(w, partial)
 	default:
 		h.fail(w, r, err)
-		return
+		return false
 	}
-	api.JSON(w, http.StatusOK, v)
+	return true
 }
 
 // plainGet allows cross-origin access and checks that the method is GET or HEAD. It is used for paths other than

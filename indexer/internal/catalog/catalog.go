@@ -96,6 +96,13 @@ func (v *View) ProviderInfo(p store.Provider) find.ProviderInfo {
 	return info
 }
 
+// Sibling returns the record of p, given the record of another provider of the same publisher. It does not read the store.
+func (v *View) Sibling(other find.ProviderInfo, p store.Provider) find.ProviderInfo {
+	other.AddrInfo = peer.AddrInfo{ID: p.ID, Addrs: v.DialableAddrs(p.Addrs)}
+	other.ExtendedProviders = v.extendedInfo(p)
+	return other
+}
+
 func (v *View) extendedInfo(p store.Provider) *find.ExtendedProviders {
 	if p.Extended == nil && len(p.Contextual) == 0 {
 		return nil

@@ -64,7 +64,7 @@ type shared struct {
 func New(cfg Config) Finder {
 	s := &shared{cfg: cfg, records: storeapi.Of(cfg.Store).Lookups}
 	s.seenProviders, _ = lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
-	s.extendedPeers.Age = extendedFor
+	s.extendedPeers.Age, s.extendedPeers.Rest = extendedFor, extendedRestFactor
 	return Finder{shared: s}
 }
 
@@ -148,8 +148,12 @@ func (f Finder) Providers(context.Context) ([]find.ProviderInfo, error) {
 		return nil, err
 	}
 	out := make([]find.ProviderInfo, 0, len(all))
+	first := make(map[peer.ID]int) // for each publisher, the index of its first provider in out
 	for _, p := range all {
-		if f.cfg.Catalog.Listed(p) {
+		if n, known := first[p.Publisher]; known && p.Publisher != "" {
+			out = append(out, f.cfg.Catalog.Sibling(out[n], p))
+		} else if f.cfg.Catalog.Listed(p) {
+			first[p.Publisher] = len(out)
 			out = append(out, f.cfg.Replica.WithReplica(f.cfg.Catalog.ProviderInfo(p)))
 		}
 	}
@@ -174,6 +178,9 @@ func (f Finder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, err
 // extendedFor is how long the set of extended providers is cached. Building it scans all providers, and requests for
 // unknown peers are frequent.
 const extendedFor = 5 * time.Second
+
+// extendedRestFactor prolongs extendedFor if building the set is slow. See memo.Last.
+const extendedRestFactor = 20
 
 // extendedPeers is the cached set of peers that are extended providers of other providers.
 type extendedPeers struct {

@@ -259,11 +259,30 @@ func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 // Providers implements store.Store.Providers.
 func (c *Store) Providers() (all []Provider, err error) {
 	err = c.s.ReadSnapshot("list providers", nil, func(r engine.Reader) error {
-		return engine.Each(r, func(id peer.ID, w rows.Provider) error {
-			p, err := readProvider(c.s, r, id, w)
+		extended, err := engine.NewCursor(r, rows.PrefixExtended)
+		if err != nil {
+			return err
+		}
+		publishers := make(map[peer.ID]Provider) // the results of readPublisher
+		err = engine.Each(r, func(id peer.ID, w rows.Provider) (err error) {
+			p, known := publishers[w.Last.Publisher]
+			if !known {
+				if p, err = readPublisher(c.s, w.Last.Publisher); err != nil {
+					return err
+				}
+				publishers[p.Publisher] = p
+			}
+			setRow(&p, id, w)
+			// Most providers have no extended providers, and a seek costs far less than a scan.
+			prefix := rows.PeerKey(rows.PrefixExtended, id)
+			next, err := extended.KeyFrom(prefix)
+			if bytes.HasPrefix(next, prefix) {
+				err = addExtended(r, &p)
+			}
 			all = append(all, p)
 			return err
 		})
+		return errors.Join(err, extended.Close())
 	})
 	return all, err
 }
@@ -282,8 +301,22 @@ func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 // readProvider builds a Provider from its row, and adds the extended providers. It also adds what the store knows about
 // the provider's publisher: its addresses, its last error, and where a freeze or handoff stopped its ingestion.
 func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) (Provider, error) {
-	p := Provider{ID: id, Addrs: w.Addrs, LastAd: w.LastAd, LastAdTime: w.LastAdTime, Publisher: w.Last.Publisher}
-	err := engine.ScanPrefix(r, rows.PeerKey(rows.PrefixExtended, id), func(k, v []byte) error {
+	p, err := readPublisher(s, w.Last.Publisher)
+	setRow(&p, id, w)
+	err = errors.Join(err, addExtended(r, &p))
+	return p, err
+}
+
+// setRow sets the fields of p that come from the provider's own row.
+func setRow(p *Provider, id peer.ID, w rows.Provider) {
+	p.ID = id
+	p.Addrs = w.Addrs
+	p.LastAd, p.LastAdTime = w.LastAd, w.LastAdTime
+}
+
+// addExtended reads the extended providers of p.
+func addExtended(r engine.Reader, p *Provider) error {
+	return engine.ScanPrefix(r, rows.PeerKey(rows.PrefixExtended, p.ID), func(k, v []byte) error {
 		_, ctx, err := rows.ParseContextKey(rows.PrefixExtended, k)
 		if err != nil {
 			return err
@@ -301,16 +334,21 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 		}
 		return err
 	})
+}
+
+// readPublisher returns a Provider with only the fields that all providers of a publisher have in common.
+func readPublisher(s *state.State, publisher peer.ID) (Provider, error) {
+	p := Provider{Publisher: publisher}
 	// Read the assignment and the reprocessing request from the durable state. They determine FrozenAt and
 	// SkippedAbove, on which other indexers rely.
 	var a rows.Assignment
 	var requests rows.Requests
-	err = errors.Join(err, s.Syncer.Read(func(r engine.Reader) (err error) {
+	err := s.Syncer.Read(func(r engine.Reader) (err error) {
 		if a, _, err = engine.Get[rows.Assignment](r, p.Publisher); err == nil {
 			requests, _, err = engine.Get[rows.Requests](r, p.Publisher)
 		}
 		return err
-	}))
+	})
 	var known *state.Publisher
 	var frozen bool
 	var frozenAt time.Time
