@@ -55,9 +55,10 @@ type Log struct {
 	dropped prometheus.Counter
 
 	mu     sync.Mutex
-	seq    uint64  // sequence number of the newest event
-	events []Event // oldest first
-	states []Event // the events with a State, oldest first; kept longer
+	seq    uint64         // sequence number of the newest event
+	events []Event        // oldest first
+	kinds  map[string]int // the number of events of each Kind
+	states []Event        // the events with a State, oldest first; kept longer
 }
 
 // Open returns a log that appends all events to the file at path, and the members' state changes to the file at
@@ -150,7 +151,7 @@ func (l *Log) Add(e Event) {
 	if e.Time.IsZero() {
 		e.Time = time.Now()
 	}
-	l.events = lastEvents(append(l.events, e), maxEvents)
+	l.remember(e)
 	if e.State != "" {
 		l.states = lastEvents(append(l.states, e), maxStates)
 	}
@@ -165,6 +166,29 @@ func (l *Log) Add(e Event) {
 	} else {
 		l.dropped.Inc()
 	}
+}
+
+// remember appends e to l.events. If that is full, it drops the oldest event of the most frequent kind, so that the steps for
+// thousands of publishers do not displace an operator's commands.
+func (l *Log) remember(e Event) {
+	if l.kinds == nil {
+		l.kinds = make(map[string]int)
+	}
+	l.events = append(l.events, e)
+	l.kinds[e.Kind]++
+	if len(l.events) <= maxEvents {
+		return
+	}
+	most := e.Kind
+	for kind, n := range l.kinds {
+		if n > l.kinds[most] {
+			most = kind
+		}
+	}
+	oldest := slices.IndexFunc(l.events, func(e Event) bool { return e.Kind == most })
+	copy(l.events[1:], l.events[:oldest]) // there are usually far fewer events before it than after it
+	l.events = l.events[1:]
+	l.kinds[most]--
 }
 
 // Query selects events.

@@ -70,6 +70,19 @@ func TestEventsInMemoryAreBounded(t *testing.T) {
 	}
 }
 
+func TestFrequentEventsDoNotDisplaceOthers(t *testing.T) {
+	l := &Log{log: slog.New(slog.DiscardHandler)}
+	l.Add(Event{Kind: "assign"})
+	l.Add(Event{Kind: "drain"})
+	for range 2 * maxEvents {
+		l.Add(Event{Kind: "assign"})
+	}
+	found, newest := l.Find(Query{})
+	if len(found) != maxEvents || found[0].Kind != "drain" || found[1].Seq != newest-maxEvents+2 {
+		t.Errorf("got %d events that start with %+v, want the drain and the newest others", len(found), found[:2])
+	}
+}
+
 // readEvents reads an events file, and fails the test if a line is not a valid event.
 func readEvents(t *testing.T, path string) (all []Event) {
 	t.Helper()

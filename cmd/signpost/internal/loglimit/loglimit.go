@@ -1,7 +1,7 @@
 // Package loglimit keeps a persistent problem from flooding a daemon's log, and a stalled log from blocking the daemon.
 //
 // A loop that retries should log only changes of its state; see wait.Streak. This package covers the rest, such as an error that every
-// lookup runs into.
+// lookup runs into, or one that thousands of publishers have (see messages).
 package loglimit
 
 import (
@@ -20,22 +20,23 @@ const (
 	burst        = 2
 	interval     = time.Minute
 	longInterval = time.Hour
-	// maxTracked limits the number of different warnings that are remembered. Further ones are always logged.
+	// maxTracked limits the number of different warnings that are remembered. Further ones are never recognized as repeated.
 	maxTracked = 1024
 	// maxValue is the number of bytes of each attribute that are compared.
 	maxValue = 256
 )
 
-// Handler returns a handler that passes records to next, except for repeated warnings and errors. The next such line that is logged has
-// the number of omitted ones in the attribute "omitted". Nothing is omitted while the debug level is enabled.
+// Handler returns a handler that passes records to next, except for repeated warnings and errors, and for floods of one message. The
+// next such line that is logged has the number of omitted ones in the attribute "omitted". Nothing is omitted at the debug level.
 func Handler(next slog.Handler) slog.Handler {
-	return handler{Handler: next, history: &history{warnings: make(map[string]warning)}}
+	return handler{Handler: next, history: &history{warnings: make(map[string]warning)}, messages: newMessages()}
 }
 
 type handler struct {
 	slog.Handler
-	scope   string // identifies the attributes and groups of the logger
-	history *history
+	scope    string // identifies the attributes and groups of the logger
+	history  *history
+	messages *messages
 }
 
 func (h handler) WithAttrs(attrs []slog.Attr) slog.Handler {
@@ -53,15 +54,23 @@ func (h handler) WithGroup(name string) slog.Handler {
 }
 
 func (h handler) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < slog.LevelWarn || h.Enabled(ctx, slog.LevelDebug) {
+	isWarning := r.Level >= slog.LevelWarn
+	if !isWarning && !namesPublisher(r) || h.Enabled(ctx, slog.LevelDebug) {
 		return h.Handler.Handle(ctx, r)
 	}
-	var key strings.Builder
-	key.WriteString(mask(r.Message) + h.scope)
-	for a := range r.Attrs {
-		key.WriteString(identify(a))
+	message, now := mask(r.Message), time.Now()
+	omitted, ok := 0, true
+	if isWarning {
+		var key strings.Builder
+		key.WriteString(message + h.scope)
+		for a := range r.Attrs {
+			key.WriteString(identify(a))
+		}
+		omitted, ok = h.history.admit(key.String(), now)
 	}
-	omitted, ok := h.history.admit(key.String(), time.Now())
+	if ok {
+		omitted, ok = h.messages.admit(message, omitted, now)
+	}
 	if !ok {
 		return nil
 	}

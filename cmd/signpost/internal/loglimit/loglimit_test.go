@@ -41,6 +41,30 @@ func TestRepeatedWarnings(t *testing.T) {
 	}
 }
 
+func TestManyPublishersDoNotFloodTheLog(t *testing.T) {
+	const publishers = 10_000
+	for _, level := range []slog.Level{slog.LevelInfo, slog.LevelWarn} {
+		synctest.Test(t, func(t *testing.T) {
+			var out strings.Builder
+			log := slog.New(Handler(slog.NewTextHandler(&out, nil)))
+			for n := range publishers {
+				log.Log(t.Context(), level, "dead", "publisher", fmt.Sprint(n))
+			}
+			log.Warn("ad rejected", "publisher", "other")
+			time.Sleep(messageInterval)
+			log.Log(t.Context(), level, "dead", "publisher", "last")
+			lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+			if len(lines) != messageBurst+2 {
+				t.Fatalf("%v: got %d lines, want %d", level, len(lines), messageBurst+2)
+			}
+			count := fmt.Sprint("omitted=", publishers-messageBurst)
+			if last := lines[messageBurst:]; !strings.Contains(last[0], "ad rejected") || !strings.HasSuffix(last[1], count) {
+				t.Errorf("%v: the log ends with %q, want the other message, and then %s", level, last, count)
+			}
+		})
+	}
+}
+
 func TestHistoryIsBounded(t *testing.T) {
 	h, now := &history{warnings: make(map[string]warning)}, time.Now()
 	for n := range 2 * maxTracked {
