@@ -247,6 +247,27 @@ func inMemoryPool(handlers ...http.Handler) *Pool {
 	return NewPool(func() []Indexer { return indexers }, client)
 }
 
+func TestClientsTakeTurnsForStatusQueries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		indexer := NewHandler(shelf{}, nil)
+		h := NewHandler(inMemoryPool(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			time.Sleep(100 * time.Millisecond)
+			indexer.ServeHTTP(w, r)
+		})), nil)
+		greedy := fair.WithClient(t.Context(), netip.MustParseAddr("192.0.2.1"))
+		var requests sync.WaitGroup
+		for range 20 * maxPoolQueries {
+			requests.Go(func() { request(greedy, h, "", anAd) })
+		}
+		synctest.Wait()
+		start := time.Now()
+		if w := request(t.Context(), h, "", anAd); w.Code != http.StatusOK || time.Since(start) > 500*time.Millisecond {
+			t.Errorf("the other client got %d after %v, want 200 without waiting for all earlier queries", w.Code, time.Since(start))
+		}
+		requests.Wait()
+	})
+}
+
 func TestWaitersDoNotDelayOrdinaryRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		indexer := NewHandler(shelf{}, nil)

@@ -206,3 +206,16 @@ func TestDrainWaitsForEvictedConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
+	const capacity, conns = 20, 100
+	for _, busy := range []bool{false, true} {
+		l := newTestListener(capacity)
+		for n := range conns {
+			l.open(addrOf(byte(n%7)), busy)
+		}
+		if open := conns - len(l.closed()); open != capacity {
+			t.Errorf("busy is %t: %d connections are open, want %d", busy, open, capacity)
+		}
+	}
+}
