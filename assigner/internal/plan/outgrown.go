@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer. Two owners in one zone would use up
-// that zone's space twice as fast, and their content would later have to be copied to another zone. A handoff therefore waits until a
-// zone without an owner has room. It does not wait if the publisher has no active owner, or if all indexers of such zones are lost or
-// draining.
+// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer, or while a zone is full. Two owners in
+// one zone would use up that zone's space twice as fast, and their content would later have to be copied to another zone. A handoff or an
+// assignment therefore waits until a zone without an owner has room. It does not wait if the publisher has no active owner, or if all
+// indexers of such zones are lost or draining.
 
 // SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether the indexer was full, because a compaction can have
 // freed much space since the freeze. SetFrozenBy is a function and not a field, because Indexer is part of the exported API.
@@ -21,13 +21,23 @@ func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
 	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
-// keepsZonesApart reports whether one of publisher p's indexers has frozen for lack of space, so that p's replicas must wait for room in
-// separate zones.
+// keepsZonesApart reports whether publisher p's replicas must wait for room in separate zones. That is the case if a zone is full, or if
+// one of p's indexers has frozen for lack of space.
 func (t *tally) keepsZonesApart(p peer.ID) bool {
 	if !t.usesZones(p) || t.pinned[p] {
 		return false
 	}
-	return t.fillsRanges(p) && slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
+	isOnFullIndexer := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
+	return t.fillsRanges(p) && (t.hasFullZone || isOnFullIndexer)
+}
+
+// isInFullZone reports whether indexer e has frozen for lack of space, and no other indexer in its zone stores new content. It returns
+// false if e has no zone, or is lost or draining.
+func (t *tally) isInFullZone(e *entry) bool {
+	if !e.full || e.Zone == "" || e.Lost || e.Draining {
+		return false
+	}
+	return !slices.ContainsFunc(t.indexers, func(other *entry) bool { return other.domain == e.domain && other.isActive() })
 }
 
 // takenDomains returns the failure domains in which the next owner of publisher p should not be, because they have or will have the

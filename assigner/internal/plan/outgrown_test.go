@@ -17,6 +17,8 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 	// The successor of lender would borrow all that the zone z1 has.
 	lender, within, borrower := member("C", "z3", 0, ".. +a..c"), member("A", "z1", 0, "+b..c"), member("B", "z2", 100, "..a a..b c..")
 	borrower.Held[0].Continued = "A"
+	// The publisher has never been on the full indexer.
+	only, unrelated := member("B", "z1", 100, ".."), member("C", "z2", 0, "")
 	lost := full
 	lost.Lost, lost.Reachable = true, false
 	for _, test := range []struct {
@@ -29,6 +31,8 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 		{"or in an unused one", []Indexer{older, ingesting, full, spare, member("O", "z4", 50, "")}, "[handoff C>O]"},
 		{"the only indexer with room continues its zone's replica", []Indexer{older, member("D", "z2", 0, "x.."), full, spare}, "[handoff D>N]"},
 		{"borrowed content does not take a zone", []Indexer{within, borrower, lender, spare}, "[handoff C>N]"},
+		{"a new replica waits for a full zone", []Indexer{only, unrelated, spare}, "[]"},
+		{"and starts once that has room", []Indexer{only, unrelated, spare, member("O", "z2", 50, "")}, "[assign >O]"},
 		{"a lost zone is not waited for", []Indexer{older, ingesting, lost, spare}, "[assign >N]"},
 	} {
 		var steps []string

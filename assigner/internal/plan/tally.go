@@ -32,6 +32,8 @@ type tally struct {
 	moved      map[peer.ID]bool // the publishers for which this plan has a move
 	allFill    bool             // all responding indexers with the roles API can fill single ranges
 	unfilled   Unfilled
+	// hasFullZone is true if some zone stores no new content for lack of space; see isInFullZone.
+	hasFullZone bool
 	// unprovenQuota is how many more publishers may be assigned under View.MaxStrangers. A negative value means no
 	// limit.
 	unprovenQuota int
@@ -126,6 +128,7 @@ func newTally(v View) *tally {
 	fills := func(e *entry) bool { return e.fills }
 	isOlderRelease := func(e *entry) bool { return e.Reachable && !e.Plain && !e.fills }
 	t.allFill = slices.ContainsFunc(t.indexers, fills) && !slices.ContainsFunc(t.indexers, isOlderRelease)
+	t.hasFullZone = slices.ContainsFunc(t.indexers, t.isInFullZone)
 	t.setUnprovenQuota()
 	t.weigh()
 	return t
