@@ -28,8 +28,10 @@ const (
 	// A copy also leaves 1/slackDivisor of the capacity unused, because the copied content needs extra space until the store has compacted
 	// it.
 	slackDivisor = 32
-	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements.
-	ingestDivisor = 8
+	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements. Together with
+	// the slack, that must be less than the tenth at which health asks for more machines. Otherwise, an indexer of a healthy pool could be
+	// too full for an empty one of the same size to replace it.
+	ingestDivisor = 16
 	// A merge may always use 1/smallMergeDivisor of the room. Otherwise, a nearly full owner that has missed a few ads would have to skip
 	// ahead, which would divide its replica among several indexers.
 	smallMergeDivisor = 4
