@@ -152,8 +152,8 @@ func hasTail(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner && len(p.Assignment.Above) > 0 && p.Progress.Multihashes > 0
 }
 
-// maxTailAtHandoff is the maximum number of ads in a tail that is recorded as spans during a handoff. The limit exists because the
-// assigner waits while the tail is scanned.
+// maxTailAtHandoff is the maximum number of ads in a tail that is recorded as spans, or in a borrowed range that is placed, during a
+// handoff. The limit exists because the assigner waits while those ads are scanned.
 const maxTailAtHandoff = 1 << 16
 
 // claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. Normally that
@@ -293,11 +293,40 @@ func borrow(t *state.Tx, a rows.Assignment, offered []rows.Range, at rows.Positi
 		if err != nil {
 			return nil, err
 		}
-		if placed && at <= before && before < last.Pos {
-			loans = append(loans, rows.Loan{Range: r, First: before + 1, Last: last.Pos, Next: r.From})
+		loan := rows.Loan{Range: r, First: before + 1, Last: last.Pos, Next: r.From}
+		if !placed {
+			loan, err = partlyReadLoan(t, pub, r, last.Pos)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if at < loan.First && loan.First <= loan.Last {
+			loans = append(loans, loan)
 		}
 	}
 	return loans, nil
+}
+
+// partlyReadLoan returns a borrowed range of which the store has read the newest ad, at the position last, but not the oldest. The result
+// includes the consecutive ads that the store has processed beyond its checkpoint, and a later walk adds the rest. Its positions are 0 if
+// there are no such ads.
+func partlyReadLoan(t *state.Tx, pub peer.ID, r rows.Range, last rows.Position) (rows.Loan, error) {
+	loan, examined := rows.Loan{Range: r}, 0
+	start := rows.PeerPosKey(rows.PrefixAbove, pub, t.Progress(pub).Mark.Pos+1)
+	end := rows.KeyEnd(rows.PeerPosKey(rows.PrefixAbove, pub, last))
+	err := engine.ScanBack(t.Batch, start, end, func(k, v []byte) error {
+		ad, err := rows.DecodeAd(k, v)
+		if err != nil {
+			return err
+		}
+		loan = chains.ExtendLoan(loan, ad.AdRef)
+		examined++
+		if loan.First != ad.Pos || examined == maxTailAtHandoff {
+			return engine.ErrStop
+		}
+		return nil
+	})
+	return loan, err
 }
 
 // positionBefore returns the position of the ad that precedes a range. ok is false if no walk has reached that ad.
