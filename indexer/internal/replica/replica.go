@@ -137,14 +137,12 @@ func (r *Reporter) Unfreezing() {
 // outage or from a freeze. Until they have polled it, they would answer without it and another replica, so it must not count toward a
 // confirmation.
 func (r *Reporter) mayBeWrittenOff() bool {
-	if r.cfg.Replicas() <= 1 {
-		return false
-	}
+	// Even in a pool with one replica, frontends answer without a frozen indexer whose content the others have.
 	if at := r.unfrozen.Load(); at != nil && time.Since(*at) < holdings.ReturnedFor {
 		return true
 	}
 	mayHaveBeenAway := !r.lastProgress.IsZero() && time.Since(r.lastProgress) > holdings.RelayedAfter-holdings.ReliedOn
-	return mayHaveBeenAway && time.Since(r.started) < holdings.ReturnedFor
+	return r.cfg.Replicas() > 1 && mayHaveBeenAway && time.Since(r.started) < holdings.ReturnedFor
 }
 
 // visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is
