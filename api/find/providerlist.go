@@ -21,6 +21,8 @@ const (
 	maxListAge     = 30 * time.Second
 	// maxFailedListAge replaces maxListAge after an error, when the duration may be that of a timeout.
 	maxFailedListAge = 5 * time.Second
+	// slowFailure is the duration after which a failure without any records is attributed to a long list.
+	slowFailure = 2 * time.Second
 )
 
 // encodedList is the outcome of listing the providers. It is immutable.
@@ -32,7 +34,7 @@ type encodedList struct {
 // providerList computes the response to GET /providers. A short list is computed for each request, and is therefore always
 // current. The zero value is ready for use.
 type providerList struct {
-	isLong atomic.Bool // the last complete list was long, or a partial one since then
+	isLong atomic.Bool // the list is known or presumed to be long
 
 	mu   wait.Mutex // held while a long list is computed
 	last atomic.Pointer[encodedList]
@@ -65,7 +67,7 @@ func (l *providerList) compute(ctx context.Context, f Finder) *encodedList {
 	isLong := len(list.Body) >= longListBytes
 	if list.Err != nil {
 		// The list may be short only because the indexer with most of it is too busy to respond.
-		isLong = isLong || l.isLong.Load()
+		isLong = isLong || l.isLong.Load() || list.Count == 0 && time.Since(start) >= slowFailure
 		age = min(age, maxFailedListAge)
 	}
 	l.isLong.Store(isLong)
@@ -80,6 +82,9 @@ func (l *providerList) compute(ctx context.Context, f Finder) *encodedList {
 // encodeList returns the current list of f.
 func encodeList(ctx context.Context, f Finder) *encodedList {
 	infos, err := f.Providers(ctx)
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return &encodedList{Answer: answer.Answer{Err: ctx.Err()}}
+	}
 	body, encodeErr := marshalProviders(infos)
 	if encodeErr != nil {
 		return &encodedList{Answer: answer.Answer{Err: encodeErr}}

@@ -30,9 +30,10 @@ func numberedProviders(n int) []ProviderInfo {
 	return infos
 }
 
-// slowLister takes listTime to list its providers.
+// slowLister takes some time to list its providers.
 type slowLister struct {
 	static
+	delay time.Duration
 	calls atomic.Int32
 }
 
@@ -40,7 +41,7 @@ const listTime = 100 * time.Millisecond
 
 func (l *slowLister) Providers(ctx context.Context) ([]ProviderInfo, error) {
 	l.calls.Add(1)
-	time.Sleep(listTime)
+	time.Sleep(l.delay)
 	return l.static.Providers(ctx)
 }
 
@@ -57,7 +58,7 @@ func TestOnlyLongProviderListsAreShared(t *testing.T) {
 		"indexer of a pool": {Config{}, 1500, requests},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			f := &slowLister{static: static{infos: numberedProviders(test.providers)}}
+			f := &slowLister{static: static{infos: numberedProviders(test.providers)}, delay: listTime}
 			h := NewHandler(f, test.cfg)
 			get := func() []byte {
 				w := httptest.NewRecorder()
@@ -82,6 +83,30 @@ func TestOnlyLongProviderListsAreShared(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProviderListThatTimesOutIsNotRetriedForEachRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &slowLister{static: static{err: &PartialError{Missing: []string{"busy"}}}, delay: 5 * time.Second}
+		h := NewHandler(f, Config{Frontend: true})
+		expect := func(status int) {
+			t.Helper()
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/providers", nil))
+			if w.Code != status {
+				t.Errorf("got status %d, want %d", w.Code, status)
+			}
+		}
+		for range 3 {
+			expect(http.StatusServiceUnavailable)
+		}
+		if got := f.calls.Load(); got != 1 {
+			t.Errorf("got %d computations, want 1", got)
+		}
+		f.err = nil
+		time.Sleep(maxFailedListAge)
+		expect(http.StatusOK)
+	})
 }
 
 func TestProviderListCodecMatchesEncodingJSON(t *testing.T) {
