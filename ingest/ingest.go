@@ -202,12 +202,17 @@ func Open(cfg Config) (*Ingester, error) {
 // Run resumes syncing every known publisher, at startup and each time the store recovers from a failure. It returns
 // nil after ctx is canceled and all work has stopped.
 func (i *Ingester) Run(ctx context.Context) error {
+	crowdChecks := time.Tick(crowdCheckInterval)
+	recovered := i.cfg.Store.Recovered()
+	i.resume()
 	for {
-		recovered := i.cfg.Store.Recovered()
-		i.resume()
 		select {
 		case <-recovered:
 			i.log.Info("store has recovered; resyncing all publishers")
+			recovered = i.cfg.Store.Recovered()
+			i.resume()
+		case <-crowdChecks:
+			i.forgetCrowd(time.Now())
 		case <-ctx.Done():
 			return i.Close()
 		}

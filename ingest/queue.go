@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/signpost-index/signpost/internal/features/newcomers"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -38,6 +39,11 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	if err := i.cfg.Allow(info.ID); err != nil {
 		return err
 	}
+	if i.isUnverified(info.ID) {
+		if err := i.makeRoomFor(info.ID, info.Addrs, true); err != nil {
+			return err
+		}
+	}
 	a := store.Announced{Publisher: info.ID, Head: head, Time: time.Now()}
 	for _, m := range info.Addrs {
 		if text := m.String(); len(text) <= store.MaxAnnouncedAddrBytes && len(a.Addrs) < maxAnnouncedAddrs {
@@ -45,7 +51,7 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 		}
 	}
 	seq, err := i.cfg.Store.SetAnnounced(a)
-	if errors.Is(err, store.ErrFull) && i.dropUnverified() {
+	if errors.Is(err, store.ErrFull) && i.evictFor(newcomers.HostOf(info.Addrs)) {
 		seq, err = i.cfg.Store.SetAnnounced(a)
 	}
 	if err != nil {
@@ -142,6 +148,7 @@ func (i *Ingester) Forget(publisher peer.ID) {
 		w.stop()
 		<-w.ended
 	}
+	i.forgetReleased(publisher)
 }
 
 func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
@@ -149,8 +156,10 @@ func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 		return err
 	}
 	unverified := i.isUnverified(publisher)
-	if unverified && !i.roomFor(publisher) {
-		return ErrBusy
+	if unverified {
+		if err := i.makeRoomFor(publisher, t.addrs, len(t.notices) > 0); err != nil {
+			return err
+		}
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -165,6 +174,9 @@ func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 		w.explicit = true
 	}
 	i.reportFailed(publisher, w.put(t))
+	if i.unverified[publisher] != nil {
+		i.limits.roster.Add(publisher, newcomers.HostOf(w.next.addrs), time.Now())
+	}
 	return nil
 }
 

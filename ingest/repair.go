@@ -249,7 +249,7 @@ func (w *worker) runRepair() bool {
 	defer w.i.mu.Unlock()
 	if r.finished > 0 {
 		w.uninterruptedUntil = time.Time{}
-		delete(w.i.unverified, w.publisher)
+		w.i.removeUnverified(w.publisher)
 	}
 	return true
 }

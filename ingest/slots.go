@@ -13,7 +13,7 @@ package ingest
 //  2. The worker does its work in sessions (session.go). A session needs a slot, and slots are granted in order
 //     of arrival, with a head start for announces. If others are waiting, the session starts no more of its backlog
 //     after its time slice. Until their first valid head, publishers have separate slots and rate limits
-//     (unverified.go), because anyone can forge their announces.
+//     (attempts.go), because anyone can forge their announces.
 //  3. Within a session, the scanner walks the chain back from the head and records the ads as pending. The feed
 //     (feed.go) hands them to lanes (lane.go), which fetch and apply them concurrently. The number of lanes adapts to
 //     the size of the entries and to CPU contention; see session.laneLimit. New ads get express lanes (express.go).

@@ -2,141 +2,38 @@ package ingest
 
 import (
 	"context"
-	"math/rand/v2"
-	"net"
+	"fmt"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
-	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/internal/base/memo"
+	"github.com/signpost-index/signpost/internal/features/newcomers"
 	"github.com/signpost-index/signpost/store"
 )
 
-// A publisher is unverified if it was announced but has never served a valid head. An attacker can announce any
-// number of publishers with a victim's address, so all unverified publishers share these limits.
+// A publisher is unverified if it was announced but has never served a valid head. This file limits how many of them are kept, and
+// attempts.go how often they are tried. Package newcomers decides who loses. In a pool, the assigner applies that policy before it
+// assigns a publisher, so the indexer neither refuses nor forgets an assigned one until it has maxUnverified.
 const (
-	// maxUnverified limits the number of unverified publishers that have a worker. At the limit, a new publisher evicts
-	// the publisher that has failed most often.
+	// maxUnverified limits the number of unverified publishers that have a worker; see Ingester.evictFor.
 	maxUnverified = store.MaxAnnounced
-	// triesASecond limits the sync attempts per second for all unverified publishers together. hostTriesAMinute limits
-	// their attempts per minute at any one host.
-	triesASecond     = 10
-	hostTriesAMinute = 6
-	// hostsLimited is the size of the LRU cache of per-host rate limiters. An evicted limiter starts again with all its
-	// tokens, so it must not be evicted before it has refilled, which takes a minute. At triesASecond, filling the
-	// cache takes longer than that.
-	hostsLimited = 10_000
-	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce.
+	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce, if there is no crowd.
 	tryUnverifiedFor = 24 * time.Hour
-	// maxRecheckDelay is the maximum time that a newly announced publisher waits before it checks the rate limits
-	// again. Tokens can become available early, because a successful attempt by another publisher refunds its token.
-	maxRecheckDelay = time.Second
-	// announcedSpread keeps newly announced publishers from all checking the rate limits at the same moment. The
-	// maximum random delay of a check is announcedSpread times the number of unverified publishers. The delay can be
-	// short, because each successful attempt returns its token, which the next publisher can use immediately.
-	announcedSpread = 2 * time.Millisecond
-	// lookupTimeout limits the DNS lookups for a publisher's addresses.
-	lookupTimeout = 5 * time.Second
+	// crowdCheckInterval is the interval at which the indexer forgets a crowd of unverified publishers.
+	crowdCheckInterval = 10 * time.Second
 )
 
-// tryLimits rate-limits the sync attempts for unverified publishers. It is safe for concurrent use.
-type tryLimits struct {
-	all    *rate.Limiter
-	hosts  *memo.Memo[string, *rate.Limiter]
-	lookup func(ctx context.Context, host string) ([]string, error)
-}
-
-func newTryLimits(all, perHost rate.Limit) *tryLimits {
-	hosts := memo.New(hostsLimited, func(string) *rate.Limiter { return rate.NewLimiter(perHost, hostTriesAMinute) })
-	return &tryLimits{all: rate.NewLimiter(all, triesASecond), hosts: hosts, lookup: net.DefaultResolver.LookupHost}
-}
-
-// try admits an attempt if the global limiter and the limiter of each host all have the needed number of tokens. It
-// then consumes one token from each limiter and returns 0. Otherwise it returns the minimum time to wait.
-func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) time.Duration {
-	wait := timeUntilTokens(l.all, needed, now)
-	for host := range hosts {
-		wait = max(wait, timeUntilTokens(l.hosts.Of(host), needed, now))
-	}
-	if wait > 0 {
-		return wait
-	}
-	l.all.AllowN(now, 1)
-	for host := range hosts {
-		l.hosts.Of(host).AllowN(now, 1)
-	}
-	return 0
-}
-
-// recheckDelay returns how long a rate-limited worker sleeps before it checks the limits again.
-//
-// The delay is random and grows with the number of unverified publishers. Otherwise all workers would wake up for each
-// new token, although only one worker can get it.
-func recheckDelay(wait time.Duration, unverified int, announced bool) time.Duration {
-	if announced {
-		spread := min(time.Duration(unverified)*announcedSpread, maxRecheckDelay)
-		return min(max(wait, rand.N(spread+1)), maxRecheckDelay)
-	}
-	return wait + rand.N(time.Duration(unverified)*time.Second/triesASecond+1)
-}
-
-// timeUntilTokens returns how long it takes for the limiter to have the given number of tokens. The result is zero or
-// negative if the limiter already has them.
-func timeUntilTokens(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
-	if l.Limit() == rate.Inf {
-		return 0
-	}
-	return time.Duration((tokens - l.TokensAt(now)) / float64(l.Limit()) * float64(time.Second))
-}
-
-// refund is called when a publisher has served a valid head. It returns the attempt's token to the global rate limiter,
-// and resets the limiter of the publisher's host. Only failed attempts count against the limits.
-func (l *tryLimits) refund(ctx context.Context, addr multiaddr.Multiaddr) {
-	l.all.AllowN(time.Now(), -1)
-	for host := range l.hostsOf(ctx, []multiaddr.Multiaddr{addr}) {
-		l.hosts.Remove(host)
-	}
-}
-
-// hostsOf returns the IP addresses that addrs resolve to, plus any host names that do not resolve. These are the keys
-// of the per-host rate limits. Limits per name would not work, because an attacker can point any number of names at one
-// victim.
-func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) map[string]bool {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	hosts := make(map[string]bool)
-	for _, a := range addrs {
-		if a == nil {
-			continue
-		}
-		multiaddr.ForEach(a, func(c multiaddr.Component) bool {
-			switch c.Protocol().Code {
-			case multiaddr.P_IP6ZONE:
-				return true
-			case multiaddr.P_DNS, multiaddr.P_DNS4, multiaddr.P_DNS6, multiaddr.P_DNSADDR:
-				if ips, err := l.lookup(ctx, c.Value()); err == nil {
-					for _, ip := range ips {
-						hosts[ip] = true
-					}
-					return false
-				}
-			}
-			hosts[c.Value()] = true
-			return false
-		})
-	}
-	return hosts
-}
+var errCrowded = fmt.Errorf("%w: %w", ErrBusy, newcomers.ErrCrowded)
 
 // markVerified marks a publisher as verified after it has served a valid head at addr. The rate limits for unverified
 // publishers then no longer apply to it.
 func (i *Ingester) markVerified(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
 	i.mu.Lock()
 	_, unverified := i.unverified[publisher]
-	delete(i.unverified, publisher)
+	i.limits.roster.Worked(publisher, time.Now())
+	i.removeUnverified(publisher)
 	i.mu.Unlock()
 	if !unverified {
 		return nil
@@ -150,7 +47,7 @@ func (i *Ingester) markVerified(ctx context.Context, publisher peer.ID, addr mul
 func (i *Ingester) noteError(publisher peer.ID, err error) error {
 	text := err.Error()
 	if i.isUnverified(publisher) {
-		if _, assigned := i.cfg.Store.Assignment(publisher); !assigned {
+		if !i.isAssigned(publisher) {
 			return nil
 		}
 		text = "never fetched: " + text
@@ -200,32 +97,91 @@ func (i *Ingester) isUnverified(publisher peer.ID) bool {
 	return !p.Mark.Ad.Defined() && p.Pending == 0 && p.AppliedCount == 0
 }
 
-// roomFor reports whether a worker may be started for an unverified publisher. If necessary, it evicts another
-// unverified publisher to make room.
-func (i *Ingester) roomFor(publisher peer.ID) bool {
+func (i *Ingester) isAssigned(publisher peer.ID) bool {
+	_, assigned := i.cfg.Store.Assignment(publisher)
+	return assigned
+}
+
+// removeUnverified stops counting a publisher as unverified. The caller must hold mu.
+func (i *Ingester) removeUnverified(publisher peer.ID) {
+	delete(i.unverified, publisher)
+	i.limits.roster.Remove(publisher)
+}
+
+// makeRoomFor returns ErrBusy unless a worker may be started for an unverified publisher. If necessary, it evicts another one. announced
+// is false if an operator or the pool has requested the sync.
+func (i *Ingester) makeRoomFor(publisher peer.ID, addrs []multiaddr.Multiaddr, announced bool) error {
+	host := newcomers.HostOf(addrs)
+	if announced && i.limits.roster.Refuses(publisher, host, time.Now()) && !i.isAssigned(publisher) {
+		return errCrowded
+	}
 	i.mu.Lock()
 	room := i.workers[publisher] != nil || len(i.unverified) < i.maxUnverified
 	i.mu.Unlock()
-	return room || i.dropUnverified()
+	if !room && !i.evictFor(host) {
+		return errCrowded
+	}
+	return nil
 }
 
-// dropUnverified evicts the unverified publisher that has failed most often. It returns false if none has failed.
-func (i *Ingester) dropUnverified() bool {
+// evictFor evicts an unverified publisher to make room for one at the given host, and reports whether it has found one. It chooses from
+// the host that has the most. If no host has clearly more than the given one, it chooses the publisher that has failed most often.
+func (i *Ingester) evictFor(host string) bool {
+	victim, found := i.limits.roster.Victim(host, func(peer.ID) bool { return true })
+	if !found {
+		victim, found = i.mostFailed(host)
+	}
+	if found {
+		i.evict(victim)
+	}
+	return found
+}
+
+// mostFailed returns the unverified publisher that has failed most often, except at hosts that have fewer than the given one.
+func (i *Ingester) mostFailed(host string) (publisher peer.ID, found bool) {
 	i.mu.Lock()
-	var worst *worker
-	for _, w := range i.unverified {
-		if w.failures > 0 && (worst == nil || w.failures > worst.failures) {
-			worst = w
+	defer i.mu.Unlock()
+	most := 0
+	for id, w := range i.unverified {
+		if w.failures > most && i.limits.roster.UsesAsMuch(id, host) {
+			publisher, most = id, w.failures
 		}
 	}
-	if worst != nil {
-		delete(i.unverified, worst.publisher)
+	return publisher, most > 0
+}
+
+// evict stops the worker of an unverified publisher, and drops its announces.
+func (i *Ingester) evict(publisher peer.ID) {
+	i.mu.Lock()
+	w := i.unverified[publisher]
+	if w != nil {
+		i.removeUnverified(publisher)
+		w.fresh, w.evicted = false, true
 	}
 	i.mu.Unlock()
-	if worst == nil {
-		return false
+	if w != nil {
+		w.stop()
+		i.forgetAnnounce(publisher, cid.Undef)
 	}
-	worst.stop()
-	i.forgetAnnounce(worst.publisher, cid.Undef)
-	return true
+}
+
+// forgetCrowd evicts the unverified publishers for which there is no room.
+func (i *Ingester) forgetCrowd(now time.Time) {
+	for _, publisher := range i.limits.roster.Surplus(now) {
+		if i.isUnverified(publisher) && !i.isAssigned(publisher) {
+			i.evict(publisher)
+		}
+	}
+}
+
+// forgetReleased deletes the stored announce and the status of an unverified publisher that has neither a role nor a worker. They would
+// otherwise take the room of other publishers.
+func (i *Ingester) forgetReleased(publisher peer.ID) {
+	i.mu.Lock()
+	working := i.workers[publisher] != nil
+	i.mu.Unlock()
+	if !working && i.isUnverified(publisher) && !i.isAssigned(publisher) {
+		i.forgetAnnounce(publisher, cid.Undef)
+		i.status.Remove(publisher)
+	}
 }

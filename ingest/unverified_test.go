@@ -3,23 +3,18 @@ package ingest
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
-	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
@@ -66,108 +61,6 @@ func TestUnverifiedPublisherIsRetriedWithoutAnnounce(t *testing.T) {
 	n.notify(c, c.head)
 	n.idle()
 	n.wantFound(mhs, "a")
-}
-
-// TestUnverifiedPublishersShareLimits checks the per-host and global rate limits on requests to publishers that have never served a valid
-// head. Without these limits, anyone could flood a victim by announcing publishers at the victim's address.
-func TestUnverifiedPublishersShareLimits(t *testing.T) {
-	now := time.Now()
-	l := newTryLimits(triesASecond, rate.Every(time.Minute/hostTriesAMinute))
-	l.lookup = func(context.Context, string) ([]string, error) { return []string{"192.0.2.1"}, nil }
-	hosts := func(addr string) map[string]bool { return l.hostsOf(t.Context(), httpath.Parse([]string{addr})) }
-	at := func(addr string) time.Duration { return l.try(hosts(addr), 1, now) }
-	for port := range hostTriesAMinute {
-		if port == hostTriesAMinute-1 {
-			if wait := l.try(hosts("/ip4/192.0.2.1/tcp/80/http"), 2, now); wait != 10*time.Second {
-				t.Errorf("a retry that would leave none waits for %s, want 10s", wait)
-			}
-		}
-		if wait := at(fmt.Sprintf("/ip4/192.0.2.1/tcp/%d/http", 1+port)); wait != 0 {
-			t.Fatalf("try %d waits for %s", port, wait)
-		}
-	}
-	if wait := at("/dns/name.example/tcp/80/http"); wait != 10*time.Second {
-		t.Errorf("one more at a name of the same address waits for %s, want 10s", wait)
-	}
-	if wait := at("/ip4/192.0.2.2/tcp/80/http"); wait != 0 {
-		t.Errorf("the first at another address waits for %s", wait)
-	}
-	l.refund(t.Context(), httpath.Parse([]string{"/ip4/192.0.2.1/tcp/80/http"})[0])
-	if wait := at("/ip4/192.0.2.1/tcp/80/http"); wait != 0 {
-		t.Errorf("after a success, the next try waits for %s", wait)
-	}
-	// Use up the global limit. The earlier attempts count towards it, except for the one that was refunded.
-	for n := 0; n < triesASecond-hostTriesAMinute-1; n++ {
-		if wait := at(fmt.Sprintf("/ip4/192.0.2.%d/tcp/80/http", 10+n)); wait != 0 {
-			t.Fatalf("of all, try %d waits for %s", n, wait)
-		}
-	}
-	if wait := at("/ip4/192.0.2.99/tcp/80/http"); wait <= 0 || wait > 100*time.Millisecond {
-		t.Errorf("of all, one more in this second waits for %s, want 100ms", wait)
-	}
-}
-
-// Unresponsive publishers wait for a token from the rate limiter before each retry. They must not all wake up for every token, and
-// they must not delay the first attempt of a newly announced publisher.
-func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
-	const dead, seconds = 1000, 20
-	synctest.Test(t, func(t *testing.T) {
-		waiting := &Ingester{ctx: t.Context(), unverified: make(map[peer.ID]*worker), limits: newTryLimits(triesASecond, rate.Inf)}
-		for n := range dead {
-			id := peer.ID(fmt.Sprint(n))
-			waiting.unverified[id] = newWorker(waiting, id)
-		}
-		var checks, attempts atomic.Int64
-		for _, w := range waiting.unverified {
-			go func() {
-				for wait.For(t.Context(), time.Until(w.retryAt)) {
-					checks.Add(1)
-					if w.admit() {
-						attempts.Add(1)
-						return
-					}
-				}
-			}()
-		}
-		for range seconds {
-			time.Sleep(time.Second)
-			announced := newWorker(waiting, "new")
-			announced.fresh = true
-			if !announced.admit() {
-				t.Fatal("a new publisher waits behind the retries")
-			}
-		}
-		if got, limit := checks.Load(), int64(dead+5*seconds*triesASecond); got > limit {
-			t.Errorf("the workers checked the limits %d times, want at most %d", got, limit)
-		}
-		if got, least := attempts.Load(), int64(seconds*triesASecond/4); got < least {
-			t.Errorf("%d retries were admitted, want at least %d", got, least)
-		}
-	})
-}
-
-// TestUnverifiedPublisherCannotEvadeAddressLimit changes the address of a publisher that is waiting for a rate limit. The rate limit
-// of the new address must then apply.
-func TestUnverifiedPublisherCannotEvadeAddressLimit(t *testing.T) {
-	c := newTestChain(t)
-	i := openNode(t, vfs.NewMem(), c).i
-	i.limits = newTryLimits(rate.Inf, rate.Every(time.Minute/hostTriesAMinute))
-	own, victim := httpath.Parse([]string{"/ip4/192.0.2.1/tcp/80/http"}), httpath.Parse([]string{"/ip4/192.0.2.2/tcp/80/http"})
-	for _, addrs := range [][]multiaddr.Multiaddr{own, victim} {
-		for range hostTriesAMinute {
-			i.limits.try(i.limits.hostsOf(t.Context(), addrs), 1, time.Now())
-		}
-	}
-	w := newWorker(i, c.id())
-	w.hasNext, w.next.addrs = true, own
-	if w.admit() {
-		t.Fatal("tried at an address that has used up its limit")
-	}
-	i.limits.refund(t.Context(), own[0])
-	w.next.addrs = victim
-	if w.admit() {
-		t.Error("the later announce is tried at an address that has used up its limit")
-	}
 }
 
 // TestUnverifiedPublisherWithMostFailuresIsEvicted checks that when there are too many unverified publishers, the one that has failed most

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -62,6 +61,7 @@ type worker struct {
 	fresh    bool        // a sync request has arrived since the last attempt
 	explicit bool        // an explicit sync is queued or running
 	failures int         // failed attempts while the publisher is unverified
+	evicted  bool        // the worker was stopped to make room for other unverified publishers
 
 	// Also guarded by Ingester.mu; see repair.go.
 	repair             *repair                 // the waiting repair, or nil
@@ -92,7 +92,7 @@ type worker struct {
 	unreachableSessions int                   // consecutive sessions that could not reach the publisher
 	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
 	overQuotaUntil      time.Time             // like pausedUntil, but only because of a quota
-	hosts               map[string]bool       // IP addresses or names of an unverified publisher; see worker.admit
+	hosts               []string              // IP addresses or names of an unverified publisher; see worker.admit
 	hostsOf             []multiaddr.Multiaddr // the addresses from which the field hosts was computed
 	earlyRetries        *rate.Limiter         // limits early retries; see maxEarlyRetries
 }
@@ -238,6 +238,7 @@ func (w *worker) requestFailed(t syncRequest, err error) {
 		w.i.mu.Lock()
 		defer w.i.mu.Unlock()
 		w.failures++
+		w.i.limits.roster.Failed(w.publisher)
 	}
 }
 
@@ -303,35 +304,6 @@ func (w *worker) giveUp(t syncRequest, err error, unverified bool) bool {
 		return true
 	}
 	return w.i.cfg.Allow(w.publisher) != nil || unverified && time.Since(t.asked) >= w.i.tryUnverifiedFor
-}
-
-// admit reports whether the rate limits allow an attempt for an unverified publisher now. If not, it schedules the
-// next check.
-func (w *worker) admit() bool {
-	now := time.Now()
-	w.i.mu.Lock()
-	announced, addrs := w.fresh, w.next.addrs
-	unverified := len(w.i.unverified)
-	w.i.mu.Unlock()
-	// Resolve the hosts again if a later announce has changed the addresses.
-	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) {
-		w.hosts, w.hostsOf = w.i.limits.hostsOf(w.ctx, addrs), addrs
-	}
-	needed := 2.0 // a retry must leave one token in reserve for newly announced publishers
-	if announced {
-		needed = 1
-	}
-	wait := w.i.limits.try(w.hosts, needed, now)
-	switch {
-	case wait <= 0:
-		w.hosts = nil
-		return true
-	case announced:
-		w.pausedUntil = now.Add(recheckDelay(wait, unverified, true))
-	default:
-		w.retryAt = now.Add(recheckDelay(wait, unverified, false))
-	}
-	return false
 }
 
 // spreadPoll delays a sync that no announce has caused if many start together, as after a restart or a takeover. An announce ends the
@@ -464,7 +436,7 @@ func (w *worker) exitIfIdle() bool {
 		return false
 	}
 	delete(w.i.workers, w.publisher)
-	delete(w.i.unverified, w.publisher)
+	w.i.removeUnverified(w.publisher)
 	return true
 }
 
@@ -473,8 +445,11 @@ func (w *worker) exitIfIdle() bool {
 func (w *worker) stopped() {
 	w.i.mu.Lock()
 	delete(w.i.workers, w.publisher)
-	delete(w.i.unverified, w.publisher)
+	w.i.removeUnverified(w.publisher)
 	t, again := w.next, w.fresh
+	if w.evicted {
+		w.i.status.Remove(w.publisher)
+	}
 	w.i.mu.Unlock()
 	if !again {
 		return
