@@ -27,7 +27,7 @@ var timerCoverage = map[string]coverage{
 	"indexer/internal/liveness.purgeInterval":          shortened,
 	"indexer.DefaultScrubInterval":                     shortened,
 
-	"assigner/internal/pool.staleAfter":      byStep(`wait 70m`),
+	"assigner/internal/pool.StaleAfter":      byStep(`wait 70m`),
 	"internal/cluster/checkin.downRetention": byStep(`wait 70m`),
 
 	"indexer/internal/backfill.maxStuckBackoff":  eightHours,

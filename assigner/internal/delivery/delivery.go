@@ -23,6 +23,8 @@
 // Delivered announces are kept for indexers that get the publisher later. The optional journal stores the undelivered
 // announces on disk.
 //
+// A publisher that has never served an advertisement may have to wait before it is assigned; see newcomers.go.
+//
 // A passive [Standby] forwards announces to the primary assigner instead of the indexers.
 //
 // # Invariants
@@ -30,7 +32,7 @@
 //   - [Table.Accept] succeeds only when the announce, or a newer one from the publisher, is durable in the journal or
 //     has been accepted by an owner or the primary assigner.
 //   - An undelivered announce is evicted only if its partition is full and it is older than a retention time. Until
-//     then, a full partition rejects new announces.
+//     then, a full partition rejects new announces. The exception is a crowd of publishers that have never worked.
 //   - Each queue has at most one entry, and one delivery in progress, per publisher.
 //   - Table.mu guards the table and all queues. It is not held during a delivery, a journal write or a call to [Pool].
 package delivery
@@ -50,6 +52,8 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/features/newcomers"
 	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
@@ -98,6 +102,10 @@ type Pool interface {
 	// Unfetched returns the publishers that have an owner, but from which that owner has fetched nothing yet. It maps
 	// each publisher to its last known address, or to nil.
 	Unfetched() map[peer.ID]multiaddr.Multiaddr
+	// Trials reports, for each publisher, whether an indexer has tried it and has got an advertisement.
+	Trials(publishers []peer.ID) []pool.Trial
+	// Dismiss asks the pool to release the publishers, unless they have served an advertisement.
+	Dismiss(publishers []peer.ID)
 }
 
 // Indexer is a member of the pool.
@@ -135,6 +143,7 @@ var (
 	ErrJournalFull = unavailable("journal_full", "the assigner's journal is full of announces that no indexer has accepted: "+
 		"announce again later; the pool's operator should check the indexers")
 	ErrNotTaken = unavailable("not_taken", "no indexer has accepted the announce yet: announce again later")
+	errCrowded  = &Error{"crowded", newcomers.ErrCrowded}
 	errPassive  = unavailable("passive",
 		"this assigner is a standby, and the primary cannot accept the announce now: announce again later")
 )
@@ -160,12 +169,13 @@ func (t *Table) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { t.retryDenied(ctx); return nil })
 	g.Go(func() error { t.findAddresses(ctx); return nil })
+	g.Go(func() error { t.runReviews(ctx); return nil })
 	return g.Wait()
 }
 
 // Accept handles an announce received over HTTP. It returns nil once an owner or the journal has stored the announce on
-// disk. From then on, this announce or a newer one from the publisher will reach an owner. If the announce is not
-// stored, Accept returns [message.ErrNotAllowed] or an [Error].
+// disk. From then on, this announce or a newer one from the publisher will reach an owner, unless the publisher is part
+// of a crowd that has never worked. If the announce is not stored, Accept returns [message.ErrNotAllowed] or an [Error].
 func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	defer func() {
 		// A publisher that hangs up has not been refused, and the table still delivers its announce.
@@ -241,7 +251,7 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 func (t *Table) storeAndQueue(an message.Announce) (seq uint64, repeated bool, err error) {
 	publisher := an.Publisher.ID
 	known := len(t.cfg.Having(publisher)) > 0
-	seq, repeated, isNew, err := t.put(an, known, time.Now())
+	seq, repeated, isNew, err := t.put(an, known, t.isNewcomer(publisher, known), time.Now())
 	if err != nil {
 		return 0, false, err
 	}
@@ -251,7 +261,7 @@ func (t *Table) storeAndQueue(an message.Announce) (seq uint64, repeated bool, e
 	for _, ix := range indexers {
 		t.send(ix, publisher, isNew)
 	}
-	if len(indexers) == 0 && isNew {
+	if len(indexers) == 0 && isNew && !t.newcomers.Waits(publisher) {
 		t.cfg.Pool.Want()
 	}
 	return seq, repeated, nil
@@ -274,6 +284,8 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 		return true, nil
 	case errors.Is(err, message.ErrNotAllowed):
 		return true, message.ErrNotAllowed
+	case isCrowdedResponse(err):
+		return true, errCrowded
 	case isErrorResponse(err):
 		t.log.Debug("primary assigner refused an announce", "publisher", an.Publisher.ID, "err", err)
 		return true, errPassive
@@ -286,6 +298,12 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 func isErrorResponse(err error) bool {
 	response, ok := errors.AsType[*message.StatusError](err)
 	return ok && response.Body != mount.NoAssigner
+}
+
+// isCrowdedResponse reports whether err is another assigner's response with errCrowded.
+func isCrowdedResponse(err error) bool {
+	response, ok := errors.AsType[*message.StatusError](err)
+	return ok && response.Body == errCrowded.Text
 }
 
 // URL returns the announce endpoint for an ingest URL. The ingest URL may have a path, for example if a proxy serves

@@ -48,6 +48,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 			Name: "signpost_assigner_announces_unavailable_total",
 			Help: "Announces refused with 503, by reason. not_taken means that indexers are slow or down, and there is no journal. " +
 				"journal_full and no_room mean that indexers have been slow or down for a long time. " +
+				"crowded means that too many new publishers at the announced address have never worked. " +
 				"passive means that this assigner is a standby, and the primary cannot accept announces.",
 		}, []string{"reason"}),
 		expired: factory.NewCounter(prometheus.CounterOpts{

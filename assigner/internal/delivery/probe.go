@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/features/newcomers"
 )
 
 const (
@@ -17,18 +19,50 @@ const (
 	// once per ownerCheckInterval.
 	ownerWait          = 10 * time.Second
 	ownerCheckInterval = 100 * time.Millisecond
-	// maxProbes limits the number of concurrent probes.
-	maxProbes = 8
+	// maxProbes limits the number of concurrent probes, and maxHostProbes those of one announced host.
+	maxProbes     = 8
+	maxHostProbes = maxProbes / 2
 )
+
+// probeSlots counts the running probes. The zero value is ready for use. It is safe for concurrent use.
+type probeSlots struct {
+	mu     sync.Mutex
+	total  int
+	byHost map[string]int
+}
+
+// acquire reports whether a probe of the host may start. If so, the caller must call release.
+func (s *probeSlots) acquire(host string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total == maxProbes || s.byHost[host] == maxHostProbes {
+		return false
+	}
+	if s.byHost == nil {
+		s.byHost = make(map[string]int)
+	}
+	s.total++
+	s.byHost[host]++
+	return true
+}
+
+func (s *probeSlots) release(host string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total--
+	s.byHost[host]--
+	if s.byHost[host] == 0 {
+		delete(s.byHost, host)
+	}
+}
 
 // Probe asks the publisher's owner to run a test fetch from the publisher, and returns the owner's result as raw JSON.
 func (t *Table) Probe(ctx context.Context, an message.Announce) (any, error) {
-	select {
-	case t.probes <- struct{}{}:
-		defer func() { <-t.probes }()
-	default:
+	host := newcomers.HostOf(an.Publisher.Addrs)
+	if !t.probes.acquire(host) {
 		return nil, errors.New("too many probes are running: try again later")
 	}
+	defer t.probes.release(host)
 	owner, err := t.awaitOwner(ctx, an.Publisher.ID)
 	if err != nil {
 		return nil, err

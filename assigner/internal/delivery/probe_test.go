@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -24,7 +25,7 @@ func TestProbeErrorNamesNoIndexer(t *testing.T) {
 		"did not respond": errors.New("announce to " + internalOwnerURL + ": connection refused"),
 		"too many probes": &message.StatusError{URL: internalOwnerURL, Code: http.StatusServiceUnavailable, Body: "too many probes"},
 	} {
-		table := &Table{log: slog.New(slog.DiscardHandler), probes: make(chan struct{}, 1)}
+		table := &Table{log: slog.New(slog.DiscardHandler)}
 		table.cfg.Pool = poolWithOneOwner{}
 		table.cfg.Links.Probe = func(context.Context, string, message.Announce) ([]byte, error) { return nil, failure }
 		_, err := table.Probe(t.Context(), message.Announce{})
@@ -32,4 +33,25 @@ func TestProbeErrorNamesNoIndexer(t *testing.T) {
 			t.Errorf("got %v, want %q without an address", err, want)
 		}
 	}
+}
+
+func TestHangingProbesOfOneHostLeaveRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hanging, working := announceAt(1, 1), announceAt(2, 2)
+		table := &Table{log: slog.New(slog.DiscardHandler)}
+		table.cfg.Pool = poolWithOneOwner{}
+		table.cfg.Links.Probe = func(ctx context.Context, _ string, an message.Announce) ([]byte, error) {
+			if an.Publisher.ID == hanging.Publisher.ID {
+				<-ctx.Done()
+			}
+			return nil, ctx.Err()
+		}
+		for range 2 * maxProbes {
+			go func() { _, _ = table.Probe(t.Context(), hanging) }()
+		}
+		synctest.Wait()
+		if _, err := table.Probe(t.Context(), working); err != nil {
+			t.Errorf("the probe of another host: %v", err)
+		}
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -185,6 +186,17 @@ func (q *queue) push(it *item) {
 	it.retry, it.sending, it.isNew = nil, false, false
 	q.ready = append(q.ready, it)
 	wait.Wake(q.woken) // if the channel is full, every worker already has a wakeup pending
+}
+
+// prune removes the ready items whose announces have left the table. They would accumulate while the receiver is unresponsive.
+func (q *queue) prune() {
+	q.ready = slices.DeleteFunc(q.ready, func(it *item) bool {
+		dropped := !it.poll && q.t.by[it.publisher] == nil
+		if dropped {
+			delete(q.items, it.publisher)
+		}
+		return dropped
+	})
 }
 
 // next dequeues a publisher, and returns the queue item and the publisher's newest announce. If the item is a poll

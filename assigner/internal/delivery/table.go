@@ -5,7 +5,6 @@ import (
 	"container/list"
 	"context"
 	"log/slog"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/features/newcomers"
 )
 
 const (
@@ -43,11 +43,13 @@ type Table struct {
 	outside []*queue           // queues for receivers outside the pool
 	primary *queue             // queue for the primary assigner; nil unless this assigner is a standby
 	passing singleflight.Group // deduplicates concurrent calls of passToPrimary
-	probes  chan struct{}      // semaphore for running probes
+	probes  probeSlots
 	seen    *message.Seen
 	denied  *lru.Cache[peer.ID, message.Announce]
 	journal *journal // nil if announces are kept only in memory
 	closed  sync.Once
+	// newcomers has the publishers in the table that have never served an advertisement. Publishers are added only with mu held.
+	newcomers newcomers.Roster
 
 	mu     sync.Mutex // guards all below, and the queues
 	by     map[peer.ID]*entry
@@ -105,7 +107,7 @@ func (p *partition) remove(e *entry) {
 func Open(cfg Config) (*Table, error) {
 	room := cmp.Or(cfg.Journal.Bytes, journalBytes) * 3 / 8
 	t := &Table{
-		cfg: cfg, log: cfg.Logger, probes: make(chan struct{}, maxProbes), seen: message.NewSeen(seenAnnounces),
+		cfg: cfg, log: cfg.Logger, seen: message.NewSeen(seenAnnounces),
 		by: make(map[peer.ID]*entry), queues: make(map[Indexer]*queue),
 		unassigned: partition{maxBytes: room / 3},
 		waiting:    partition{maxBytes: room - room/3},
@@ -119,7 +121,10 @@ func Open(cfg Config) (*Table, error) {
 	if err := t.openJournal(); err != nil {
 		return nil, err
 	}
-	for id := range t.by {
+	for id, e := range t.by {
+		t.mu.Lock()
+		t.addNewcomer(e, e.partition == &t.waiting) // the first review removes those that have worked
+		t.mu.Unlock()
 		t.sendOutside(id)
 		t.queueForPrimary(id)
 	}
@@ -128,9 +133,16 @@ func Open(cfg Config) (*Table, error) {
 
 // put stores an announce in place of the publisher's previous announce, and returns its sequence number. repeated is
 // true if the announce was seen before. isNew is true if the announce must be delivered. Both can be true (see
-// shouldResend). If there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
-func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
+// shouldResend). If there is no room, put returns an [Error].
+func (t *Table) put(an message.Announce, assigned, newcomer bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
 	an, size := trim(an)
+	var host string
+	if !assigned {
+		host = newcomers.HostOf(an.Publisher.Addrs)
+		if t.newcomers.Refuses(an.Publisher.ID, host, now) {
+			return 0, false, false, errCrowded
+		}
+	}
 	var record []byte
 	if t.journal != nil {
 		if record, err = encode(an, now); err != nil {
@@ -147,7 +159,7 @@ func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint
 		return e.seq, true, false, nil
 	}
 	p := t.partitionFor(assigned)
-	if !t.makeRoom(p, e, size, now) {
+	if assigned && !t.makeRoom(p, e, size, now) || !assigned && !t.makeRoomAmongUnassigned(host, e, size, now) {
 		t.seen.Forget(key)
 		if t.journal != nil {
 			return 0, false, false, ErrJournalFull
@@ -167,6 +179,9 @@ func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint
 	e.Announce, e.seq, e.at, e.record, e.size = an, t.seq, now, record, size
 	p.add(e)
 	t.write(e)
+	if newcomer {
+		t.addNewcomer(e, assigned)
+	}
 	return e.seq, repeated, true, nil
 }
 
@@ -230,6 +245,7 @@ func (t *Table) drop(e *entry) {
 	}
 	e.partition.remove(e)
 	delete(t.by, e.Publisher.ID)
+	t.newcomers.Remove(e.Publisher.ID)
 }
 
 // DropDelivered removes a publisher's announce if an owner has accepted it, so that the publisher is no longer wanted.
@@ -293,11 +309,17 @@ func (t *Table) awaitStored(ctx context.Context, publisher peer.ID, seq uint64) 
 	}
 }
 
-// Publishers returns the publishers that have an announce in the table. Each of them needs an owner.
+// Publishers returns the publishers that have an announce in the table and need an owner. It omits the newcomers that wait for a trial.
 func (t *Table) Publishers() []peer.ID {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.AppendSeq(make([]peer.ID, 0, len(t.by)), maps.Keys(t.by))
+	publishers := make([]peer.ID, 0, len(t.by))
+	for id := range t.by {
+		if !t.newcomers.Waits(id) {
+			publishers = append(publishers, id)
+		}
+	}
+	return publishers
 }
 
 // Backlog describes the announces that no owner has accepted. The table keeps one announce per publisher.
@@ -320,7 +342,7 @@ func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 		for element := p.list.Front(); element != nil; element = element.Next() {
 			e := element.Value.(*entry)
 			waited := now.Sub(e.since)
-			if waited < minWait {
+			if waited < minWait || t.newcomers.Waits(e.Publisher.ID) {
 				continue
 			}
 			b.Announces++

@@ -19,15 +19,17 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
 // fakePool is a pool with one indexer, which owns some publishers.
 type fakePool struct {
 	mu     sync.Mutex
 	owned  map[peer.ID]bool
-	answer error    // the error that Announce returns; nil if the indexer accepts announces
-	calls  int      // number of announces sent to the indexer
-	got    []string // heads of the announces that the indexer has accepted
+	dead   map[peer.ID]bool // the publishers that the indexer has tried in vain
+	answer error            // the error that Announce returns; nil if the indexer accepts announces
+	calls  int              // number of announces sent to the indexer
+	got    []string         // heads of the announces that the indexer has accepted
 }
 
 func (p *fakePool) Having(publisher peer.ID) []Indexer {
@@ -44,6 +46,28 @@ func (p *fakePool) Unfetched() map[peer.ID]multiaddr.Multiaddr { return nil }
 func (p *fakePool) Owned() ([]peer.ID, bool)                   { return nil, true }
 func (p *fakePool) Stuck() []peer.ID                           { return nil }
 func (p *fakePool) Name() string                               { return "indexer" }
+
+func (p *fakePool) Trials(publishers []peer.ID) []pool.Trial {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	results := make([]pool.Trial, len(publishers))
+	for n, id := range publishers {
+		if p.dead[id] {
+			results[n] = pool.TrialFailed
+		} else if p.owned[id] {
+			results[n] = pool.TrialPassed
+		}
+	}
+	return results
+}
+
+func (p *fakePool) Dismiss(publishers []peer.ID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, id := range publishers {
+		delete(p.owned, id)
+	}
+}
 
 func (p *fakePool) Poll(context.Context, peer.ID, multiaddr.Multiaddr) (bool, error) {
 	return true, nil

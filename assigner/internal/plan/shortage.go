@@ -142,7 +142,7 @@ func (t *tally) setUnprovenQuota() {
 	}
 	t.unprovenQuota = t.v.MaxStrangers
 	for _, cs := range t.placements {
-		if !slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain || c.Height > 0 }) {
+		if !slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain || c.Height > 0 || c.Pending > 0 }) {
 			t.unprovenQuota = max(t.unprovenQuota-1, 0)
 		}
 	}

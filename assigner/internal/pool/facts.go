@@ -16,10 +16,10 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// staleAfter is how long an indexer keeps a publisher from which it has never fetched an ad. After that time, the
+// StaleAfter is how long an indexer keeps a publisher from which it has never fetched an ad. After that time, the
 // assigner unassigns the publisher, unless the announce table still has an announce from it. Without this limit, forged
 // announces would fill the pool with publishers.
-const staleAfter = time.Hour
+const StaleAfter = time.Hour
 
 // holdJitter is the tolerance for comparing the end times of a maintenance hold, the period in which a restarting
 // indexer promises to ingest nothing. End times that differ by less are treated as equal.
@@ -151,7 +151,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 	for _, r := range f.Roles {
 		h := plan.HeldOf(r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
-		h.Stale, h.Hidden = empty && now.Sub(since) > staleAfter, HidesContent(r)
+		h.Stale, h.Hidden = empty && now.Sub(since) > StaleAfter, HidesContent(r)
 		if earlier := f.earlierReport(r); earlier != nil {
 			plan.SetEarlier(&h, plan.HeldOf(earlier, f.Plain))
 		}

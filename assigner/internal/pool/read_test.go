@@ -116,7 +116,7 @@ func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 // TestStaleExcludesPublisherWithContent covers a publisher that has content but no checkpoint, because its first ads are missing. The
 // publisher must not count as stale (assigned long ago, but never fetched), or the assigner would delete its content.
 func TestStaleExcludesPublisherWithContent(t *testing.T) {
-	f, long := new(Facts), time.Now().Add(-time.Hour-staleAfter)
+	f, long := new(Facts), time.Now().Add(-time.Hour-StaleAfter)
 	f.SetRoles([]admin.PublisherRole{
 		{Publisher: "never fetched", Role: admin.RoleOwner, Since: long},
 		{Publisher: "without a beginning", Role: admin.RoleOwner, Since: long, Gaps: 1, Multihashes: 7},

@@ -32,6 +32,8 @@ type Registry struct {
 	// firstPlanned is the time of the first plan. A member that joins later gets no steps until frontends have had time
 	// to discover it.
 	firstPlanned time.Time
+	// dismissed records when Router.Dismiss was called for each publisher.
+	dismissed map[peer.ID]time.Time
 }
 
 func newRegistry(cfg *Config) *Registry {

@@ -17,11 +17,11 @@ func TestStaleRoleIgnoresClockSkew(t *testing.T) {
 		seenBefore bool          // whether the assigner had polled the indexer before the assignment existed
 		staleAt    time.Duration
 	}{
-		"correct clock":                    {0, true, staleAfter},
-		"clock behind":                     {-day, true, staleAfter},
-		"clock ahead":                      {day, true, staleAfter},
-		"clock ahead, assigner restarts":   {day, false, staleAfter},
-		"correct clock, assigner restarts": {-staleAfter / 2, false, staleAfter / 2},
+		"correct clock":                    {0, true, StaleAfter},
+		"clock behind":                     {-day, true, StaleAfter},
+		"clock ahead":                      {day, true, StaleAfter},
+		"clock ahead, assigner restarts":   {day, false, StaleAfter},
+		"correct clock, assigner restarts": {-StaleAfter / 2, false, StaleAfter / 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			start := time.Now()

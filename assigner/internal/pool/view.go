@@ -67,6 +67,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		}
 		ix := n.view(now, p.cfg.Grace)
 		ix.Held = narrow(n.facts).Held(now)
+		p.registry.markDismissed(n.facts, ix.Held, now)
 		if n.up() {
 			plan.SetBranches(&ix, n.facts.branches)
 		}
@@ -135,9 +136,8 @@ func addPolicy(v *plan.View, policy *poolpolicy.Policy, outdated map[peer.ID]boo
 	}
 }
 
-// maxUnproven limits the number of assigned publishers that have never served an advertisement. Forged announces can
-// exhaust this quota for an hour, after which the forged publishers are unassigned. Forged announces cannot displace
-// publishers that the pool already knows.
+// maxUnproven limits the number of assigned publishers that have never served an advertisement. Package delivery asks for far fewer, but
+// does not know those that an earlier assigner has assigned.
 const maxUnproven = 10_000
 
 // Peek returns the planner's input without changing the pool. The view allows any number of rebalancing moves, unless
