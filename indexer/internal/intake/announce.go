@@ -39,11 +39,15 @@ type Receiver struct {
 	cfg       Config
 	announces *prometheus.CounterVec // counts announces by transport and result
 	probes    chan struct{}          // semaphore for running probes
+
+	probeLimits *probeLimits
 }
 
 // New returns a new Receiver.
 func New(cfg Config) *Receiver {
-	return &Receiver{cfg: cfg, announces: newAnnounceMetrics(cfg.Registerer), probes: make(chan struct{}, maxProbes)}
+	return &Receiver{
+		cfg: cfg, announces: newAnnounceMetrics(cfg.Registerer), probes: make(chan struct{}, maxProbes), probeLimits: newProbeLimits(),
+	}
 }
 
 // ReceiveAnnounce handles an announce from HTTP or gossip. If the advertisement is already pending, the indexer retries

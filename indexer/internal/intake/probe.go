@@ -21,7 +21,11 @@ func (in *Receiver) Probe(ctx context.Context, a message.Announce) (any, error) 
 	default:
 		return nil, fmt.Errorf("%d probes are running: try again later", maxProbes)
 	}
+	if err := in.probeLimits.admit(ctx, a.Publisher); err != nil {
+		return nil, err
+	}
 	verdict := in.cfg.Client.Probe(ctx, a.Publisher)
+	in.probeLimits.refund(ctx, a.Publisher, verdict)
 	if remarks := in.probeRemarks(a, verdict); len(remarks) > 0 {
 		if !strings.HasPrefix(verdict.Summary, "all is well") {
 			remarks = append(remarks, verdict.Summary)
