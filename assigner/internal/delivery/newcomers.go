@@ -17,8 +17,13 @@ import (
 // To try such a publisher, the pool must assign it, which involves plans, the pool map and the disks of its owners. Until its trial
 // starts, a newcomer is therefore only an entry in the table, which Table.Publishers omits.
 
-// reviewInterval is the interval at which the table learns the results of trials, starts further ones, and forgets newcomers.
-const reviewInterval = time.Second
+const (
+	// reviewInterval is the interval at which the table learns the results of trials, starts further ones, and forgets newcomers.
+	reviewInterval = time.Second
+	// maxDismissals limits the publishers that one review asks the pool to release. An indexer syncs its disk for each, so a call with
+	// hundreds could time out, and the pool would then suspend all steps for that indexer.
+	maxDismissals = 16
+)
 
 // isNewcomer reports whether no indexer has an advertisement of the publisher.
 func (t *Table) isNewcomer(publisher peer.ID, assigned bool) bool {
@@ -94,6 +99,9 @@ func (t *Table) forgetNewcomers(unproven []peer.ID, now time.Time) (dismissed []
 			continue // listed twice
 		}
 		if !t.newcomers.Waits(id) {
+			if len(dismissed) == maxDismissals {
+				continue
+			}
 			dismissed = append(dismissed, id)
 		}
 		t.drop(e)

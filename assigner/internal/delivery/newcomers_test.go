@@ -151,7 +151,7 @@ func TestForgottenCrowdLeavesTheQueueOfAnUnresponsiveReceiver(t *testing.T) {
 		for n := range 4 * newcomers.Room {
 			_ = c.Hear(t.Context(), announceAt(10+n, 1))
 		}
-		c.assignWanted(70*time.Second, func(peer.ID) bool { return false })
+		c.assignWanted(90*time.Second, func(peer.ID) bool { return false })
 		if !c.outside[0].isEmpty() {
 			t.Error("the queue still has publishers that the table has forgotten")
 		}
