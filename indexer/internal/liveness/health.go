@@ -10,14 +10,22 @@ import (
 )
 
 // CheckReachable is the health check that fails if fewer than half of the recently contacted publishers responded. It ignores inactive
-// and removed publishers, whose silence is known to be their own fault. A new publisher is counted as reached.
+// and removed publishers, whose silence is known to be their own fault. A new publisher is counted as reached. It also ignores publishers
+// that were released without ever having responded, because anyone can announce them.
 func (t *Tracker) CheckReachable(now time.Time) string {
+	released := make(map[peer.ID]bool)
+	for key := range t.failing.Range {
+		id := key.(peer.ID)
+		_, assigned := t.store.Assignment(id)
+		released[id] = !assigned && len(t.store.PublisherAddrs(id)) == 0
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	since := now.Add(-t.cfg.contactWindow())
 	failed, reached := 0, 0
 	for id := range t.failing.Range {
-		if st := t.entries[id.(peer.ID)].st; st.Phase == store.PhaseActive && !st.Tried.Before(since) {
+		st := t.entries[id.(peer.ID)].st
+		if st.Phase == store.PhaseActive && !st.Tried.Before(since) && !released[id.(peer.ID)] {
 			failed++
 		}
 	}

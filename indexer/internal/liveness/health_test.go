@@ -1,0 +1,22 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+func TestReleasedPublishersThatNeverRespondedDoNotAffectHealth(t *testing.T) {
+	t.Parallel()
+	w := openWorld(t, t.TempDir(), pollStart)
+	w.publish(0)
+	for _, id := range []peer.ID{"first", "second", "third"} {
+		w.tracker.Assigned(id, 0)
+		w.clock = w.clock.Add(time.Second)
+		w.tracker.Reached(id, errNoResponse)
+	}
+	if problem := w.tracker.CheckReachable(w.clock); problem != "" {
+		t.Errorf("health: got %q, want no problem", problem)
+	}
+}
