@@ -401,3 +401,16 @@ func TestReceiverRefusalsCauseOneWarning(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyTheNewestDeniedAnnouncesAreRemembered(t *testing.T) {
+	c := newTableCase(t, JournalConfig{})
+	c.cfg.Allowed = func(peer.ID) bool { return false }
+	for n := range 2 * maxDenied {
+		if err := c.hear(n, "h"); !errors.Is(err, message.ErrNotAllowed) {
+			t.Fatalf("got %v, want ErrNotAllowed", err)
+		}
+	}
+	if got := c.Denied(); len(got) != maxDenied || slices.Contains(got, announcetest.Publisher(0)) || c.size() > 0 {
+		t.Errorf("%d announces are remembered and %d stored, want the newest %d and none", len(got), c.size(), maxDenied)
+	}
+}
