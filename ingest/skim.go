@@ -303,8 +303,8 @@ func (sec *section) apply(s *session, ad *schema.Advertisement) error {
 		return err
 	}
 	change := storeapi.UnrecordedAd{
-		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Remove: held && ad.IsRm,
-		Passed: sec.passed,
+		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Passed: sec.passed,
+		Remove: ad.IsRm && (held || !s.i.cfg.Store.Frozen()),
 	}
 	if !sec.overtaken && len(sec.contexts)+len(sec.providers) < maxSkimUpdates {
 		if held && !ad.IsRm && !sec.contexts[contextOf(ad)] {

@@ -141,3 +141,32 @@ func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
 		t.Errorf("the ad after the gap was fetched %d more times, want 0", got)
 	}
 }
+
+// A store that compacts itself near its quota can be full without being frozen, and accepts the pending content afterwards.
+func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
+	c := newTestChain(t)
+	removed := testMultihashes(t, "removed", 1)
+	pending := store.AdRef{Prev: c.put("first", testMultihashes(t, "first", 1))}
+	n := openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	n.sync(c)
+	pending.Ad, pending.Pos = c.put("removed", removed), n.store.Progress(c.id()).Mark.Pos+1
+	removal := c.remove("removed")
+	w, err := n.store.Begin(store.Ad{AdRef: pending, Publisher: c.id(), Provider: c.id(), ContextID: []byte("removed"), Metadata: []byte("m")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Abort()
+	if err := w.Put(removed); err != nil {
+		t.Fatal(err)
+	}
+
+	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Total: 1 << 30})
+	n.notify(c, removal)
+	n.until("the removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
+	_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
+	if err != nil && !errors.Is(err, store.ErrConflict) {
+		t.Fatal(err)
+	}
+	n.wantGone(removed)
+}

@@ -65,7 +65,8 @@ type Inventory interface {
 	// HasRecord reports whether the store has a record with metadata for a provider and context ID.
 	HasRecord(provider peer.ID, contextID []byte) (bool, error)
 
-	// ApplyUnrecorded removes or updates an existing record and provider. It does not change the publisher's progress.
+	// ApplyUnrecorded removes or updates an existing record and provider. It does not change the publisher's progress. A store
+	// that is not frozen also remembers the removal of a record that it does not have, because older content may still be pending.
 	ApplyUnrecorded(ad UnrecordedAd) error
 
 	// SetFreezeReason durably replaces the reason for which the store is frozen. It does nothing if the store is not frozen.

@@ -21,7 +21,8 @@ type Quota interface {
 	LedgerBytes() int64
 	// DataWithin returns the size of the largest store whose usage, including that reserve, does not exceed the given one.
 	DataWithin(usage int64) int64
-	// Full reports whether the store has reached QuotaLimits.Chains, and has not fallen below QuotaLimits.Content since.
+	// Full reports whether the store has reached QuotaLimits.Chains, and has not fallen below QuotaLimits.Content since. It is also true
+	// for the rest of a compaction during which the store has used up its room for new advertisements. The store then need not freeze.
 	Full() bool
 	// StepBytes returns the size that a single write should not exceed.
 	StepBytes() int

@@ -17,7 +17,8 @@ import (
 //  2. Each measurement grants writers a budget that fits even after it has been flushed and compacted. The writer that finds the budget
 //     exhausted measures again, and the others wait. Far from the limits, the background task always renews the budget first.
 //  3. Near a limit, a measurement empties the log. A small store is also compacted before it concludes that the limit is reached.
-//     That can take a minute, so only content waits for it. Other writes continue while the usage is within the quota.
+//     That can take minutes, so only content waits for it. Other writes share the room that the compaction does not need. Newly found
+//     advertisements are rejected once half of it is used, so that the rest remains for removals.
 //  4. At the limits, the store rejects content, and then newly found advertisements. Other writes, such as removals, are never rejected.
 
 const (
@@ -51,15 +52,23 @@ func (f footprint) reserve() int64 { return compactionBytes(f.tables) * 5 / 4 }
 
 func (f footprint) usage() int64 { return f.tables + f.reserve() }
 
+// budgetFor returns the number of bytes that may be logged if the store may grow by the given room.
+func (f footprint) budgetFor(room int64) int64 { return room/logExpansion - f.unflushed }
+
+// spare returns the part of the quota that neither the tables nor their compaction needs.
+func (f footprint) spare(limits *storeapi.QuotaLimits) int64 {
+	return limits.Total - f.tables - compactionBytes(f.tables)
+}
+
 // budget returns the number of bytes that may be logged before the next measurement.
 func (f footprint) budget(limits *storeapi.QuotaLimits) int64 {
-	room := limits.Total - f.tables - compactionBytes(f.tables)
+	room := f.spare(limits)
 	for _, limit := range []int64{limits.Content, limits.Chains} {
 		if f.usage() < limit {
 			room = min(room, limit-f.usage()+limits.Total/overshootDivisor)
 		}
 	}
-	return room/logExpansion - f.unflushed
+	return f.budgetFor(room)
 }
 
 // quota implements storeapi.Quota.
@@ -75,9 +84,11 @@ type quota struct {
 	noContent  atomic.Bool
 	full       atomic.Bool
 	wasFull    atomic.Bool // see NoteWasFull
-	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. The limits are not
-	// applied in between. It changes only while measuring is held.
+	// compactionDue is true from the measurement that requires a compaction until the end of that compaction. It changes only while
+	// measuring is held. The store is not measured in between: emptying the log would wait for the compaction, and the tables may
+	// include its copies.
 	compactionDue atomic.Bool
+	chainsUntil   atomic.Int64 // the value of written at which the store counts as full while compactionDue is true
 
 	// The locks are acquired in this order.
 	putting    wait.Mutex // serializes writers of postings, so that only one can overdraw the budget
@@ -130,7 +141,9 @@ func (q *quota) Headroom() float64 {
 }
 
 // Full implements storeapi.Quota.
-func (q *quota) Full() bool { return q.full.Load() }
+func (q *quota) Full() bool {
+	return q.full.Load() || q.compactionDue.Load() && q.written.Load() >= q.chainsUntil.Load()
+}
 
 // NoteWasFull makes the next measurement assume that Full was true before a restart. It then stays true until there is room for content.
 func (q *quota) NoteWasFull() { q.wasFull.Store(true) }
@@ -200,28 +213,40 @@ func (q *quota) Refresh(ctx context.Context) error {
 	return errors.Join(err, q.compactIfDue(ctx))
 }
 
-// renew measures the store. It grants a new budget, even after an error, unless that must wait for a compaction.
+// renew measures the store and grants a new budget, even after an error. It does nothing while a compaction is due.
 // The caller holds q.measuring.
-func (q *quota) renew(ctx context.Context) (err error) {
-	s, limits, step := q.s, q.limits.Load(), int64(q.StepBytes())
-	f, written := q.measure()
+func (q *quota) renew(ctx context.Context) error {
+	if q.compactionDue.Load() {
+		return nil
+	}
+	limits := q.limits.Load()
+	f, written, err := q.measureExactly(ctx)
+	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
+	needsCompaction := grown && f.usage()+f.unflushed >= limits.Content && f.tables <= smallStoreBytes
+	if !needsCompaction || q.s.Disk.Err() != nil {
+		q.publish(f, written)
+		return err
+	}
+	budget := max(f.budgetFor(f.spare(limits)), int64(q.StepBytes()))
+	q.chainsUntil.Store(written + budget/2)
+	q.writeUntil.Store(written + budget)
+	q.compactionDue.Store(true)
+	return err
+}
+
+// measureExactly is like measure, but first empties the log if the store is near a limit. The results are valid even after an error.
+// The caller holds q.measuring.
+func (q *quota) measureExactly(ctx context.Context) (f footprint, written int64, err error) {
+	f, written = q.measure()
 	if q.compacted == 0 || f.tables < q.compacted {
 		q.compacted = f.tables
 	}
-	if f.budget(limits) < step && f.unflushed >= step/2 && s.Disk.Err() == nil {
-		err = s.EmptyLog(ctx)
+	step := int64(q.StepBytes())
+	if f.budget(q.limits.Load()) < step && f.unflushed >= step/2 && q.s.Disk.Err() == nil {
+		err = q.s.EmptyLog(ctx)
 		f, written = q.measure()
 	}
-	grown := f.tables-q.compacted >= max(q.compacted/regrowthDivisor, minRegrowthBytes)
-	if grown && f.usage()+f.unflushed >= limits.Content && f.tables <= smallStoreBytes && s.Disk.Err() == nil {
-		q.compactionDue.Store(true)
-	}
-	if !q.compactionDue.Load() {
-		q.publish(f, written)
-	} else if f.usage() < limits.Total {
-		q.writeUntil.Store(written + step)
-	}
-	return err
+	return f, written, err
 }
 
 // compactIfDue runs the compaction that a measurement has required, or waits for it. It grants a new budget, even after an error.
@@ -237,11 +262,11 @@ func (q *quota) compactIfDue(ctx context.Context) error {
 	err := errors.Join(q.s.Index.Compact(ctx), q.s.Rows.Compact(ctx, []byte{0}, []byte{0xff}, false))
 	q.measuring.Lock()
 	defer q.measuring.Unlock()
-	f, written := q.measure()
+	f, written, measureErr := q.measureExactly(ctx)
 	q.compacted = f.tables
 	q.publish(f, written)
 	q.compactionDue.Store(false)
-	return err
+	return errors.Join(err, measureErr)
 }
 
 // publish applies the limits to the results of measure, and grants a new budget. The caller holds q.measuring.

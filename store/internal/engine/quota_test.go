@@ -1,6 +1,8 @@
 package engine_test
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -10,11 +12,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/inventory"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestRemovalDuringACompactionForTheQuota fills a quota, and stalls the compaction that precedes the freeze.
-func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
+// stallCompaction fills a store's quota, and returns once the compaction that precedes the freeze has stalled. The compaction
+// resumes when the test ends. prepare is called before the quota is filled.
+func stallCompaction(t *testing.T, limits storeapi.QuotaLimits, prepare func(*state.State)) *state.State {
 	stalled, resume := make(chan struct{}), make(chan struct{})
 	stall := sync.OnceFunc(func() {
 		close(stalled)
@@ -26,16 +33,18 @@ func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
 		}
 		return nil
 	})))
-	s.Quota.SetLimits(storeapi.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10})
-	small, large := storetest.NewChain("small", "a"), storetest.NewChain("large", "b")
-	storetest.Write(t, s, small.Next("removed", "m"), storetest.Content, storetest.MH(1))
+	s.Quota.SetLimits(limits)
+	prepare(s)
 
-	var writers sync.WaitGroup
-	defer writers.Wait()
-	defer close(resume)
-	filled, removed := make(chan error, 1), make(chan error, 1)
-	writers.Go(func() {
-		_, err := storetest.TryWrite(s, large.Next("filler", "m"), storetest.Content, storetest.MHs(1000, 50_000)...)
+	var filler sync.WaitGroup
+	t.Cleanup(func() {
+		close(resume)
+		filler.Wait()
+	})
+	filled := make(chan error, 1)
+	filler.Go(func() {
+		ad := storetest.NewChain("large", "b").Next("filler", "m")
+		_, err := storetest.TryWrite(s, ad, storetest.Content, storetest.MHs(1_000_000, uint64(limits.Total/10))...)
 		filled <- err
 	})
 	select {
@@ -43,17 +52,73 @@ func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
 	case err := <-filled:
 		t.Fatalf("the content was written without a compaction: %v", err)
 	}
-	writers.Go(func() {
-		_, err := storetest.TryWrite(s, small.Next("removed", ""), storetest.Removal)
-		removed <- err
-	})
+	return s
+}
+
+// withoutWaiting runs writes that must not wait for a stalled compaction.
+func withoutWaiting(t *testing.T, what string, write func() error) {
+	t.Helper()
+	done := make(chan error, 1)
+	go func() { done <- write() }()
 	select {
-	case err := <-removed:
+	case err := <-done:
 		storetest.Must(t, err)
 	case <-time.After(20 * time.Second):
-		t.Fatal("the removal waits for the compaction")
+		t.Fatalf("%s waits for the compaction", what)
 	}
+}
+
+func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
+	small := storetest.NewChain("small", "a")
+	s := stallCompaction(t, storeapi.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10}, func(s *state.State) {
+		storetest.Write(t, s, small.Next("removed", "m"), storetest.Content, storetest.MH(1))
+	})
+	withoutWaiting(t, "the removal", func() error {
+		_, err := storetest.TryWrite(s, small.Next("removed", ""), storetest.Removal)
+		return err
+	})
 	if got := storetest.Found(t, s, storetest.MH(1)); len(got) > 0 {
 		t.Errorf("got %v after the removal, want nothing", got)
+	}
+}
+
+// TestNewAdsLeaveRoomForRemovalsDuringACompaction does what ingest does: it records new ads until the store is full, and then applies
+// removals without recording them.
+func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
+	const total, contexts = 4 << 20, 50
+	small := storetest.NewChain("small", "a")
+	limits := storeapi.QuotaLimits{Content: total * 95 / 100, Chains: total * 97 / 100, Total: total}
+	s := stallCompaction(t, limits, func(s *state.State) {
+		for n := range uint64(contexts) {
+			storetest.Write(t, s, small.Next(fmt.Sprint(n), "m"), storetest.Content, storetest.MH(n))
+		}
+	})
+	withoutWaiting(t, "a walk", func() error {
+		for pos := rows.Position(1_000_000); ; pos-- {
+			err := chains.On(s).AddScanned("busy", []rows.AdRef{storetest.Link(pos, pos-1)}, 0, nil)
+			if errors.Is(err, storeapi.ErrQuotaFull) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+		}
+	})
+	withoutWaiting(t, "a removal", func() (err error) {
+		for n := range contexts {
+			ad := small.Next(fmt.Sprint(n), "")
+			err = errors.Join(err, inventory.On(s).ApplyUnrecorded(storeapi.UnrecordedAd{
+				Publisher: ad.Publisher, Provider: ad.Provider, Ad: ad.Ad, Pos: uint64(ad.Pos), ContextID: ad.ContextID, Remove: true,
+			}))
+		}
+		return errors.Join(err, s.Sync())
+	})
+	for n := range uint64(contexts) {
+		if got := storetest.Found(t, s, storetest.MH(n)); len(got) > 0 {
+			t.Errorf("got %v after the removal, want nothing", got)
+		}
+	}
+	if size := s.Bytes(); size > total/2 {
+		t.Errorf("the store has %d bytes, so a copy by the compaction would exceed the quota of %d", size, total)
 	}
 }

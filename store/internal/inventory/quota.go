@@ -63,7 +63,8 @@ func (c Store) ApplyUnrecorded(u storeapi.UnrecordedAd) error {
 			return err
 		}
 		held, err := change.OnlyHeld(effect)
-		if err == nil && change.Rec.Held() {
+		mayGetContent := u.Remove && !t.Committed().Frozen()
+		if err == nil && (change.Rec.Held() || mayGetContent) {
 			err = change.ChangeRecord(records.Written{}, held)
 		}
 		if err != nil || held.Provider == nil {
