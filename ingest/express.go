@@ -29,7 +29,10 @@ func newCapacity(processors int, memoryBytes int64) capacity {
 
 // share returns the capacity that the lane currently uses, and the account to which its CPU time is charged.
 func (l *lane) share() (*capacity, *account) {
-	if l.express {
+	switch {
+	case l.walking:
+		return &l.i.walking, &l.usedWalking
+	case l.express:
 		return &l.i.express, &l.usedExpress
 	}
 	return &l.i.capacity, &l.used

@@ -25,13 +25,32 @@ func (n *testNetwork) announceBacklog(ads int, delay time.Duration) *testServer 
 	return server
 }
 
-// occupyCPU takes all CPU slots of the backlog for the rest of the test.
-func (n *testNetwork) occupyCPU() {
+// occupyCPU takes all CPU slots of a capacity, and returns them.
+func (n *testNetwork) occupyCPU(c capacity) (taken []*slot) {
 	for range max(n.i.cfg.Processors, 2) + spareCPUSlots {
-		if _, err := n.i.cpuSlots.acquire(n.t.Context(), new(account)); err != nil {
+		s, err := c.cpuSlots.acquire(n.t.Context(), new(account))
+		if err != nil {
 			n.t.Fatal(err)
 		}
+		taken = append(taken, s)
 	}
+	return taken
+}
+
+// Lanes keep their CPU slots while the store makes their content wait for a compaction.
+func TestRemovalsDoNotWaitForTheCPUSlotsOfLanes(t *testing.T) {
+	inNetwork(t, func(t *testing.T, n *testNetwork) {
+		c, server := n.newPublisher()
+		for _, s := range append(n.occupyCPU(n.i.capacity), n.occupyCPU(n.i.express)...) {
+			defer s.release()
+		}
+		removal := c.remove("removed")
+		n.announce(removal, server)
+		time.Sleep(time.Second)
+		if got := n.store.Progress(c.id()).Mark.Ad; got != removal {
+			t.Errorf("got the checkpoint %s, want the removal %s", got, removal)
+		}
+	})
 }
 
 func TestNewAdsOvertakeABacklogThatHasAllCPUs(t *testing.T) {
@@ -39,7 +58,7 @@ func TestNewAdsOvertakeABacklogThatHasAllCPUs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inNetwork(t, func(t *testing.T, n *testNetwork) {
 				caughtUp, caughtUpServer := n.newPublisher()
-				n.occupyCPU()
+				n.occupyCPU(n.i.capacity)
 				busy := n.announceBacklog(ads, 0)
 				for k := range 3 * maxExpressLanes {
 					time.Sleep(time.Second)

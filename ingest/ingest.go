@@ -110,6 +110,7 @@ type Ingester struct {
 	unverifiedSlots *slots
 	capacity
 	express      capacity            // for express lanes
+	walking      capacity            // for walks, which apply only ads without entries
 	lanes        *semaphore.Weighted // see maxAllLanes
 	runningLanes atomic.Int64        // of all sessions, without express lanes
 	expressLanes *semaphore.Weighted // see maxAllExpressLanes
@@ -178,6 +179,7 @@ func Open(cfg Config) (*Ingester, error) {
 		unverifiedSlots: newSlots(maxUnverifiedSessions, sessionTimeSlice),
 		capacity:        newCapacity(cfg.Processors, cfg.MemoryBytes/4),
 		express:         newCapacity(cfg.Processors, cfg.MemoryBytes/16),
+		walking:         newCapacity(cfg.Processors, 0),
 		lanes:           semaphore.NewWeighted(maxAllLanes),
 		expressLanes:    semaphore.NewWeighted(maxAllExpressLanes),
 		stages:          newStageBook(m.stageSeconds),

@@ -18,6 +18,7 @@ import (
 type lane struct {
 	*session
 	express bool         // the lane uses Ingester.express
+	walking bool         // the lane belongs to a walk, and uses Ingester.walking
 	file    *mirrorFiles // mirror files of the current ad; may be nil
 	entries []byte       // first entries block of the current ad; nil if not fetched yet
 	cpuSlot *slot        // nil unless a CPU slot is held

@@ -65,8 +65,8 @@ type session struct {
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
 	stop      context.CancelCauseFunc
-	// used and usedExpress are the CPU time that the session has used of each capacity; see type slots.
-	used, usedExpress account
+	// These accounts are the CPU time that the session has used of each capacity; see type slots.
+	used, usedExpress, usedWalking account
 	// unverifiedSeat is nil unless the session holds a slot for unverified publishers. Only the scanner uses it.
 	unverifiedSeat *seat
 	// readsNewAds is set while a walk loads ads that can get an express lane.

@@ -106,8 +106,9 @@ type walk struct {
 
 func (s *session) newWalk(at store.Scan) *walk {
 	s.prefetcher.unlistedAds = 0
-	// The scanner cannot handle announces while it applies removals, so it must not wait behind the backlog.
-	return &walk{s: s, at: at, expressAbove: at.Pos, flushed: time.Now(), lane: &lane{session: s, express: true}}
+	// Removals must not wait for the CPU slots of other lanes, which keep them while their content waits for a compaction. The scanner
+	// could not handle announces in the meantime either.
+	return &walk{s: s, at: at, expressAbove: at.Pos, flushed: time.Now(), lane: &lane{session: s, walking: true}}
 }
 
 // resumeWalk returns a walk that starts at a stored cursor.
