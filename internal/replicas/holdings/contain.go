@@ -46,11 +46,15 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	}
 	result := c.compareProgress(wanted)
 	switch {
-	case !result.Enough() && c.hasAllPieces(wanted):
-		return Result{Replicas: wanted}
-	case result.Enough() && !c.hasUnnoticedBranches(wanted):
+	case !result.Enough() && !c.hasAllPieces(wanted):
+		return result
+	case !c.hasUnnoticedBranches(wanted):
+		// Pieces need this check too, because an indexer that has missed a fork can report that the abandoned branch precedes the
+		// current one.
 		return Result{Cause: OtherBranch}
-	case result.Enough() && !c.hasRanges(c.needed.layout.Uncounted, wanted):
+	case !result.Enough():
+		return Result{Replicas: wanted}
+	case !c.hasRanges(c.needed.layout.Uncounted, wanted):
 		return Result{Cause: Unknown}
 	}
 	return result

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 )
 
@@ -92,5 +94,33 @@ func TestDrainingIndexerDoesNotPreventTheCopyOfABranch(t *testing.T) {
 	parts := append(forkedParts("xF-L, -F F-N"), draining.OrderOnly())
 	if !SeemsToLackOffChain(parts, 0, "xF-L", 2) {
 		t.Error("the abandoned range seems to have two replicas, want one")
+	}
+}
+
+// A holder has taken the chain over at N without noticing a fork at F, and reports that its abandoned span precedes N. The only other
+// indexer with that span is down. The owner has read as much as the holder, but its checkpoint is lower.
+func TestFalseOrderDoesNotReplaceAnAbandonedRange(t *testing.T) {
+	replica := func(id peer.ID, p admin.CoveredPublisher) Replica {
+		return ReplicasOf(admin.Coverage{ID: id, Publishers: []admin.CoveredPublisher{p}}, nil)[0]
+	}
+	holder := replica("holder", admin.CoveredPublisher{
+		Role: admin.RoleHolder, Ranges: spans("N-8"), Spans: spans("F-L"), Mark: "8", Passed: "9", Height: 9,
+		Layout: &admin.Layout{Complete: true, Order: []string{"F", "L", "N", "8"}},
+	})
+	owner := replica("owner", admin.CoveredPublisher{
+		Role: admin.RoleOwner, Ranges: spans("-F F-N N-"), Mark: "8", Height: 8, Ahead: 1,
+	})
+	abandoned := forkedParts("xF-L")[0]
+	witness := replica("witness", admin.CoveredPublisher{
+		Role: admin.RoleHolder, Ranges: abandoned.Ranges, Layout: abandoned.Layout, OffChain: true, OffChainParts: abandoned.OffChain,
+	})
+	scopes := map[string]Scope{"lookup of a frozen indexer": ReportedContent, "lookup": ConfirmedContent, "deletion": AllContent}
+	for name, scope := range scopes {
+		for _, isDown := range []bool{false, true} {
+			witness.Unavailable = isDown
+			if got := Compare([]Replica{owner, witness}, holder, scope, 1); got.Enough() == isDown {
+				t.Errorf("%s, the witness is down: %t: got %+v, want enough replicas: %t", name, isDown, got, !isDown)
+			}
+		}
 	}
 }
