@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
-// Lookups may need a stale backend for other publishers (see package tracker). If current replicas have all content of a stale replica, its
-// results are suspect, and are dropped: a current replica returns the same records, unless they have been removed.
+// Lookups may need a stale backend for other publishers (see package tracker). A result of a stale replica is suspect if current replicas
+// have stored that content too. It is dropped: a current replica returns the same record, unless that has been removed.
 //
 // Results name only their provider, so this works only for a provider that is its own publisher. For the same reason, a record that no
 // other backend returns may be from another publisher. The stale backend then counts as unresponsive, so that "not found" stays true.
@@ -53,7 +53,7 @@ func resolveSuspects(
 	}
 	for _, s := range suspects {
 		switch {
-		case len(failed) > 0 && !s.replacement.IsCompleteWithout(failed):
+		case len(failed) > 0 && !s.replacement.CoversWithout(failed, s.result.Position.Height):
 			needed = append(needed, s.result)
 		case truncated && len(trusted) > 0:
 		case !q.Wants(s.result.Item()):

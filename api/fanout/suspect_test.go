@@ -10,6 +10,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
@@ -128,6 +129,63 @@ func TestPopularLookupWithANeededBackendThatLags(t *testing.T) {
 				_, err := f.Select(t.Context(), mh, c.query, func(find.ProviderResult) bool { return true })
 				if (err != nil) != c.partial {
 					t.Errorf("got the error %v, want a partial answer: %t", err, c.partial)
+				}
+			})
+		})
+	}
+}
+
+// TestLookupWithAStaleReplicaThatHasNewerContent models a full pool. Backend b has the chain up to height 8, and then applies nothing for
+// minutes. Backend a has stored the chain only up to height 5, but keeps applying removals.
+func TestLookupWithAStaleReplicaThatHasNewerContent(t *testing.T) {
+	const record = "p/context/metadata"
+	type outcome struct{ found, partial bool }
+	for _, c := range []struct {
+		name   string
+		a      string   // the report of a
+		atA    []string // the response of a
+		height uint64   // of b's result
+		want   outcome
+	}{
+		{name: "a frozen owner has removed the record", a: "p[..m]@5", height: 5, want: outcome{partial: true}},
+		{name: "a holder has removed the record", a: "p[..m]", height: 3, want: outcome{partial: true}},
+		{name: "a has the record", a: "p[..m]", atA: []string{record}, height: 3, want: outcome{found: true}},
+		{name: "a fails", a: "p[..m]", atA: []string{"fail"}, height: 3, want: outcome{found: true, partial: true}},
+		{name: "only b has the record", a: "p[..m]", height: 6, want: outcome{found: true}},
+		{name: "the height is unknown", a: "p[..m]", want: outcome{found: true}},
+		{name: "a lacks the start of the chain", a: "p[k..m]", height: 5, want: outcome{found: true}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := New(Config{Backends: []Backend{
+					{Name: "a", Finder: &actor{steps: c.atA}},
+					{Name: "b", Finder: positioned{&actor{steps: []string{record}}, c.height}},
+				}})
+				for range 3 {
+					time.Sleep(time.Minute)
+					all := []Holdings{replica("a", time.Now(), c.a), replica("b", time.Now(), "p[..]@8")}
+					atA, atB := &all[0].Coverage.Publishers[0], &all[1].Coverage.Publishers[0]
+					atA.Publisher, atB.Publisher = peerNamed("p"), peerNamed("p")
+					atA.Mark, atA.Passed, atA.ExactHeight = "m", "removal", true
+					atB.Mark, atB.ExactHeight = "n", true
+					if atA.Role == admin.RoleHolder {
+						atA.Height, atA.Layout = 9, &admin.Layout{Complete: true, Heights: map[string]uint64{"m": 5}}
+					} else {
+						all[0].Coverage.Frozen, atA.Ahead = true, 4
+					}
+					f.SetHoldings(all)
+				}
+
+				var got outcome
+				for _, err := range f.Find(t.Context(), mh) {
+					got.found, got.partial = got.found || err == nil, err != nil
+				}
+				if got != c.want {
+					t.Errorf("Find: got %+v, want %+v", got, c.want)
+				}
+				batch, err := f.FindBatch(t.Context(), []multihash.Multihash{mh})
+				if got = (outcome{len(batch.Results) > 0, len(batch.Missing) > 0}); err != nil || got != c.want {
+					t.Errorf("FindBatch: got %+v and %v, want %+v", got, err, c.want)
 				}
 			})
 		})

@@ -37,7 +37,10 @@ func (c *Coverage) ReplacementFor(backend string, publisher peer.ID, height uint
 		return nil
 	}
 	r := shard.replacements[replicaKey{backend, publisher}]
-	if r != nil && !r.stale.OffChain && height > max(holdings.Progress(r.stale.CoveredPublisher), r.stale.AboveHeight) {
+	if r == nil || !r.extent.includes(height) {
+		return nil
+	}
+	if !r.stale.OffChain && height > max(holdings.Progress(r.stale.CoveredPublisher), r.stale.AboveHeight) {
 		return nil // the advertisement is newer than the report, so the current replicas may not have it yet
 	}
 	return r

@@ -15,21 +15,43 @@ type holding struct {
 	holdings.Replica
 }
 
-// Replacement is a stale replica, and the current replicas of the same publisher.
+// Replacement is a stale replica, and the current replicas of the same publisher. They have all of its content, or that of the older
+// advertisements. The latter is usual in a pool that is short of space, because its indexers freeze at different heights.
 type Replacement struct {
 	stale   holdings.Replica
 	current []holding
+	extent  replaced // what all current replicas have together
 }
 
-// IsCompleteWithout reports whether the current replicas have all the content of the stale one, even without the named backends.
-func (r *Replacement) IsCompleteWithout(absent []string) bool {
+// replaced describes which content of a stale replica other replicas have.
+type replaced struct {
+	all  bool
+	upTo uint64 // if all is false, the height up to which they have the chain
+}
+
+// includes reports whether the other replicas have the content of a result. The height of a result is that of the newest advertisement
+// for its context, so no later one has added the content. It is 0 if unknown.
+func (r replaced) includes(height uint64) bool { return r.all || 0 < height && height <= r.upTo }
+
+// CoversWithout reports whether the current replicas have the content of a result at the given height, even without the named backends.
+func (r *Replacement) CoversWithout(absent []string, height uint64) bool {
+	return r.extentWithout(absent).includes(height)
+}
+
+func (r *Replacement) extentWithout(absent []string) replaced {
 	var others []holdings.Replica
 	for _, h := range r.current {
 		if !slices.Contains(absent, h.backend) {
 			others = append(others, h.Replica)
 		}
 	}
-	return len(others) > 0 && holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough()
+	switch {
+	case len(others) == 0:
+		return replaced{}
+	case holdings.Compare(others, r.stale, holdings.ReportedContent, 1).Enough():
+		return replaced{all: true}
+	}
+	return replaced{upTo: holdings.PrefixHeight(others, r.stale)}
 }
 
 // findReplacements returns the replacement of each stale replica that has one.
@@ -61,7 +83,8 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 					r.current = append(r.current, other)
 				}
 			}
-			if r.IsCompleteWithout(nil) {
+			r.extent = r.extentWithout(nil)
+			if r.extent != (replaced{}) {
 				replacements[key] = r
 			}
 		}

@@ -15,10 +15,12 @@ import (
 //  1. A replica is stale if it has still not read what another had read holdings.StaleAfter ago.
 //  2. Lookups leave out a backend that has a stale replica, cannot write, or has returned with a lag, if the others have all of its
 //     content. The last case keeps a planned restart from showing removed content at all.
-//  3. If lookups need the backend, they drop the results of each stale replica whose content current replicas have; see Replacement.
+//  3. If lookups need the backend, they drop each result of a stale replica whose content current replicas have stored; see
+//     Replacement.
 //
 // The pool waits for longer than that before it reports a removal without a working indexer (see Awaits), so a replica that is merely
-// slow returns no content whose removal has been reported.
+// slow returns removed content only if these rules do not apply to it. No other indexer knows of the removal of content that it has never
+// stored, because stores forget a removal once their checkpoint has passed it.
 
 // replicaKey identifies what one backend stores of one publisher.
 type replicaKey struct {
