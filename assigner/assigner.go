@@ -30,8 +30,10 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/host"
@@ -159,6 +161,7 @@ type dependencies struct {
 	forward func(ctx context.Context, baseURL string, a message.Announce) error
 	probe   func(ctx context.Context, ingestURL string, a message.Announce) ([]byte, error)
 	healthy func(ctx context.Context, baseURL string) error
+	counts  func(ctx context.Context, findURL string) (*metering.Report, error) // may be nil
 	// journal configures the announce journal. Its Dir field is ignored.
 	journal delivery.JournalConfig
 	// closeIdle closes the idle connections to members. It may be nil.
@@ -184,6 +187,13 @@ func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
 		forward: message.NewSender(outside).Send,
 		probe:   sender.SendProbe,
 		healthy: func(ctx context.Context, baseURL string) error { return delivery.Healthy(ctx, hc, baseURL) },
+		counts: func(ctx context.Context, findURL string) (*metering.Report, error) {
+			server, err := fetch.At(findURL, hc, "")
+			if err != nil {
+				return nil, err
+			}
+			return metering.FetchHead(ctx, server)
+		},
 
 		closeIdle: hc.CloseIdleConnections,
 	})
@@ -267,6 +277,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		ID: a.id, Controller: a.controller, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
 		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
 		Follows: follow.PublicURLs(cfg.Follow), FollowsAll: len(cfg.Follow) > 0 && len(cfg.FollowOnly) == 0,
+		Counts: l.counts,
 	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.monitor, certexpiry.Collector{})

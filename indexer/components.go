@@ -282,6 +282,7 @@ func (ix *Indexer) newOperator() *maintenance.Operator {
 		Liveness:       ix.liveness,
 		Ingester:       ix.ingester,
 		Disk:           ix.disk,
+		Largest:        ix.largestIfFull,
 		Reconciler:     ix.reconciler,
 		PoolMap:        ix.poolMap,
 		Copier:         ix.copier,

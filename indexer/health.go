@@ -8,9 +8,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
@@ -27,7 +29,7 @@ const (
 
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
-	checks := append(ix.disk.Checks(ix.isRelieved, ix.isFullAsPlanned), []health.Check{
+	checks := append(ix.diskChecks(), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
@@ -78,8 +80,8 @@ func (ix *Indexer) newBoard() *health.Board {
 // remedies returns the remedies that name a command, or the setting that has caused the condition.
 func (ix *Indexer) remedies() map[health.Code]func() string {
 	return map[health.Code]func() string{
-		health.DiskFilling:      ix.disk.FillingRemedy,
-		health.Frozen:           ix.frozenRemedy,
+		health.DiskFilling:      func() string { return ix.disk.FillingRemedy() + ix.removalRemedy() },
+		health.Frozen:           func() string { return ix.frozenRemedy() + ix.removalRemedy() },
 		health.PublisherGap:     ix.lag.GapRemedy,
 		health.PublisherLagging: ix.lag.LaggingRemedy,
 		health.StoreDamaged:     ix.damage.Remedy,
@@ -88,6 +90,29 @@ func (ix *Indexer) remedies() map[health.Code]func() string {
 				advice.StoreMarkWhole.With()
 		},
 	}
+}
+
+// diskChecks returns the checks of the disk. The details of those about a lack of space name the largest providers.
+func (ix *Indexer) diskChecks() []health.Check {
+	checks := ix.disk.Checks(ix.isRelieved, ix.isFullAsPlanned)
+	for n, check := range checks {
+		if check.Code == health.DiskFilling || check.Code == health.Frozen {
+			checks[n].Look = func(now time.Time) string { return metering.Explain(check.Look(now), ix.largestIfFull()) }
+		}
+	}
+	return checks
+}
+
+// largestIfFull returns the largest providers if the indexer is out of space, or soon will be. Otherwise it does not count.
+func (ix *Indexer) largestIfFull() []admin.ProviderSize {
+	if !ix.disk.IsFull() && !ix.disk.IsFilling() {
+		return nil
+	}
+	return ix.meter.Largest()
+}
+
+func (ix *Indexer) removalRemedy() string {
+	return metering.Removal(ix.largestIfFull(), ix.cfg.AssignedOnly)
 }
 
 // isRelieved reports whether the indexer is a member of a pool, and owns no publisher. A frozen member remains the owner of a publisher

@@ -110,6 +110,9 @@ type NodeStatus struct {
 	// QuotaUsage is the usage of the quota that is compared with FreezePercent. It includes the space that is reserved for
 	// compactions. Older releases omit it.
 	QuotaUsage float64 `json:",omitzero"`
+	// LargestProviders lists the few providers with the most content on this indexer, the largest first. It is set only while the
+	// indexer is frozen for lack of space, or NearFreeze is true.
+	LargestProviders []ProviderSize `json:",omitempty"`
 	// MultihashesPerSecond is the ingest rate over the last minute.
 	MultihashesPerSecond float64
 	// Publishers is the number of publishers with recorded progress. PendingAds is the total number of their
@@ -136,6 +139,13 @@ type NodeStatus struct {
 	Rules *Rules `json:",omitempty"`
 	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`
+}
+
+// ProviderSize is the amount of one provider's content in an index.
+type ProviderSize struct {
+	Provider peer.ID
+	Entries  uint64  // pairs of multihash and context ID; an estimate in a large index
+	Share    float64 // fraction of all entries, from 0 to 1
 }
 
 // Rules identifies the settings that decide which content an indexer accepts and returns.

@@ -32,6 +32,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/pagedata"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/webui"
 )
@@ -120,6 +122,8 @@ type pageData struct {
 	Found     []Publisher // the publishers that match the search
 	MoreFound bool
 
+	Largest []admin.ProviderSize // nil unless the viewer is an operator
+
 	Recalled peer.ID // the indexer whose history was requested
 	Turns    []Turn
 
@@ -160,6 +164,7 @@ func Handler(cfg Config) http.Handler {
 		defer renders.Release(1)
 		q := r.URL.Query()
 		s, status := templateData(cfg, q)
+		s.Largest = pagedata.Largest(r.Context())
 		name := "page"
 		if q.Get("part") == "live" {
 			name, status = "live", http.StatusOK // with an error status, the browser would log an error at every refresh

@@ -19,8 +19,8 @@ const (
 	maxCountsBytes = 64 << 20
 )
 
-// describeSize returns the line of signpost status with the size of the index. It prefers the metered total, because stats counts
-// each replica.
+// describeSize returns the lines of signpost status with the size of the index and its largest providers. It prefers the metered
+// total, because stats counts each replica.
 func describeSize(c *cli.Context, stats find.Stats) string {
 	if c.Bool(flagJSON) {
 		return ""
@@ -31,7 +31,11 @@ func describeSize(c *cli.Context, stats find.Stats) string {
 		var counts metering.Report
 		header, err := server.Do(ctx, fetch.Ask{Path: metering.Path, Limit: maxCountsBytes}, &counts)
 		if err == nil && !counts.MeasuredAt.IsZero() && header.Get(find.HeaderPartial) == "" {
-			return fmt.Sprintf("about %s index entries\n", humanize.Comma(int64(counts.Totals.Active.Entries)))
+			lines := fmt.Sprintf("about %s index entries\n", humanize.Comma(int64(counts.Totals.Active.Entries)))
+			if largest := metering.Largest(metering.Named, &counts); len(largest) > 1 && c.String(flagPublisher) == "" {
+				lines += metering.Describe(largest) + "\n"
+			}
+			return lines
 		}
 	}
 	return fmt.Sprintf("about %s index entries, including any replicas\n", humanize.Comma(stats.EntriesEstimate))

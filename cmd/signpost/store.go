@@ -15,6 +15,9 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 const (
@@ -34,8 +37,8 @@ func storeCommand() *cli.Command {
 		Description: forIndexer + "store status\n\n" +
 			"doc/manual/recovery.md says how to repair a store and how to free disk space.",
 		Subcommands: []*cli.Command{
-			nodeCommand("status", "show the store's size, its garbage and its last job", "",
-				"store status", onThisMachine(askIndexer(showAction((*admin.Client).Store, storeText))), wideFlag()),
+			nodeCommand("status", "show the store's size, its largest providers, its garbage and its last job", "",
+				"store status", onThisMachine(askIndexer(runStoreStatus)), wideFlag()),
 			nodeCommand("compact", "reclaim the disk space of removed content now", "",
 				"store compact\n\n"+
 					"The indexer reclaims it automatically once a fifth of the index is garbage.",
@@ -67,6 +70,37 @@ func storeCommand() *cli.Command {
 			removeUnfollowedCommand(),
 		},
 	}
+}
+
+func runStoreStatus(c *cli.Context, client *admin.Client) error {
+	status, err := client.Store(c.Context)
+	if err != nil {
+		return err
+	}
+	return show(c, status, func(s screen.Layout) string { return storeText(s, status) + largestTable(c, s) })
+}
+
+// largestTable lists the providers with the most content at the indexer in --admin.
+func largestTable(c *cli.Context, s screen.Layout) string {
+	server, err := adminClient(c, fetch.At)
+	var counts *metering.Report
+	if err == nil {
+		counts, err = metering.FetchHead(c.Context, server)
+	}
+	switch {
+	case err != nil:
+		return "cannot list the largest providers: " + s.Cause(err.Error()) + "\n"
+	case counts.MeasuredAt.IsZero():
+		return "the largest providers are still being counted\n"
+	}
+	var rows [][]any
+	for _, p := range metering.Largest(metering.Listed, counts) {
+		rows = append(rows, []any{p.Provider, humanize.Comma(int64(p.Entries)), checkin.Percent(p.Share)})
+	}
+	if len(rows) == 0 {
+		return ""
+	}
+	return "\n" + s.Table([]string{"largest providers", "entries", "share"}, rows)
 }
 
 // storeText formats the size of a store and the state of its last job.
@@ -115,14 +149,15 @@ func perPosting(s admin.StoreStatus) string {
 }
 
 func jobText(j *admin.StoreJob) string {
+	kind := api.PlainText(string(j.Kind), maxStateShown)
 	switch {
 	case j.Running():
-		return fmt.Sprintf("%s started %s", j.Kind, ago(j.Started, time.Now()))
+		return fmt.Sprintf("%s started %s", kind, ago(j.Started, time.Now()))
 	case j.Error != "":
-		return fmt.Sprintf("%s failed after %s: %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond),
+		return fmt.Sprintf("%s failed after %s: %s", kind, j.Ended.Sub(j.Started).Round(time.Millisecond),
 			api.PlainText(text.Cause(j.Error), 0))
 	}
-	done := fmt.Sprintf("%s done in %s", j.Kind, j.Ended.Sub(j.Started).Round(time.Millisecond))
+	done := fmt.Sprintf("%s done in %s", kind, j.Ended.Sub(j.Started).Round(time.Millisecond))
 	if j.Kind != admin.JobCompact {
 		done += fmt.Sprintf(", %d damages", j.Damages)
 	}

@@ -5,6 +5,7 @@
 package monitor
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
@@ -24,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // Config holds the dependencies of Monitor.
@@ -39,6 +41,8 @@ type Config struct {
 	Following  func() []admin.Followed // may be nil
 	Follows    []string                // see PoolPage.Follows
 	FollowsAll bool                    // the pool follows another index, and not only some of its providers
+	// Counts requests the head of an indexer's metering report. It may be nil.
+	Counts func(ctx context.Context, findURL string) (*metering.Report, error)
 }
 
 // Monitor builds and caches the data for the pool page. It is safe for concurrent use.
@@ -51,6 +55,7 @@ type Monitor struct {
 	dataCache  memo.Last[time.Time, views]
 	anonymous  memo.Last[*page.Pool, *anonymousView] // its key is the public view in dataCache
 	next       memo.Last[struct{}, preview]
+	largest    largestWatch
 	networks   networkWatch
 	progress   progressWatch
 	publishers publisherWatch
@@ -88,7 +93,7 @@ func (mon *Monitor) following() []admin.Followed {
 // preview only if access is page.Operate.
 func (mon *Monitor) Handler(access page.Access) http.Handler {
 	operate := access == page.Operate
-	return page.Handler(page.Config{
+	h := page.Handler(page.Config{
 		Access:    access,
 		Pool:      func() *page.Pool { return mon.Page(operate) },
 		Publisher: func(id peer.ID) *page.Detail { return mon.publisher(id, operate) },
@@ -97,6 +102,10 @@ func (mon *Monitor) Handler(access page.Access) http.Handler {
 		Chart:     func(name string) page.Chart { return mon.chart(name, operate) },
 		History:   func(id peer.ID) []page.Turn { return mon.history(id, operate) },
 	})
+	if operate {
+		return mon.withLargest(h)
+	}
+	return h
 }
 
 // Page returns the page data: the operators' view if operate is true, and the public view otherwise.

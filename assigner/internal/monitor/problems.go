@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // problemText holds the texts for a problem that affects indexers. If one indexer is affected, the text One is appended
@@ -146,7 +147,8 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 		}
 	} else if k.Facts != nil && k.Facts.Frozen && k.State != pool.StateResting {
 		c = health.Frozen.Since(cmp.Or(k.Facts.Node.FrozenSince, k.Leaving.Since, k.At))
-		c.Detail, texts.Text, texts.problemText = k.Facts.Node.FrozenWhy, k.Facts.Node.FrozenWhy, frozenFull
+		c.Detail = metering.Explain(k.Facts.Node.FrozenWhy, k.Facts.Node.LargestProviders)
+		texts.Text, texts.problemText = c.Detail, frozenFull
 		switch {
 		case !frozenBySpace(k.Facts):
 			texts.problemText = frozenByOperator

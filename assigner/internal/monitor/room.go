@@ -7,6 +7,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 // This file decides whether a frozen or filling indexer needs action. Both are normal in a pool that has outgrown a machine, as long
@@ -59,13 +60,17 @@ func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) 
 			resume += advice.ResumesWithRoom
 		}
 	}
+	removal := ""
+	if texts == frozenFull {
+		removal = metering.Removal(k.Facts.Node.LargestProviders, true)
+	}
 	switch {
 	case room.partial.isCovered:
 		return health.Info, advice.CoveredByFallback + "; optionally, " + resume
 	case room.needed != nil:
-		return health.Warning, resume + "; or " + mon.AddIndexers(room.needed)
+		return health.Warning, resume + removal + "; or " + mon.AddIndexers(room.needed)
 	case room.lacksReplicas && k.Facts.Owned() > 0: // its publishers cannot move, for example because they are pinned
-		return health.Warning, resume
+		return health.Warning, resume + removal
 	}
-	return health.Info, hasRoomRemedy + resume
+	return health.Info, hasRoomRemedy + resume + removal
 }

@@ -79,6 +79,9 @@ func (r *report) frozenWhy() string {
 // Percent returns the last measured usage, or -1 if there is none.
 func (w *Watch) Percent() float64 { return w.last.Load().percent }
 
+// IsFilling reports whether a volume is near its limit.
+func (w *Watch) IsFilling() bool { return w.last.Load().near }
+
 // Describe sets the fields of status that concern disk usage and the frozen state.
 func (w *Watch) Describe(status *admin.NodeStatus) {
 	frozen := w.Frozen()

@@ -58,8 +58,9 @@ type Config struct {
 	Follower       *follow.Follower
 	Lookups        *metrics.Lookups
 	Rules          func() *admin.Rules
-	AwayFor        func() time.Duration // see admin.NodeStatus.AwaySeconds
-	IngestRate     *atomic.Uint64       // multihashes per second, as math.Float64bits
+	Largest        func() []admin.ProviderSize // see admin.NodeStatus.LargestProviders
+	AwayFor        func() time.Duration        // see admin.NodeStatus.AwaySeconds
+	IngestRate     *atomic.Uint64              // multihashes per second, as math.Float64bits
 	Log            *slog.Logger
 }
 

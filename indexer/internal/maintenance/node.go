@@ -23,6 +23,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 		MultihashesPerSecond: math.Float64frombits(o.cfg.IngestRate.Load()),
 	}
 	o.cfg.Disk.Describe(&s)
+	s.LargestProviders = o.cfg.Largest()
 	s.Lookups = (*admin.Lookups)(o.cfg.Lookups.Look(time.Now()))
 	s.PoolMapVersion = o.cfg.PoolMap.Version()
 	s.Replicas = o.cfg.Replica.ReliableReplicas()

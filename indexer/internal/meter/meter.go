@@ -29,32 +29,38 @@ const maxWait = 5 * time.Second
 // Meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
 // public statistics sites read them.
 type Meter struct {
-	count func() (*metering.Member, error)
+	count    func() (*metering.Member, error)
+	postings func() uint64 // returns the current size of the store, cheaply
 
 	mu      sync.Mutex
-	last    *metering.Member // nil before the first count
-	err     error            // the error of the latest count
-	expires time.Time        // when last and err expire
+	last    *metering.Member     // nil before the first count
+	err     error                // the error of the latest count
+	largest []admin.ProviderSize // derived from last
+	// The latest count ended at countedAt, and lasted for took. The store had countedPostings when it started.
+	countedAt       time.Time
+	took            time.Duration
+	countedPostings uint64
 	// awaited is not nil while a count is running. It is done when the count has ended, or has run for maxWait.
 	awaited context.Context
 }
 
 // New returns a Meter for st. Counting stops when ctx ends.
 func New(ctx context.Context, st *store.Store) *Meter {
-	return &Meter{count: func() (*metering.Member, error) { return count(ctx, st) }}
+	return &Meter{
+		count: func() (*metering.Member, error) { return count(ctx, st) },
+		postings: func() uint64 {
+			counts, _ := st.Counts() // it fails only if the store is unusable, and so does a count then
+			return counts.Postings
+		},
+	}
 }
 
 // current returns the multihash counts, and starts a new count if they have expired. It returns nil if the first count
 // has not finished.
 func (m *Meter) current() (*metering.Member, error) {
 	m.mu.Lock()
-	if m.awaited == nil && !time.Now().Before(m.expires) {
-		ctx, done := context.WithTimeout(context.Background(), maxWait)
-		m.awaited = ctx
-		go func() {
-			defer done()
-			m.refresh()
-		}()
+	if time.Since(m.countedAt) >= CacheFactor*m.took {
+		m.startCount()
 	}
 	awaited := m.awaited
 	m.mu.Unlock()
@@ -67,13 +73,34 @@ func (m *Meter) current() (*metering.Member, error) {
 	return m.last, m.err
 }
 
+// startCount starts a count in the background, unless one is running. The caller holds mu.
+func (m *Meter) startCount() {
+	if m.awaited != nil {
+		return
+	}
+	ctx, done := context.WithTimeout(context.Background(), maxWait)
+	m.awaited = ctx
+	go func() {
+		defer done()
+		m.refresh()
+	}()
+}
+
 func (m *Meter) refresh() {
 	start := time.Now()
+	postings := m.postings()
 	counts, err := m.count()
+	var largest []admin.ProviderSize
+	if counts != nil {
+		largest = metering.Largest(metering.Named, &counts.Report)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last, m.err = counts, err
-	m.expires = time.Now().Add(CacheFactor * time.Since(start))
+	m.largest = largest
+	m.countedAt = time.Now()
+	m.took = time.Since(start)
+	m.countedPostings = postings
 	m.awaited = nil
 }
 

@@ -14,7 +14,7 @@ import (
 // request must return promptly, with the result of the computation that the previous request started.
 func TestSlowCountDoesNotDelayRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Meter{count: func() (*metering.Member, error) {
+		m := &Meter{postings: func() uint64 { return 0 }, count: func() (*metering.Member, error) {
 			time.Sleep(time.Minute)
 			return &metering.Member{}, nil
 		}}

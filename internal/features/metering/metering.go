@@ -7,6 +7,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -90,7 +91,11 @@ func Handler(getReport func(context.Context, http.Header) (*Report, error), next
 			return
 		case counts == nil:
 		case !one:
-			api.JSON(w, http.StatusOK, counts)
+			head := *counts
+			if limit, err := strconv.Atoi(r.URL.Query().Get(limitParam)); err == nil && limit > 0 {
+				head.Providers = head.Providers[:min(len(head.Providers), limit)]
+			}
+			api.JSON(w, http.StatusOK, head)
 			return
 		default:
 			if n := slices.IndexFunc(counts.Providers, func(p Provider) bool { return p.ProviderID == provider }); n >= 0 {
