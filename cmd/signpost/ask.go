@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -135,7 +134,7 @@ func explainAdminError(c *cli.Context, role string, err error) error {
 // show prints a result to stdout: as JSON if --json is set, and otherwise as the text that format returns.
 func show(c *cli.Context, answer any, format func(screen.Layout) string) error {
 	if c.Bool(flagJSON) {
-		return json.NewEncoder(c.App.Writer).Encode(answer)
+		return screen.JSON(c.App.Writer).Encode(answer)
 	}
 	s := layoutFor(c, c.App.Writer)
 	_, err := fmt.Fprint(c.App.Writer, s.Lines(setupOf(c.App).Complete(format(s))))

@@ -15,7 +15,9 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
@@ -121,7 +123,7 @@ func runFind(c *cli.Context) error {
 		fmt.Fprintf(c.App.ErrWriter, "%s in %v\n", text.Count(len(b.Results[0].ProviderResults), "result"), elapsed)
 	}
 	if len(b.Missing) > 0 && len(b.Results) > 0 {
-		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %v\n", &find.PartialError{Missing: b.Missing})
+		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %s\n", failure.Text(&find.PartialError{Missing: b.Missing}))
 	}
 	for _, r := range b.Results {
 		if source := r.ProviderResults[0].Source; source != "" {
@@ -285,7 +287,7 @@ func resultTable(s screen.Layout, results []find.ProviderResult) string {
 	var rows [][]any
 	for _, r := range results {
 		rows = append(rows,
-			[]any{r.Provider.ID, strings.Join(text.All(r.Provider.Addrs), "\n"), strings.Join(metadata.Protocols(r.Metadata), "\n"),
+			[]any{r.Provider.ID, text.All(r.Provider.Addrs), metadata.Protocols(r.Metadata),
 				s.Cut(base64.StdEncoding.EncodeToString(r.ContextID), maxShownContext)})
 	}
 	return s.Table([]string{"provider", screen.Below + "addresses", screen.Below + "protocols", "context ID"}, rows)
@@ -310,7 +312,7 @@ func fetchFound(c *cli.Context, stdout io.Writer, key cid.Cid, results []find.Pr
 		}
 	}
 	fmt.Fprintf(c.App.ErrWriter, "fetched %s from %s in %v, bytes verified against the CID\n",
-		screen.Bytes(int64(len(block))), from, elapsed)
+		screen.Bytes(int64(len(block))), api.PlainText(from, 0), elapsed)
 	return nil
 }
 

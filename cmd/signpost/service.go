@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -314,7 +313,7 @@ func (r readyLine) print(c *cli.Context) {
 		return
 	}
 	r.Ready = true
-	_ = json.NewEncoder(c.App.Writer).Encode(r)
+	_ = screen.JSON(c.App.Writer).Encode(r)
 }
 
 // text formats r for a terminal.

@@ -132,7 +132,9 @@ func fetchBlock(ctx context.Context, hc *http.Client, c cid.Cid, from string) (b
 	if err != nil {
 		return nil, err
 	}
-	gateway := fetch.Server{Base: u, HTTP: hc, Refused: func(resp *http.Response) error { return fmt.Errorf("status %s", resp.Status) }}
+	gateway := fetch.Server{Base: u, HTTP: hc, Refused: func(resp *http.Response) error {
+		return fmt.Errorf("status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode)) // resp.Status is text of the provider
+	}}
 	if _, err := gateway.Do(ctx, fetch.Ask{Query: u.Query(), Header: http.Header{"Accept": {"application/vnd.ipld.raw"}},
 		Limit: maxFetchBytes}, &block); err != nil {
 		return nil, err

@@ -40,12 +40,12 @@ func Report(err error, setup advice.Setup, stderr io.Writer) int {
 // Text formats err for users. If the error contains a self-contained message from a server, Text omits the
 // request and the HTTP status. It adds hints for common TLS and permission errors.
 func Text(err error) string {
-	said := err.Error()
+	said := plainMessage(err)
 	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
 		said = strings.Replace(said, status.Error(), status.Body, 1)
 	}
 	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
-		said = strings.Replace(said, refused.Error(), refused.Body, 1)
+		said = strings.Replace(said, refused.Error(), api.PlainText(refused.Body, 0), 1)
 	}
 	said = settings.HideSecrets(text.Once(said))
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
@@ -61,3 +61,31 @@ func Text(err error) string {
 	}
 	return said
 }
+
+// plainMessage returns the text of err with a line for each of the errors that it joins. All other line breaks become spaces, because
+// they may come from outside text.
+func plainMessage(err error) string {
+	said := err.Error()
+	if !strings.Contains(said, "\n") {
+		return said
+	}
+	switch wrapper := err.(type) {
+	case interface{ Unwrap() []error }:
+		if joined := errors.Join(wrapper.Unwrap()...); joined != nil && joined.Error() == said {
+			var lines []string
+			for _, one := range wrapper.Unwrap() {
+				lines = append(lines, plainMessage(one))
+			}
+			return strings.Join(lines, "\n")
+		}
+	case interface{ Unwrap() error }:
+		if inner := wrapper.Unwrap(); inner != nil {
+			if before, after, ok := strings.Cut(said, inner.Error()); ok {
+				return oneLine(before) + plainMessage(inner) + oneLine(after)
+			}
+		}
+	}
+	return oneLine(said)
+}
+
+func oneLine(s string) string { return strings.ReplaceAll(s, "\n", " ") }

@@ -294,7 +294,7 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 	}
 	var rows [][]any
 	for n, c := range contents {
-		name, context, where := contentName(c), publish.ContextText(c.ContextID), strings.Join(indexed[n], "\n")
+		name, context, where := contentName(c), publish.ContextText(c.ContextID), indexed[n]
 		if say.json != nil {
 			say.event("content", map[string]any{
 				"name": name, "roots": text.All(c.Roots), "context": context, "multihashes": c.Multihashes, "bytes": c.Bytes,
@@ -302,8 +302,8 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 			}, "")
 			continue
 		}
-		rows = append(rows, []any{name, strings.Join(text.All(c.Roots), "\n"), context, c.Multihashes, screen.Bytes(c.Bytes),
-			c.Since.Local().Format("2006-01-02 15:04"), where, strings.Join(c.Problems, "\n")})
+		rows = append(rows, []any{name, text.All(c.Roots), context, c.Multihashes, screen.Bytes(c.Bytes),
+			c.Since.Local().Format("2006-01-02 15:04"), where, c.Problems})
 	}
 	if len(rows) > 0 {
 		fmt.Fprint(say.out, screen.For(say.out, false).Table([]string{"name", screen.Below + "root",

@@ -20,7 +20,7 @@ type Reporter struct {
 func NewReporter(stdout, stderr io.Writer, asJSON bool) *Reporter {
 	t := &Reporter{out: stdout, err: stderr}
 	if asJSON {
-		t.json = json.NewEncoder(stdout)
+		t.json = screen.JSON(stdout)
 	}
 	return t
 }

@@ -94,8 +94,8 @@ func (s Layout) Paint(word string) string {
 // Table formats rows as a table that ends with a newline. If columns is nil, the table has no header. Each column name
 // may have the prefix WideOnly or Below.
 //
-// Unprintable characters are removed from the cells. Line breaks in a cell become spaces, unless the cell's column has
-// been moved out of the table (see Below).
+// Unprintable characters, including line breaks, are removed from the cells. The elements of a cell of type []string are
+// separated by spaces, or have a line each if the cell's column has been moved out of the table (see Below).
 func (s Layout) Table(columns []string, rows [][]any) string {
 	if columns != nil {
 		names := make([]any, len(columns))
@@ -108,11 +108,7 @@ func (s Layout) Table(columns []string, rows [][]any) string {
 	cells, widths, apart := make([][]string, len(rows)), make(map[int]int), make(map[int]bool)
 	for r, row := range rows {
 		for n, cell := range row {
-			parts := strings.Split(s.Lines(fmt.Sprint(cell)), "\n")
-			for i, part := range parts {
-				parts[i] = plain(part)
-			}
-			value := strings.Join(parts, "\n")
+			value := s.cellText(cell)
 			cells[r] = append(cells[r], value)
 			widths[n] = max(widths[n], utf8.RuneCountInString(value))
 			// On a terminal, omit an optional column if all its cells are empty.
@@ -152,13 +148,21 @@ func (s Layout) Table(columns []string, rows [][]any) string {
 	return out.String()
 }
 
+// cellText formats a cell of a table. The result has several lines only if the cell is a []string.
+func (s Layout) cellText(cell any) string {
+	parts, isList := cell.([]string)
+	if !isList {
+		parts = []string{fmt.Sprint(cell)}
+	}
+	lines := make([]string, len(parts))
+	for n, part := range parts {
+		lines[n] = strings.TrimRight(plain(s.Lines(part)), " ")
+	}
+	return strings.Join(lines, "\n")
+}
+
 // gap is the number of spaces between columns.
 const gap = 2
-
-// plain removes unprintable characters from line, and preserves its indentation.
-func plain(line string) string {
-	return line[:len(line)-len(strings.TrimLeft(line, " "))] + api.PlainText(line, 0)
-}
 
 // Text builds human-readable output line by line. Its Line method removes unprintable characters, so the arguments may
 // be untrusted.
@@ -166,7 +170,7 @@ type Text struct{ strings.Builder }
 
 // Line appends a formatted line.
 func (t *Text) Line(format string, args ...any) {
-	t.WriteString(plain(fmt.Sprintf(format, args...)) + "\n")
+	t.WriteString(strings.TrimRight(plain(fmt.Sprintf(format, args...)), " ") + "\n")
 }
 
 // foldTo wraps line at spaces to fit width, and indents the continuation lines. It never splits a word or a command.

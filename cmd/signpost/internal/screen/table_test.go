@@ -8,7 +8,7 @@ const id = "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X"
 // programs has every column, with one line per row.
 func TestTablesUseAvailableWidth(t *testing.T) {
 	head := []string{"indexer", "state", WideOnly + "version", Below + "last error"}
-	rows := [][]any{{id, "active", "v1.2.3", ""}, {"(not read yet)", "down", "", "connection refused\nno such host"}}
+	rows := [][]any{{id, "active", "v1.2.3", ""}, {"(not read yet)", "down", "", []string{"connection refused", "no such\nhost"}}}
 	names := map[string]string{id: "ams-1:3002"}
 	for name, c := range map[string]struct {
 		Layout

@@ -30,20 +30,23 @@ const (
 	cutLine, wrapLine = "\x1b[?7l", "\x1b[?7h"
 )
 
-// Open returns a writer for w. If w is a terminal, the writer wraps long lines. Otherwise Open returns w itself.
+// Open returns a writer for w that replaces unprintable characters. If w is a terminal, the writer also wraps long lines.
 func Open(w io.Writer) io.Writer {
 	if f, ok := w.(*os.File); ok {
 		if _, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
 			return &terminal{file: f}
 		}
 	}
-	return w
+	return &filter{w}
 }
 
-// Verbatim undoes Open: it returns the underlying writer, which does not wrap lines.
+// Verbatim undoes Open: it returns the underlying writer, which changes nothing. It must not be used for text from outside.
 func Verbatim(w io.Writer) io.Writer {
-	if t, ok := w.(*terminal); ok {
-		return t.file
+	switch w := w.(type) {
+	case *terminal:
+		return w.file
+	case *filter:
+		return w.out
 	}
 	return w
 }
@@ -61,7 +64,7 @@ func (t *terminal) width() int {
 func (t *terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out := Fold(string(p), t.width())
+	out := Fold(plainWithColors(string(p)), t.width())
 	if t.progress != "" {
 		out = clearLine + out + t.progress
 	}

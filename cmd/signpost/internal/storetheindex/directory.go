@@ -57,7 +57,9 @@ func Open(path, relayx string) (*Dir, error) {
 	}
 	if err := d.openStores(); err != nil {
 		if len(d.Notes) > 0 {
-			err = fmt.Errorf("%w\n%s", err, strings.Join(d.Notes, "\n"))
+			for _, note := range d.Notes {
+				err = errors.Join(err, errors.New(note))
+			}
 		}
 		return nil, err
 	}
