@@ -53,7 +53,8 @@ const (
 	opFreeze
 	opUnfreeze
 	opRemoveProvider // remove the provider providerID(pub)
-	opLoad           // load the content world.loads[ad]
+	opLoadRecord     // add the record of world.loads[ad], which sets its metadata
+	opLoad           // load the multihashes of world.loads[ad], and end the load
 )
 
 type modelOp struct {
@@ -180,6 +181,8 @@ func (m *model) do(op modelOp) {
 				m.ledger[a] = MarkedDone
 			}
 		}
+	case opLoadRecord:
+		m.insert(&modelAd{Ad: m.w.loads[op.ad].Ad, kind: EffectMetadata})
 	case opLoad:
 		a := m.w.loads[op.ad]
 		m.insert(a)
@@ -278,9 +281,6 @@ func (m *model) verify(s *Store) error {
 		return err
 	}
 	states := make(map[recordKey]recordState)
-	for _, a := range m.w.loads { // include the record of every load, because an interrupted load can create a record that the model lacks
-		states[a.record()] = recordState{}
-	}
 	for key, list := range m.records {
 		states[key] = replay(list)
 	}
@@ -303,9 +303,6 @@ func (m *model) verify(s *Store) error {
 			v, ok := got[key]
 			if want := len(st.mhs[i]) > 0; ok != want && !(ok && m.maybe(key, i)) {
 				return fmt.Errorf("find %d in %v: found %v, want %v\n%s", i, key, ok, want, m.story(key))
-			}
-			if ok && st.metadata == nil && m.interrupted(key, v) {
-				ok = false
 			}
 			if ok && (st.metadata == nil || string(v.Metadata) != string(st.metadata.Metadata) || v.Pos != st.metadata.Pos || v.Publisher != st.metadata.Publisher) {
 				return fmt.Errorf("find %d in %v: metadata %s, want otherwise\n%s", i, key, v.Metadata, m.story(key))
@@ -342,7 +339,7 @@ func (m *model) story(key recordKey) string {
 	}
 	b.WriteString("done:")
 	for _, op := range m.ops {
-		if op.kind == opFreeze || op.kind == opUnfreeze || op.kind == opPending || op.kind == opRemoveProvider || op.kind == opLoad {
+		if op.kind != opApply && op.kind != opPass && op.kind != opSetMark {
 			continue
 		}
 		a := m.w.chains[op.pub][op.ad]
@@ -356,14 +353,6 @@ func (m *model) story(key recordKey) string {
 		tell(a.modelAd)
 	}
 	return b.String()
-}
-
-// interrupted reports whether v has the metadata of an unfinished load. Such a load leaves its record behind, so lookups may find
-// multihashes that an ad wrote to this record without committing.
-func (m *model) interrupted(key recordKey, v Value) bool {
-	return slices.ContainsFunc(m.w.loads, func(a *modelAd) bool {
-		return a.record() == key && m.ledger[a] != Applied && string(a.Metadata) == string(v.Metadata)
-	})
 }
 
 func (m *model) maybe(key recordKey, mh int) bool {

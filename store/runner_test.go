@@ -15,13 +15,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // runner executes random operations on a store, and tracks how many of them are known to be durable.
@@ -232,61 +230,6 @@ func (r *runner) put(w *AdWriter, a *modelAd, frozen bool) error {
 	return nil
 }
 
-// load bulk-loads content into a record that only this publisher writes. The content takes effect at the publisher's checkpoint.
-func (r *runner) load(pub int) error {
-	if err := moveAll(r.s); err != nil {
-		return err
-	}
-	m := r.current()
-	mark := m.mark(pub)
-	if mark == 0 {
-		return nil
-	}
-	a := &modelAd{kind: EffectContent}
-	a.Publisher, a.Provider, a.Pos = publisherID(pub), providerID(pub), r.chains[pub][mark-1].Pos
-	a.ContextID, a.Metadata = []byte{byte('a' + r.rng.IntN(4))}, fmt.Appendf(nil, "load %d", len(r.loads))
-	if now := replay(m.records[a.record()]).metadata; now != nil {
-		a.Metadata = now.Metadata
-	}
-	for range 1 + r.rng.IntN(9) {
-		a.mhs = append(a.mhs, r.rng.IntN(modelMHs))
-	}
-	r.loads = append(r.loads, a)
-	r.attempts[a] = make(map[int]bool)
-	if m.frozen {
-		if err := r.bring(a); !errors.Is(err, ErrFrozen) {
-			return fmt.Errorf("load while frozen: %w", err)
-		}
-		return nil
-	}
-	for _, i := range a.mhs {
-		r.attempts[a][i] = true
-	}
-	return r.do(modelOp{kind: opLoad, pub: pub, ad: len(r.loads) - 1}, func() error { return r.bring(a) })
-}
-
-func (r *runner) bring(a *modelAd) error {
-	// Use a new name. Resuming an interrupted load would not restore anything that was removed since that load began.
-	l, err := storeapi.Of(r.s).Bulk.Loader(fmt.Sprint("model ", len(r.loads)))
-	if err != nil {
-		return err
-	}
-	record := storeapi.LoadRecord{Publisher: a.Publisher, Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
-	if r.rng.IntN(2) == 0 {
-		record.Multihashes = uint64(len(a.mhs))
-	}
-	ids, err := l.Add([]storeapi.LoadRecord{record})
-	if err != nil {
-		return err
-	}
-	for _, i := range a.mhs {
-		if err := l.Put([]postings.Posting{{Hash: l.Hash(storetest.MH(uint64(i))), ID: ids[0]}}, []byte{byte(i)}); err != nil {
-			return err
-		}
-	}
-	return l.End()
-}
-
 // removedAbove reports whether a newer ad of the same publisher has already removed the ad's record.
 func (m *model) removedAbove(a *modelAd) bool {
 	return slices.ContainsFunc(m.records[a.record()], func(b applied) bool {
@@ -375,6 +318,15 @@ func (r *runner) recovered(s *Store) error {
 			return err
 		}
 		if number != r.numberBefore {
+			n++
+		}
+	} else if n < len(r.ops) && r.ops[n].kind == opLoadRecord {
+		// Lookups do not show a record until it has multihashes, so read the record to detect whether the operation survived.
+		survived, err := r.hasRecordOf(r.loads[r.ops[n].ad])
+		if err != nil {
+			return err
+		}
+		if survived {
 			n++
 		}
 	}

@@ -116,6 +116,9 @@ type Bulk interface {
 //
 // A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
 // the caller must restart the load.
+//
+// A load is not atomic. After a crash, a record can have the metadata that Add has written, and lack the postings. The
+// caller must therefore claim the content, for example with [Bulk.Filled], only after Flush or End has returned.
 type Loader interface {
 	// Cursor returns the point from which to resume the load. This is the cursor that was passed to the last durable
 	// Put call; all earlier calls are durable too. It is nil if no call is durable yet.
