@@ -35,11 +35,26 @@ func AddRequests(t *state.Tx, publisher peer.ID, newer rows.Requests) error {
 			return err
 		}
 	}
+	if a := t.Publisher(publisher).Assignment; newer.IsFetching() && a.Fill == nil && !a.Whole() {
+		if err := forgetOutcome(t, publisher, newer.Fill.Top.Ad); err != nil {
+			return err
+		}
+	}
 	w := t.Requests(publisher).Add(newer)
 	if err := rows.CheckRevisit(w.Revisit()); err != nil {
 		return err
 	}
 	return t.SetRequests(publisher, w)
+}
+
+// forgetOutcome records the newest ad of a backfill as one that only a previous owner has applied. The store may have applied that ad
+// without its predecessors, for example because it is a removal. completeBackfill would take that as proof that the walk has reached it.
+func forgetOutcome(t *state.Tx, pub peer.ID, ad cid.Cid) error {
+	entry, known, err := LedgerEntry(t, pub, ad)
+	if err != nil || !known || entry.Verdict != rows.Applied && entry.Verdict != rows.Superseded {
+		return err
+	}
+	return SetLedger(t, pub, rows.AdRef{Ad: ad, Pos: entry.Pos}, rows.MarkedDone, "", entry)
 }
 
 // Revisit implements store.Store.Revisit.
