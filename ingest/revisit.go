@@ -112,7 +112,8 @@ func (s *session) dueRevisit() (*revisit, error) {
 			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			sameAd: spans.SameAd, recovered: s.recovered}
 		if fillsRange {
-			rv.fill = &fetchedRange{stops: transfer.Stops}
+			inSpan := func(pos store.Position) bool { return spans.InSpan(s.publisher, uint64(pos)) }
+			rv.fill = &fetchedRange{stops: transfer.Stops, inSpan: inSpan}
 		}
 		if wish.Follow {
 			role, _, err := st.RoleState(s.publisher)

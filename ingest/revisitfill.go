@@ -7,6 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // A pool fetches a range of a chain from the publisher if no member has it any more (storeapi.Transfer). The reprocessing walk still
@@ -18,8 +19,9 @@ import (
 // fetchedRange is the progress of a reprocessing walk through a requested range.
 type fetchedRange struct {
 	stops   []cid.Cid
-	probed  bool // the publisher has served the top of the range
-	reached bool // the walk has reached the top of the range
+	inSpan  func(store.Position) bool // see storeapi.Spans
+	probed  bool                      // the publisher has served the top of the range
+	reached bool                      // the walk has reached the top of the range
 }
 
 // probeTop loads the top of the requested range, unless the walk has done so before. If the publisher has lost that ad, the error
@@ -61,6 +63,13 @@ func (rv *revisit) isWithinRange(ad cid.Cid) bool {
 		return false
 	}
 	return rv.fill.reached && !rv.sameAd(ad, rv.request.Top.Ad)
+}
+
+// isStoredOutsideRange reports whether an ad of the requested range has its content in another span, above the positions of that range.
+// The ad must then be fetched again, because a copy of the range selects the content by its positions.
+func (rv *revisit) isStoredOutsideRange(at visitedAd) bool {
+	isAbove := at.state.Verdict == store.Applied && at.state.Pos > rv.request.Top.Pos
+	return rv.fill != nil && isAbove && rv.fill.inSpan(at.state.Pos)
 }
 
 // endRange records that the fetched range starts after the given ad, which precedes the one that the walk has examined last.

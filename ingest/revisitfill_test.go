@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
@@ -53,5 +55,30 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 	n.until("the lost ad is reported as a gap", func() bool { return n.i.reprocessing().Gap(c.id()).Ad == lost })
 	if got := c.timesAsked(top); got != asked {
 		t.Errorf("a newer ad was requested %d more times, want 0", got-asked)
+	}
+}
+
+// TestFetchedRangeHasAllOfItsContent fetches a range that encloses an earlier one. A copy of the larger range must include the content of
+// both.
+func TestFetchedRangeHasAllOfItsContent(t *testing.T) {
+	c, ads := longChain(t, 6)
+	n := openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	takeover := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: c.head, Pos: positionStride}, Height: 6}
+	succeed(t, n.store.TakeOver([]store.Takeover{takeover})[0])
+	bulk := storeapi.Of(n.store).Bulk
+	for _, top := range []cid.Cid{ads[1], ads[3]} {
+		succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: top, Height: 4}))
+		succeed(t, bulk.FillByCopy(c.id(), top, false))
+		n.finishRequests(c)
+	}
+
+	part, ok, err := bulk.SectionTo(c.id(), ads[3], c.head, nil)
+	if err != nil || !ok {
+		t.Fatalf("the store does not offer the range: %v", err)
+	}
+	records, _, err := bulk.RecordsOf(nil, func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }, 0, 100)
+	if err != nil || len(records) != 4 {
+		t.Errorf("a copy of the range has %d records (%v), want 4", len(records), err)
 	}
 }

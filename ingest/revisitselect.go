@@ -75,7 +75,7 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	case w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate):
 		return true
 	}
-	return w.Fill && inFill && (elsewhere || !settled)
+	return w.Fill && inFill && (elsewhere || !settled || rv.isStoredOutsideRange(at))
 }
 
 // position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that

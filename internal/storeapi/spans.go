@@ -63,6 +63,8 @@ type Spans interface {
 	DropUnfinished(ctx context.Context, copies []UnfinishedCopy) error
 	// Borrows reports whether the store leaves the content of the advertisement at a position to a previous owner.
 	Borrows(publisher peer.ID, pos uint64) bool
+	// InSpan reports whether the advertisement at pos belongs to a span.
+	InSpan(publisher peer.ID, pos uint64) bool
 	// CopyEndsAt reports whether a range that the store has copied, or is copying, ends at a position.
 	CopyEndsAt(publisher peer.ID, pos uint64) bool
 	// IsDivided reports whether the store shares its replica of a chain with others for lack of space, or is frozen and soon will.
@@ -117,6 +119,9 @@ type FillRequest struct {
 	// Height is an upper bound of the height of Top. A store that does not know Top accepts the request only if its checkpoint
 	// is at least that high.
 	Height uint64
+	// FollowsCheckpoint is true if another store has reported that Top is newer than this store's checkpoint. That overrides Height,
+	// because a fork can leave the checkpoint higher than the newer advertisements.
+	FollowsCheckpoint bool
 	// KeepsRoom is true if the copy must leave room for new advertisements.
 	KeepsRoom bool
 	// OffChain is true if the range is an off-chain part. Its content then counts as older than all other.

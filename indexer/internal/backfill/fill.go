@@ -126,6 +126,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 		c.cfg.Liveness.Assigned(r.Publisher, from.Silent)
 		c.cfg.Handover.Follow(peer.AddrInfo{ID: r.Publisher, Addrs: addrs})
 	}
+	request.FollowsCheckpoint = slices.Contains(from.Order.Older, c.cfg.Store.ProgressSummary(r.Publisher).Mark.Ad)
 	err = bulk.RequestFill(r.Publisher, request)
 	isStuck := errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
 	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {

@@ -74,7 +74,6 @@ func RangesReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows
 // ranges, because a removal does not affect newer content.
 func isReflectedByRange(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	epoch := t.Progress(a.Publisher).Epoch
-	isOldestOfThisEpoch := len(a.Run()) == len(a.Ranges) && a.Tail > epoch
 	for i, r := range a.Ranges {
 		if !r.To.Defined() || a.IsRewind(i) {
 			continue
@@ -91,11 +90,24 @@ func isReflectedByRange(t *state.Tx, a rows.Assignment, pos rows.Position) (bool
 		if err != nil {
 			return false, err
 		}
-		if !hasReadStart || start.Pos < pos || i == 0 && !isOldestOfThisEpoch {
+		if !hasReadStart || start.Pos < pos || i == 0 && !isOldestRangeOfThisEpoch(t, a, start, end) {
 			return true, nil
 		}
 	}
 	return false, nil
+}
+
+// isOldestRangeOfThisEpoch reports whether the store is known to have ingested its oldest range in the current epoch. start and end are
+// the ledger entries of the ads Range.From and Range.To.
+func isOldestRangeOfThisEpoch(t *state.Tx, a rows.Assignment, start, end rows.Ledger) bool {
+	progress := t.Progress(a.Publisher)
+	if len(a.Run()) == len(a.Ranges) && a.Tail > progress.Epoch {
+		return true
+	}
+	// Assignment.Tail describes only the newest adjoining ranges. An older range is of this epoch if it starts at the takeover that began
+	// the epoch, and the store has ingested it since.
+	hasIngested := end.Pos <= progress.Mark.Pos && (end.Verdict == rows.Applied || end.Verdict == rows.Superseded)
+	return start.Pos == progress.Epoch+rows.ResetStride && hasIngested
 }
 
 // bordersUnreadLoan reports whether a span has the same start or the same end as a borrowed range that the store has not read.

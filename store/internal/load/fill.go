@@ -106,7 +106,11 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	w, slot := t.Requests(pub), t.Publisher(pub).Assignment.Fill.Slot
 	top := w.Fill.Top
 	span := rows.Span{Range: rows.Range{From: p.From, To: top.Ad}, First: top.Pos, Last: top.Pos, Copied: true}
-	if top.Pos != slot+1 {
+	if top.Pos == slot+1 {
+		if err := moveEndToSlot(t, pub, top.Ad, slot); err != nil {
+			return err
+		}
+	} else {
 		own := t.Publisher(pub)
 		span.First = own.Assignment.FirstBelow(top.Pos, own.Progress.Epoch, rows.SlotStride(own.Progress, own.Runs))
 		before, known, err := chains.LedgerEntry(t, pub, p.From)
@@ -139,6 +143,19 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 		return err
 	}
 	return chains.AddRequests(t, pub, rows.RequestFollow(since, rows.AdRef{Ad: p.Mark}))
+}
+
+// moveEndToSlot moves the ledger entry of the last ad of a copy to the copy's slot, if an earlier copy has recorded that ad. The position
+// of the entry decides which removals count as newer than the copy; see chains.SpansReflecting.
+func moveEndToSlot(t *state.Tx, pub peer.ID, end cid.Cid, slot rows.Position) error {
+	a := t.Publisher(pub).Assignment
+	prior, known, err := chains.LedgerEntry(t, pub, end)
+	if err != nil || !known || !a.IsSlotOfCopy(prior.Pos) || a.Fill.IsOffChain(end) {
+		return err
+	}
+	moved := prior
+	moved.Pos = slot
+	return chains.PutLedger(t, t.State.KeySecret.LedgerKey(end), pub, moved, prior)
 }
 
 // borrowIfUnread records a copied span as a loan if the owner has not read the span's ads yet. When the owner later reads them, it

@@ -114,13 +114,17 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	// The store knows every ad between the point of its takeover and its checkpoint. If request.Top is older than the checkpoint but
 	// unknown, it must therefore be older than the takeover, and gets a slot as its position.
 	isReportedOlder := request.Order != nil && slices.Contains(request.Order.Newer, progress.Mark.Ad)
-	precedesCheckpoint := progress.Height >= request.Height || isReportedOlder
+	seemsOlder := progress.Height >= request.Height && !request.FollowsCheckpoint
+	precedesCheckpoint := seemsOlder || isReportedOlder
+	// The ads of a copy share their slot, so a removal among them could not be placed above content that is loaded there. A range that
+	// ends at one of those ads therefore gets a slot of its own.
+	isInSlot := known && a.IsSlotOfCopy(entry.Pos)
 	var slot rows.Position
 	switch {
 	case request.OffChain && !progress.Mark.Ad.Defined():
 		return storeapi.ErrUnplaced
-	case known && !request.OffChain:
-	case request.OffChain, precedesCheckpoint && progress.Mark.Ad.Defined() && !a.Whole():
+	case known && !isInSlot && !request.OffChain:
+	case request.OffChain, isInSlot, precedesCheckpoint && progress.Mark.Ad.Defined() && !a.Whole():
 		slot = t.Publisher(pub).FreeSlot()
 		if slot == 0 {
 			return storeapi.ErrNoSlot
@@ -218,6 +222,11 @@ func cancelFill(t *state.Tx, pub peer.ID) error {
 // Borrows implements storeapi.Spans.
 func (c Fills) Borrows(publisher peer.ID, pos uint64) bool {
 	return c.s.Known(publisher).Assignment.Borrows(rows.Position(pos))
+}
+
+// InSpan implements storeapi.Spans.
+func (c Fills) InSpan(publisher peer.ID, pos uint64) bool {
+	return c.s.Known(publisher).Assignment.InSpan(rows.Position(pos))
 }
 
 // CopyEndsAt implements storeapi.Spans.

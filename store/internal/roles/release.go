@@ -108,4 +108,4 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 
 // resetStride is the number of positions to leave unused when a publisher's progress is reset, so that older ads can be added later. The
 // unused positions lie between Progress.Epoch and the next checkpoint. Package ingest leaves the same gap between two chain walks.
-const resetStride = rows.Position(1) << 32
+const resetStride = rows.ResetStride

@@ -109,7 +109,8 @@ func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (r
 	p := t.Publisher(pub)
 	inSlot := slices.ContainsFunc(p.Assignment.Spans, func(s rows.Span) bool { return s.Slot == entry.Pos })
 	isIngested := p.Assignment.InPlace && entry.Verdict == rows.Applied || p.Runs.At(entry.Pos).Height > 0
-	mayBeMoved := !isIngested || p.Assignment.MergedUpTo(entry.Pos+1) != 0
+	isTakeover := entry.Pos == p.Progress.Epoch+resetStride // a backfill that ends at this ad does not move it
+	mayBeMoved := !isIngested && !isTakeover || p.Assignment.MergedUpTo(entry.Pos+1) != 0
 	if inSlot || entry.Pos < p.Progress.Mark.Pos && mayBeMoved {
 		return 0, nil
 	}

@@ -7,6 +7,8 @@ import "slices"
 // earlier slots, whatever the order of their ranges in the chain.
 
 const (
+	// ResetStride is the distance from Progress.Epoch to the takeover that begins the epoch.
+	ResetStride Position = 1 << 32
 	// firstSlot is the distance of the first slot from Progress.Epoch. The distance is an odd number, which distinguishes it from the
 	// distances that a backfill chooses.
 	firstSlot Position = 1<<31 - 1
@@ -53,6 +55,11 @@ func (a Assignment) FreeSlot(epoch, stride Position) Position {
 // HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
 func (a Assignment) HasSpanInSlot(epoch Position) bool {
 	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && !IsAboveSlots(s.Last, epoch) })
+}
+
+// IsSlotOfCopy reports whether pos is the position that the ledger entries of a copied span share.
+func (a Assignment) IsSlotOfCopy(pos Position) bool {
+	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Copied && s.Slot == pos })
 }
 
 // IsAboveSlots reports whether a position is higher than those of all slots and of their content.
