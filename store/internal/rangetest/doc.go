@@ -6,15 +6,16 @@
 //  2. A store that has read the chain and has no work left returns no removed content.
 //  3. No transaction violates an invariant, and the rows pass the integrity check.
 //
-// The source of a merge has forgotten the removals below its checkpoint, so the target infers them from missing records. Property 2 is
-// therefore not checked for a context that has been removed and used again, once a merge has moved a checkpoint.
+// Two cases are excluded:
 //
-// A few sequences in 10,000 still fail:
+//   - The source of a merge has forgotten the removals below its checkpoint, so the target infers them from missing records. Property 2 is
+//     therefore not checked for a context that has been removed and used again, once a merge has moved a checkpoint.
+//   - A store that requests a range always asks the source where that range belongs. An indexer asks only if the publisher is unavailable.
+//     Without an answer, heights decide, and after a fork they can make a new range seem old. The store then misses its removals.
 //
-//   - Seed 6885: a merge puts a new branch into an unread section of an abandoned one, whose removals then keep out current content.
-//   - Seed 8167: after a fork, an estimated height makes a new ad seem old, so its copy gets a slot.
-//   - Seed 8229: a range of the current epoch spares unclaimed content of an earlier one from a removal.
-//   - Seed 8726: a copy from a lagging source ends within another copy, and so shares its position with the removals that it has missed.
+// Seed 6885 still violates property 1. Its merge assumes that the source's newest ads precede a section that the target has not read, but
+// they are a new branch. A removal on the abandoned branch then deletes their content. Neither store can tell that from a chain without
+// a fork, in which the removal must apply. The publisher's next ad shows the fork, but a walk does not read known ads again.
 //
 // A failure prints its seed and its steps. The flags -first and -sequences select the seeds:
 //

@@ -83,6 +83,7 @@ func TestSequencesThatHaveFailed(t *testing.T) {
 		{"a merge loads content again that is older than its floor", stepsWithMerges, 7897},
 		{"only ads of the new branch are still to be fetched", stepsWithMerges, 7910},
 		{"a merge moves the content of a span", stepsWithMerges, 8074},
+		{"a fork leaves an estimated height, and the source has taken over at the checkpoint", stepsWithMerges, 8167},
 		{"a walk numbers older ads within a copy", stepsWithMerges, 8332},
 		{"a store without a checkpoint merges a part of the chain", stepsWithMerges, 8500},
 		{"a takeover is on a shorter branch", stepsWithMerges, 8665},

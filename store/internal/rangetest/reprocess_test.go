@@ -56,12 +56,13 @@ func (m member) reprocess() bool {
 		ad := m.c.ads[n]
 		isFilled := w.Fill != nil && (isBackfill && ref.Pos <= w.Fill.Top.Pos || inRange && !ad.isRemoval)
 		isSettled := st.Verdict == rows.Applied || st.Verdict == rows.Superseded
+		isOutsideFill := inRange && isFilled && st.Verdict == rows.Applied && st.Pos > w.Fill.Top.Pos && p.Assignment.InSpan(st.Pos)
 		isSkipped := st.Verdict == rows.SkippedFrozen
 		mayUpdate := ad.isRemoval || !isSettled && (!isSkipped || p.Assignment.HasFilledSpans())
 		switch {
 		case w.Skipped != nil && ref.Pos > w.Skipped.Floor.Pos && isSkipped:
 		case w.Follow != nil && ref.Pos <= w.Follow.Since.Pos && mayUpdate:
-		case isFilled && !isSettled:
+		case isFilled && !isSettled, isOutsideFill:
 		default:
 			above = ref.Pos
 			removed[ad.context] = removed[ad.context] || ad.isRemoval

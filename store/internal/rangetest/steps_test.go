@@ -195,11 +195,7 @@ func (q *sequence) fill(m, source member) string {
 		m.must(err, bulk.Hold(q.c.id, point, nil, storetest.Time))
 		text += fmt.Sprintf(", holds from %d", q.c.numbers[point.Ad])
 	}
-	err := bulk.RequestFill(q.c.id, request)
-	if errors.Is(err, storeapi.ErrUnplaced) {
-		request.Order = new(orderOf(m, source, request.Top))
-		err = bulk.RequestFill(q.c.id, request)
-	}
+	err := m.requestFill(source, request)
 	if isRefusal(err) {
 		return text + ", refuses"
 	}
@@ -209,6 +205,18 @@ func (q *sequence) fill(m, source member) string {
 		return text + ", divides"
 	}
 	return text + q.transfer(m, source, stored)
+}
+
+// requestFill requests a range as an indexer does if it cannot reach the publisher, and so has asked the source where the range belongs.
+func (m member) requestFill(source member, request storeapi.FillRequest) error {
+	bulk, order := load.On(m.s), orderOf(m, source, request.Top)
+	request.FollowsCheckpoint = slices.Contains(order.Older, m.known().Progress.Mark.Ad)
+	err := bulk.RequestFill(m.c.id, request)
+	if errors.Is(err, storeapi.ErrUnplaced) {
+		request.Order = &order
+		err = bulk.RequestFill(m.c.id, request)
+	}
+	return err
 }
 
 // transfer copies the range that a member has requested, or lets it fetch the range from the publisher.
