@@ -59,7 +59,8 @@ type revisit struct {
 	fill        *fetchedRange // set if the request is for one range; see revisitfill.go
 	// hasFilled is true if the store has filled a range. It can then have content that is older than ads which it has skipped.
 	hasFilled bool
-	sameAd    func(a, b cid.Cid) bool // see storeapi.Spans
+	sameAd    func(a, b cid.Cid) bool   // see storeapi.Spans
+	borrows   func(store.Position) bool // see storeapi.Spans
 	// recovered is closed if the store may have lost the ads and removals that the walk has written.
 	recovered <-chan struct{}
 }
@@ -111,6 +112,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow, entireChain: backfills || resyncs,
 			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			sameAd: spans.SameAd, recovered: s.recovered}
+		rv.borrows = func(pos store.Position) bool { return spans.Borrows(s.publisher, uint64(pos)) }
 		if fillsRange {
 			inSpan := func(pos store.Position) bool { return spans.InSpan(s.publisher, uint64(pos)) }
 			rv.fill = &fetchedRange{stops: transfer.Stops, inSpan: inSpan}

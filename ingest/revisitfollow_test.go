@@ -72,3 +72,23 @@ func TestFetchedRangeEndsAtSupersededAd(t *testing.T) {
 	n.finishRequests(c)
 	n.wantFound(kept, "reused")
 }
+
+// TestTakeoverBeforeABorrowedRangeFetchesIt takes a publisher over at an ad that precedes a range which the indexer has borrowed and
+// passed. The new open range includes that range, so the indexer must have its content.
+func TestTakeoverBeforeABorrowedRangeFetchesIt(t *testing.T) {
+	c, ads := longChain(t, 4)
+	n := openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	takeover := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: ads[0], Pos: positionStride}, Height: 1}
+	lending := takeover
+	lending.Spans = []store.Range{{From: ads[1], To: ads[2]}}
+	succeed(t, n.store.TakeOver([]store.Takeover{lending})[0])
+	n.sync(c)
+	borrowed := testMultihashes(t, "2", 10)
+	n.wantGone(borrowed)
+
+	n.closeRole(c)
+	succeed(t, n.store.TakeOver([]store.Takeover{takeover})[0])
+	n.finishRequests(c)
+	n.wantFound(borrowed, "2")
+}

@@ -70,12 +70,18 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	switch {
 	case w.All:
 		return true
-	case w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen:
+	case w.Skipped && at.pos > w.Floor.Pos && (verdict == store.SkippedFrozen || rv.wasBorrowed(at)):
 		return true
 	case w.Follow && at.pos <= w.Since.Pos && (elsewhere || mayUpdate):
 		return true
 	}
 	return w.Fill && inFill && (elsewhere || !settled || rv.isStoredOutsideRange(at))
+}
+
+// wasBorrowed reports whether the store has left an ad's content to a previous owner, and no longer borrows its range. After a takeover
+// at an older ad, the open range includes that ad, so its content must be fetched like that of a skipped ad.
+func (rv *revisit) wasBorrowed(at visitedAd) bool {
+	return storeapi.OutcomeOf(at.state.Verdict, at.state.Reason) == storeapi.OutcomeBorrowed && !rv.borrows(at.state.Pos)
 }
 
 // position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that

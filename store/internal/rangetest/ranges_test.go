@@ -64,6 +64,7 @@ func TestSequencesThatHaveFailed(t *testing.T) {
 		{"the source has never seen the branch that the target has read", steps, 4809},
 		{"a span includes the slot of another", steps, 5014},
 		{"skipped ads are abandoned beyond the checkpoint", stepsWithMerges, 12},
+		{"a takeover precedes a loan that the checkpoint has passed", stepsWithMerges, 39},
 		{"a loan follows skipped ads on an abandoned branch", stepsWithMerges, 50},
 		{"the source of a merge lacks a copy of an abandoned branch", stepsWithMerges, 189},
 		{"a merge reaches the end of an unread copy", stepsWithMerges, 280},

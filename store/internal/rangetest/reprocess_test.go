@@ -58,9 +58,10 @@ func (m member) reprocess() bool {
 		isSettled := st.Verdict == rows.Applied || st.Verdict == rows.Superseded
 		isOutsideFill := inRange && isFilled && st.Verdict == rows.Applied && st.Pos > w.Fill.Top.Pos && p.Assignment.InSpan(st.Pos)
 		isSkipped := st.Verdict == rows.SkippedFrozen
+		wasBorrowed := storeapi.OutcomeOf(st.Verdict, st.Reason) == storeapi.OutcomeBorrowed && !p.Assignment.Borrows(st.Pos)
 		mayUpdate := ad.isRemoval || !isSettled && (!isSkipped || p.Assignment.HasFilledSpans())
 		switch {
-		case w.Skipped != nil && ref.Pos > w.Skipped.Floor.Pos && isSkipped:
+		case w.Skipped != nil && ref.Pos > w.Skipped.Floor.Pos && (isSkipped || wasBorrowed):
 		case w.Follow != nil && ref.Pos <= w.Follow.Since.Pos && mayUpdate:
 		case isFilled && !isSettled, isOutsideFill:
 		default:
