@@ -224,10 +224,14 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	if err := a.openFiles(); err != nil {
 		return nil, err
 	}
+	var own func() map[peer.ID]bool
+	if len(cfg.Follow) > 0 {
+		own = func() map[peer.ID]bool { return a.follower.Own() }
+	}
 	a.pool = pool.New(pool.Config{
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication,
 		Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
-		Requests: a.intents, Events: a.events,
+		Requests: a.intents, Events: a.events, Own: own,
 		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.controller.MergeMap(m, tokenFile) },
 		Pending:  a.hasPendingMembers,
 		Shared:   a.hasOtherAssigner,

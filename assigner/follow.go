@@ -1,8 +1,10 @@
 package assigner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"time"
 
@@ -24,8 +26,9 @@ import (
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
 		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a}, Enforcer: followingSite{a},
-		Frozen: func() bool { return monitor.IngestStopped(a.pool.Registry.Members(time.Now())) },
-		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
+		KeepsShare: len(a.cfg.Follow) > 0,
+		Frozen:     func() bool { return monitor.IngestStopped(a.pool.Registry.Members(time.Now())) },
+		Logger:     a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {
 		streams, err := ipnisync.OpenStreams(a.cfg.AllowPrivate)
@@ -62,7 +65,7 @@ func (s followingSite) Announce(ctx context.Context, an message.Announce) error 
 func (s followingSite) Progress() func(peer.ID) follow.Progress {
 	members := s.a.pool.Registry.Members(time.Now())
 	return func(publisher peer.ID) follow.Progress {
-		r := furthestOwner(members, publisher)
+		r := cmp.Or(furthest(members, publisher, admin.RoleOwner), furthest(members, publisher, admin.RoleHolder))
 		if r == nil {
 			return follow.Progress{}
 		}
@@ -71,11 +74,34 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Error: r.LastError,
 			Walking: r.Gaps > 0 || r.Obstacles.Walking, Readings: pool.Readings(members, publisher), Unreported: pool.Unread(members),
 		}
+		if r.Role == admin.RoleHolder {
+			p = withoutSkipped(p, r)
+		}
 		if r.Pending > 0 {
 			p.Lag = time.Duration(r.IndexSeconds * float64(time.Second))
 		}
 		return p
 	}
+}
+
+// withoutSkipped corrects the progress of a holder, whose checkpoint advances over the advertisements that it skips. Those count as
+// pending, because the next owner will fetch them.
+func withoutSkipped(p follow.Progress, holder *admin.PublisherRole) follow.Progress {
+	end := ""
+	if n := len(holder.Ranges); n > 0 {
+		end = holder.Ranges[n-1].To
+	}
+	if end == holder.Mark && holder.Above == 0 {
+		return p
+	}
+	var stored uint64
+	if holder.Layout != nil {
+		stored = min(holder.Layout.Heights[end], p.Done)
+	}
+	p.Pending += int(min(p.Done-stored, math.MaxInt32))
+	p.Done = stored
+	p.Mark, _ = userinput.CID(end) // cid.Undef if it has no range
+	return p
 }
 
 func (s followingSite) ChangeDecisions(change func(map[string]string)) error {
@@ -99,15 +125,15 @@ func (s followingSite) MayHaveProvider(provider peer.ID) bool {
 	return !s.a.intents.Policy().Deletes(provider)
 }
 
-// furthestOwner returns the report of the owner that has progressed furthest in the publisher's chain, or nil if there
-// is no owner. Lost indexers are ignored.
-func furthestOwner(members []pool.Seen, publisher peer.ID) (best *admin.PublisherRole) {
+// furthest returns the report of the member with the given role that has progressed furthest in the publisher's chain, or nil if there
+// is none. Lost indexers are ignored.
+func furthest(members []pool.Seen, publisher peer.ID, role admin.Role) (best *admin.PublisherRole) {
 	for n := range members {
 		m := &members[n]
 		if m.Facts == nil || m.State == StateLost {
 			continue
 		}
-		if r := m.Facts.Role(publisher); r != nil && r.Role == admin.RoleOwner && (best == nil || r.Height > best.Height) {
+		if r := m.Facts.Role(publisher); r != nil && r.Role == role && (best == nil || r.Height > best.Height) {
 			best = r
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/charts"
@@ -270,9 +271,9 @@ func (a *Assigner) openAnnounces() (err error) {
 			return all
 		},
 		Standby: a.standby, Gossip: a.cfg.Gossip, Republish: cfg.ForwardGossip, ForwardURLs: cfg.ForwardURLs,
-		Heard:         func(publisher peer.ID) { a.follower.NoteAnnounce(publisher) },
+		Heard:         func(an message.Announce) { a.follower.NoteAnnounce(an) },
 		Allowed:       func(publisher peer.ID) bool { return !a.intents.Policy().Denies(publisher) },
-		IngestStopped: func() bool { return monitor.IngestStopped(a.pool.Registry.Members(time.Now())) },
+		IngestStopped: func() bool { return monitor.StoresNothing(a.pool.Registry.Members(time.Now())) },
 		Journal:       journal, CallTimeout: a.cfg.CallTimeout,
 		Links:  delivery.Links{Send: a.links.send, Forward: a.links.forward, Probe: a.links.probe},
 		Logger: a.cfg.Logger, Metrics: a.announceMetrics,

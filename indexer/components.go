@@ -9,6 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
@@ -147,7 +148,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		Incomplete: ix.damage.Incomplete,
 		Untried:    ix.ingester.FirstAttemptPending,
 		Space:      ix.space,
-		IsFull:     func() bool { return ix.disk.IsFull() },
+		IsFull:     func() bool { return ix.disk.IsFull() || ix.disk.IsOwnOnly() },
 		Repaired:   ix.repaired,
 		Log:        ix.log,
 		Registerer: ix.registry,
@@ -212,7 +213,7 @@ func (ix *Indexer) openCheckpoints() *maintenance.CheckpointManager {
 
 func (ix *Indexer) newIntake() *intake.Receiver {
 	return intake.New(intake.Config{
-		Heard:      func(publisher peer.ID) { ix.follower.NoteAnnounce(publisher) },
+		Heard:      func(a message.Announce) { ix.follower.NoteAnnounce(a) },
 		Store:      ix.store,
 		Policy:     ix.policy,
 		Liveness:   ix.liveness,

@@ -224,6 +224,7 @@ func (ix *Indexer) open() error {
 		QuotaBytes:    ix.cfg.DiskQuotaBytes,
 		FreezePercent: ix.cfg.FreezePercent,
 		RestartHold:   ix.cfg.AwayFor,
+		Follows:       func() bool { return ix.cfg.AssignedOnly && ix.policy.Pool().Follows() },
 		Unfreezing:    func() { ix.replica.Unfreezing() },
 		Log:           ix.log,
 		Registerer:    ix.registry,
@@ -233,6 +234,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.useSimulatedMachine()
 	ix.limitCaches()
+	storeapi.Of(st).PausesChains.Store(new(ix.disk.PausesChains))
 	ix.ingester, err = ingest.Open(ingest.Config{
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },

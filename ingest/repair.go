@@ -61,7 +61,7 @@ func (i *Ingester) Repair(ctx context.Context, publisher peer.ID, offer recent.O
 	if err := i.cfg.Allow(publisher); err != nil {
 		return 0, false, err
 	}
-	if i.diskQuota.Full() {
+	if i.skims(publisher) {
 		return 0, false, nil
 	}
 	if useful, err := i.isUseful(ctx, publisher, offer); err != nil || !useful {

@@ -155,7 +155,7 @@ func (s *session) mayStore(w store.Revisit, fillsRange bool) bool {
 	backfills := w.Fill && !fillsRange
 	resyncs := w.All && !w.Follow // removals must not wait until the store accepts content
 	switch {
-	case s.i.diskQuota.Full():
+	case s.i.skims(s.publisher):
 		return false
 	case w.Skipped || backfills || resyncs:
 		return st.Takes(s.publisher)
@@ -185,7 +185,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 	}
 	for n := 0; ; n++ {
 		yields := n >= minWalkAds && s.shouldYield()
-		if yields || s.i.diskQuota.Full() {
+		if yields || s.i.skims(s.publisher) {
 			return rv.flushQueued(s)
 		}
 		done, err := rv.step(ctx, s)

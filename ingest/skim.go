@@ -25,6 +25,15 @@ import (
 // maxSkimUpdates limits the records and providers that one section updates, at about 50 bytes of memory each.
 const maxSkimUpdates = 500_000
 
+// skims reports whether there is no room to record the advertisements of a publisher.
+func (i *Ingester) skims(publisher peer.ID) bool {
+	if i.diskQuota.Full() {
+		return true
+	}
+	paused := storeapi.Of(i.cfg.Store).PausesChains.Load()
+	return paused != nil && (*paused)() && !i.cfg.Store.Takes(publisher)
+}
+
 // skim is the progress of skimming one chain.
 type skim struct {
 	recovered <-chan struct{}         // closed if the store may have lost what was applied

@@ -144,7 +144,7 @@ func (w *walk) run(ctx context.Context) error {
 				return err
 			}
 			return w.flush(ctx, true)
-		case s.i.diskQuota.Full():
+		case s.i.skims(s.publisher):
 			return storeapi.ErrQuotaFull
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))

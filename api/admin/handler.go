@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/ownshare"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
@@ -175,6 +176,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		}
 		if m, ok := k.(measurer); ok {
 			mux.HandleFunc(measure.Path, h.serve(methods{http.MethodPost: measureEndpoint(m)}))
+		}
+		if u, ok := k.(ownShareUser); ok {
+			mux.HandleFunc(ownshare.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], u.UseOwnShare)}))
 		}
 		if r, ok := k.(rangeReclaimer); ok {
 			mux.HandleFunc(reclaim.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[reclaim.Request], r.Reclaim)}))

@@ -91,8 +91,13 @@ type NodeStatus struct {
 	FrozenSince time.Time `json:",omitzero"`
 	FrozenBy    FrozenBy  `json:",omitempty"`
 	FrozenWhy   string    `json:",omitempty"`
-	// FreezePercent is the configured disk usage at which the indexer freezes, or negative if it never freezes
-	// automatically. A disk's reserve may freeze it earlier; see Disk.Limit.
+	// OwnRoom is true if the indexer is frozen, but has kept room for the publishers that announce directly. Only the members of a pool
+	// that follows another index do that. OwnOnly is true while it uses that room, and accepts no other publishers. FrozenSince,
+	// FrozenBy and FrozenWhy then describe that state, unless Frozen is true.
+	OwnRoom bool `json:",omitzero"`
+	OwnOnly bool `json:",omitzero"`
+	// FreezePercent is the disk usage at which the indexer freezes, or negative if it never freezes automatically. It is the configured
+	// value, minus the room that is kept for OwnRoom. A disk's reserve may freeze it earlier; see Disk.Limit.
 	FreezePercent float64
 	// Usage is the highest usage of any disk or the quota, in percent, or -1 if it is unknown.
 	Usage float64

@@ -323,6 +323,11 @@ type rangeReclaimer interface {
 	Reclaim(ctx context.Context, requests []reclaim.Request) ([]Outcome, error)
 }
 
+// ownShareUser is a RoleKeeper that keeps space for the pool's own content; see package ownshare.
+type ownShareUser interface {
+	UseOwnShare(ctx context.Context, own []peer.ID) ([]Outcome, error)
+}
+
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.
 //
 // The cursor is from an earlier response of the same kind. The result is a complete report if the cursor is empty, unknown or too

@@ -120,7 +120,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	}
 	return survival.String() +
 		fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
-		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + followingText(s, p.Following) +
+		vitalLines(p.Vitals, verdict, len(p.Following) > 0) + s.Table(head, rows) + copies + followingText(s, p.Following) +
 		daemonTable(s, p) + measuredTable(s, p) + worstTable(s, p.Worst)
 }
 
@@ -146,7 +146,7 @@ func diskCells(m assigner.Member) (free, limit, left string) {
 }
 
 // vitalLines summarizes the pool's health, lookup latency, replication, indexing delay and disk forecast.
-func vitalLines(v page.Vitals, verdict string) string {
+func vitalLines(v page.Vitals, verdict string, follows bool) string {
 	var t screen.Text
 	t.Line("health     %s", verdict)
 	if v.FailedShare+v.PartialShare > 0 {
@@ -182,6 +182,8 @@ func vitalLines(v page.Vitals, verdict string) string {
 			text.Seconds(v.IndexSeconds), v.SlowPublisher, how, text.Seconds(v.LongestIndex))
 	}
 	switch {
+	case v.PoolFull && follows:
+		t.Line("disks      full now: no indexer can ingest followed content")
 	case v.PoolFull:
 		t.Line("disks      full now: no indexer can ingest new content")
 	case v.FullNow > 0 && v.Needed == nil:

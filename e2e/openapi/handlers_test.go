@@ -150,6 +150,7 @@ var bodies = map[string]string{
 	"POST /signpost/v1/roles/fill":              `[{"Publisher":"%s","Top":"` + someCID + `"}]`,
 	"POST /signpost/v1/roles/forget":            `[{"Publisher":"%s","Since":"2026-01-01T00:00:00Z"}]`,
 	"POST /signpost/v1/roles/measure":           `{"Parts":[{"Publisher":"%s","All":true}]}`,
+	"POST /signpost/v1/roles/ownshare":          `["%s"]`,
 	"POST /signpost/v1/roles/reclaim":           `[{"Publisher":"%s","To":"` + someCID + `"}]`,
 	"POST /signpost/v1/roles/release":           `["%s"]`,
 	"POST /signpost/v1/roles/takeover":          `{"From":"%[1]s","Offers":[{"Publisher":"%[1]s","Height":0}]}`,

@@ -33,6 +33,9 @@ type Handle struct {
 	LastViolation func() *Violation
 	// FindFork is set by an indexer, for its ingester. It is nil otherwise.
 	FindFork atomic.Pointer[ForkFinder]
+	// PausesChains is set like FindFork. While it returns true, the ingester only skims the chains of the publishers whose content the
+	// store does not accept, as if the quota were full.
+	PausesChains atomic.Pointer[func() bool]
 }
 
 // Violation describes a transaction that has broken an invariant of a publisher's ranges or progress, or would have.

@@ -1,6 +1,7 @@
 package storeapi
 
 import (
+	"context"
 	"errors"
 
 	"github.com/ipfs/go-cid"
@@ -14,6 +15,8 @@ var ErrQuotaFull = errors.New("the disk quota is full")
 type Quota interface {
 	// SetLimits sets the limits. The first call takes effect immediately, and later ones within a second.
 	SetLimits(QuotaLimits)
+	// Refresh measures the store, and applies the limits now. It may compact a store that has reached them.
+	Refresh(context.Context) error
 	// Usage returns a recent measurement of the bytes that the store needs, and how many of them are reserved for compactions.
 	Usage() (needed, reserved int64)
 	// LedgerBytes returns a recent estimate of the size of the ledger, including the rows of the advertisements that are done beyond a

@@ -45,7 +45,7 @@ func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacit
 			continue
 		}
 		lost := m.LostDisk || m.State == pool.StateLost
-		frozen := f.Frozen && !m.Resting || afterGrowth && f.Node.NearFreeze
+		frozen := f.IsFrozenForFollowed() && !m.Resting || afterGrowth && f.Node.NearFreeze
 		ix := capacity.Indexer{Zone: f.Node.Zone, Ingests: !lost && !frozen}
 		if v, ok := fullness.Tightest(f.Node); ok {
 			ix.Size, ix.Used, ix.Room = v.Size, v.IndexBytes, v.Room
@@ -123,7 +123,7 @@ func missingRoom(members []pool.Seen, leaving pool.Seen) int64 {
 		switch {
 		case m.State == pool.StateDraining:
 			room -= v.IndexBytes
-		case m.Facts.Frozen && !m.Resting:
+		case m.Facts.IsFrozenForFollowed() && !m.Resting:
 		case !ok:
 			return 0
 		default:

@@ -68,7 +68,7 @@ type Config struct {
 	// content.
 	Having func(publisher peer.ID) []Indexer
 	// Heard is called for each announce before Allowed. It may be nil.
-	Heard func(publisher peer.ID)
+	Heard func(message.Announce)
 	// IngestStopped reports whether no indexer can store new content. It may be nil.
 	IngestStopped func() bool
 	// Allowed returns false if the operator denies the publisher.
@@ -225,7 +225,7 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m := t.cfg.Metrics
 	m.received(an.Direct)
 	if t.cfg.Heard != nil {
-		t.cfg.Heard(an.Publisher.ID)
+		t.cfg.Heard(an)
 	}
 	if !t.cfg.Allowed(an.Publisher.ID) {
 		m.refused.Inc()

@@ -20,7 +20,7 @@ func tightestDisk(n admin.NodeStatus) (admin.Disk, bool) {
 
 // frozenBySpace reports whether the indexer froze because a disk or its storage quota was full.
 func frozenBySpace(f *pool.Facts) bool {
-	return f.Frozen && judge.IsOutOfSpace(f.Node.FrozenBy)
+	return f.IsFrozenForFollowed() && judge.IsOutOfSpace(f.Node.FrozenBy)
 }
 
 // isFull reports whether a responding indexer is out of space. An indexer that froze at its limit is still considered
@@ -30,7 +30,7 @@ func isFull(m pool.Seen) bool {
 		return false
 	}
 	room := m.Facts.Room()
-	return room == 0 || frozenBySpace(m.Facts) && (room < 0 || m.Facts.Node.NearFreeze)
+	return room == 0 || m.Facts.Node.OwnOnly || frozenBySpace(m.Facts) && (room < 0 || m.Facts.Node.NearFreeze)
 }
 
 // boundedBytes converts a size that an indexer reported to int64, and clamps it to prevent overflow.

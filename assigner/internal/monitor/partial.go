@@ -56,14 +56,20 @@ func hasOtherLimit(m pool.Seen) bool {
 	return tightest.Kind != fullness.Quota
 }
 
-// hasStoredAll reports whether an owner has left out none of a publisher's advertisements.
+// hasStoredAll reports whether an owner or a holder has left out none of a publisher's advertisements.
 func hasStoredAll(members []pool.Seen, publisher peer.ID) bool {
 	return slices.ContainsFunc(members, func(m pool.Seen) bool {
 		if m.Facts == nil {
 			return false
 		}
 		r := m.Facts.Role(publisher)
-		return r != nil && r.Role == admin.RoleOwner && r.LeftOut == 0 && r.Pending == 0 && !r.Obstacles.Walking
+		if r == nil || r.Pending > 0 || r.Obstacles.Walking {
+			return false
+		}
+		if r.Role == admin.RoleOwner {
+			return r.LeftOut == 0
+		}
+		return len(r.Ranges) > 0 && r.Ranges[len(r.Ranges)-1].To == r.Mark
 	})
 }
 

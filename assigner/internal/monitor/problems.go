@@ -37,9 +37,11 @@ var stateProblems = map[pool.State]problemText{
 var (
 	joining = problemText{" has not responded yet", "%d indexers have not responded yet",
 		"wait a minute; it may still be starting"}
-	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content", ""}
-	frozenFull       = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content", ""}
-	frozenWithRoom   = problemText{" is still frozen, although it has room again",
+	frozenByOperator  = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content", ""}
+	frozenFull        = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content", ""}
+	frozenForFollowed = problemText{" is full, and indexes only publishers that announce directly",
+		"%d indexers are full, and index only publishers that announce directly", ""}
+	frozenWithRoom = problemText{" is still frozen, although it has room again",
 		"%d indexers are still frozen, although they have room again", ""}
 )
 
@@ -145,7 +147,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 		case k.Joining && !urgent:
 			c.Severity, texts.problemText = health.Info, joining
 		}
-	} else if k.Facts != nil && k.Facts.Frozen && k.State != pool.StateResting {
+	} else if k.Facts != nil && k.Facts.IsFrozenForFollowed() && k.State != pool.StateResting {
 		c = health.Frozen.Since(cmp.Or(k.Facts.Node.FrozenSince, k.Leaving.Since, k.At))
 		c.Detail = metering.Explain(k.Facts.Node.FrozenWhy, k.Facts.Node.LargestProviders)
 		texts.Text, texts.problemText = c.Detail, frozenFull
@@ -154,6 +156,9 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 			texts.problemText = frozenByOperator
 		case !isFull(k):
 			texts.problemText = frozenWithRoom
+		case k.CanStoreOwn():
+			texts.problemText = frozenForFollowed
+			c.Meaning = "the indexer is full, and indexes only publishers that announce directly"
 		}
 	}
 	return c, texts

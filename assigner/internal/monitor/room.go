@@ -54,14 +54,14 @@ func (mon *Monitor) rateFilling(c *health.Condition, room roomStatus) {
 // rateFrozen returns the severity and the remedy of a member's condition health.Frozen, to which conditionOf has given these texts.
 func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) (health.Severity, string) {
 	resume := "resume ingestion with " + advice.PoolUnfreeze.With(k.Host())
-	if texts == frozenFull {
+	if texts == frozenFull || texts == frozenForFollowed {
 		resume = advice.MakeRoom(string(k.Facts.Node.FrozenBy))
 		if k.Facts.Node.FrozenBy != admin.FrozenByQuota { // any larger quota ends the freeze
 			resume += advice.ResumesWithRoom
 		}
 	}
 	removal := ""
-	if texts == frozenFull {
+	if texts == frozenFull || texts == frozenForFollowed {
 		removal = metering.Removal(k.Facts.Node.LargestProviders, true)
 	}
 	switch {

@@ -23,6 +23,11 @@ func IngestStopped(members []pool.Seen) bool {
 	return slices.ContainsFunc(members, cannotStore) && !slices.ContainsFunc(members, func(m pool.Seen) bool { return ingests(m.State) })
 }
 
+// StoresNothing is like IngestStopped, but is false while a member has room for the publishers that announce directly.
+func StoresNothing(members []pool.Seen) bool {
+	return IngestStopped(members) && !slices.ContainsFunc(members, func(m pool.Seen) bool { return m.CanStoreOwn() })
+}
+
 // shortfallOf returns why a pool lacks content. A frozen member is no reason if others have taken over its publishers.
 func shortfallOf(members []pool.Seen, followed []admin.Followed) judge.Shortfall {
 	s := follow.Shortfall(followed)

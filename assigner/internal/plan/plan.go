@@ -150,6 +150,10 @@ type Indexer struct {
 	full bool
 	used int64 // see SetUsed
 
+	// See SetOwnOnly.
+	ownOnly bool
+	own     map[peer.ID]bool
+
 	// See SetFills.
 	fills         bool
 	fillsOffChain bool

@@ -163,7 +163,7 @@ func (ix *Indexer) acceptsPublishers() bool {
 // canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
 // without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
-	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) {
+	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) || e.ownOnly && !e.own[p] {
 		return false
 	}
 	isOwner := func(c placement) bool { return c.on == e && (c.Role == admin.RoleOwner || e.Plain) }

@@ -4,12 +4,15 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/ownshare"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
@@ -71,6 +74,11 @@ type rangeReclaimer interface {
 	Reclaim(ctx context.Context, requests []reclaim.Request) ([]admin.Outcome, error)
 }
 
+// ownShareUser is a Client that can tell its full indexer to store own content.
+type ownShareUser interface {
+	UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcome, error)
+}
+
 // The pool finds these optional interfaces with type assertions.
 var (
 	_ branch.Witness = httpClient{}
@@ -78,6 +86,7 @@ var (
 	_ measurer       = httpClient{}
 	_ forgetter      = httpClient{}
 	_ rangeReclaimer = httpClient{}
+	_ ownShareUser   = httpClient{}
 )
 
 // Fill implements rangeFiller.
@@ -102,6 +111,12 @@ func (c httpClient) Measure(ctx context.Context, request measure.Request) (respo
 func (c httpClient) Reclaim(ctx context.Context, requests []reclaim.Request) (done []admin.Outcome, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: reclaim.Path, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
+}
+
+// UseOwnShare implements ownShareUser.
+func (c httpClient) UseOwnShare(ctx context.Context, own []peer.ID) (closed []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: ownshare.Path, Body: own, Limit: 16 << 20}, &closed)
+	return closed, err
 }
 
 // Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.

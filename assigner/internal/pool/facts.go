@@ -96,7 +96,7 @@ func (f *Facts) Same(g *Facts) bool {
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
 		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && f.Node.Zone == g.Node.Zone &&
-		f.Node.Replicas == g.Node.Replicas && slices.Equal(f.Preferred, g.Preferred) &&
+		f.Node.Replicas == g.Node.Replicas && f.Node.OwnOnly == g.Node.OwnOnly && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b *admin.PublisherRole) bool {
 			if a == b {
 				return true

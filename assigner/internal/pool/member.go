@@ -231,7 +231,7 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 		return StateUnwritable
 	case n.facts.Resting(now, grace):
 		return StateResting
-	case n.facts.Frozen:
+	case n.facts.IsFrozenForFollowed():
 		return StateFrozen
 	case n.Standby:
 		return StateStandby

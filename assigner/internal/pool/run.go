@@ -26,6 +26,7 @@ func (p *Pool) Run(ctx context.Context) {
 	wg.Go(func() { p.Marks.run(ctx) })
 	wg.Go(func() { p.Planner.runSurveys(ctx) })
 	wg.Go(func() { p.Planner.reclaimRanges(ctx) })
+	wg.Go(func() { p.Planner.useOwnShares(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
 	defer markReady()

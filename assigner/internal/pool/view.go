@@ -2,6 +2,7 @@ package pool
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -52,6 +53,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 	// indexers then get no new publishers.
 	regularMayRecover := false
 	policy, outdated := p.cfg.Requests.Policy(), make(map[peer.ID]bool)
+	own := sync.OnceValue(p.ownPublishers)
 	for _, n := range p.registry.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
@@ -70,6 +72,9 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		p.registry.markDismissed(n.facts, ix.Held, now)
 		if n.up() {
 			plan.SetBranches(&ix, n.facts.branches)
+		}
+		if n.facts.Node.OwnOnly {
+			plan.SetOwnOnly(&ix, own())
 		}
 		drain, drained := requests.DrainOf(ix.ID)
 		ix.Draining, ix.NoNew = drained && !drain.Paused, drain.Paused

@@ -28,11 +28,14 @@ type decision struct {
 	since  time.Time
 	reason string
 	hold   hold
+
+	ownRoom, ownOnly bool      // see HasOwnRoom and IsOwnOnly
+	fullSince        time.Time // see Watch.fullSince
 }
 
 // recordDecision updates w.decided. The caller holds mu.
 func (w *Watch) recordDecision() {
-	d := &decision{frozen: w.store.Frozen(), hold: w.hold}
+	d := &decision{frozen: w.store.Frozen(), hold: w.hold, ownRoom: w.hasOwnRoom(), ownOnly: w.share == shareInUse, fullSince: w.fullSince}
 	d.since, d.reason = w.store.FrozenSince()
 	w.decided.Store(d)
 }
@@ -52,8 +55,9 @@ func (w *Watch) lastDecision() *decision {
 }
 
 // Frozen returns the frozen state.
-func (w *Watch) Frozen() (s State) {
-	d := w.lastDecision()
+func (w *Watch) Frozen() State { return w.stateOf(w.lastDecision()) }
+
+func (w *Watch) stateOf(d *decision) (s State) {
 	if !d.frozen {
 		return s
 	}
@@ -86,7 +90,7 @@ func (w *Watch) freeze(why reason) error {
 
 // replaceReason stores another reason for the current freeze. The caller holds mu.
 func (w *Watch) replaceReason(why reason) error {
-	w.quotaRaised = false
+	w.limitRaised = false
 	return w.inventory.SetFreezeReason(why.String())
 }
 
@@ -103,11 +107,14 @@ func (w *Watch) Freeze() error {
 }
 
 // Unfreeze unfreezes the indexer. It fails during a maintenance hold, if the usage of a volume cannot be measured, or
-// if the indexer would freeze again immediately.
+// if the indexer would freeze again immediately. It also ends the use of the share for own content.
 func (w *Watch) Unfreeze() error {
 	w.measure()
 	w.mu.Lock()
 	defer w.unlock()
+	if w.share == shareInUse {
+		return w.resumeFollowing()
+	}
 	return w.unfreeze()
 }
 
@@ -123,12 +130,8 @@ func (w *Watch) unfreeze() error {
 	if err := w.measurementErrors(false); err != nil {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
-	if why := w.freezeReason(); why.by != "" {
-		remedy := advice.MakeRoom(string(why.by))
-		if !w.IsFilledByLedger() {
-			remedy = fmt.Sprintf("%s; to reclaim the space of removed content, run %s", remedy, advice.StoreCompact)
-		}
-		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s", admin.ErrDiskFull, why.description, remedy)
+	if err := w.checkRoom(); err != nil {
+		return err
 	}
 	if w.unfreezing != nil && w.storedReason().by != admin.FrozenByMaintenance {
 		w.unfreezing()
@@ -136,7 +139,20 @@ func (w *Watch) unfreeze() error {
 	if err := w.store.Unfreeze(); err != nil {
 		return err
 	}
-	w.quotaRaised, w.ampleSince = false, time.Time{}
+	w.limitRaised, w.ampleSince = false, time.Time{}
 	w.log.Warn("unfrozen: ingesting new content again")
 	return nil
+}
+
+// checkRoom returns an error with a remedy if a volume is full. The caller holds mu.
+func (w *Watch) checkRoom() error {
+	why := w.freezeReason()
+	if why.by == "" {
+		return nil
+	}
+	remedy := advice.MakeRoom(string(why.by))
+	if !w.IsFilledByLedger() {
+		remedy = fmt.Sprintf("%s; to reclaim the space of removed content, run %s", remedy, advice.StoreCompact)
+	}
+	return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s", admin.ErrDiskFull, why.description, remedy)
 }

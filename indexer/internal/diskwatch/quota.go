@@ -61,29 +61,33 @@ func newQuotaMeter(cfg Config) *quotaMeter {
 	return m
 }
 
-// measure returns the usage without the caches, and updates the store's limits. limit is the percentage at which the indexer freezes.
-func (m *quotaMeter) measure(limit float64) *disk.UsageStat {
+// measure returns the usage without the caches, and updates the store's limits. The indexer freezes at limit minus kept, in percent.
+func (m *quotaMeter) measure(limit, kept float64) *disk.UsageStat {
 	if start := time.Now(); !start.Before(m.nextWalk) {
 		m.otherBytes = overheadBytes + directoryBytes(m.dataDir, m.excluded)
 		m.nextWalk = start.Add(min(walkPauseFactor*time.Since(start), time.Minute))
 	}
-	m.store.SetLimits(m.storeLimits(limit))
+	m.store.SetLimits(m.storeLimits(limit, kept))
 	needed, reserved := m.store.Usage()
 	m.reserved = reserved
 	used := needed + m.otherBytes
 	return &disk.UsageStat{Total: uint64(m.bytes), Used: uint64(used), Free: uint64(max(m.bytes-used, 0))}
 }
 
-func (m *quotaMeter) storeLimits(limit float64) storeapi.QuotaLimits {
+func (m *quotaMeter) storeLimits(limit, kept float64) storeapi.QuotaLimits {
 	const unlimited = math.MaxInt64 / 4
 	if limit < 0 || m.bytes > unlimited {
 		return storeapi.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
 	}
 	needed, _ := m.store.Usage()
 	total := m.bytes - m.otherBytes
-	content := int64(math.Ceil(float64(m.bytes)*limit/100)) - m.otherBytes
+	content := int64(math.Ceil(float64(m.bytes)*(limit-kept)/100)) - m.otherBytes
 	caches := m.caches * cacheBytes(float64(m.bytes), float64(content-needed))
-	return storeapi.QuotaLimits{Content: content, Chains: (content + total) / 2, Total: total - caches}
+	chains := (content + total) / 2
+	if kept > 0 {
+		chains = content + int64(float64(m.bytes)*chainsPercent/100)
+	}
+	return storeapi.QuotaLimits{Content: content, Chains: chains, Total: total - caches}
 }
 
 // directoryBytes returns the disk space of a directory without the excluded subdirectories. It ignores what it cannot read, such as

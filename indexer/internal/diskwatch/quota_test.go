@@ -93,7 +93,7 @@ func TestQuotaCountsOtherFilesButNotCaches(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := newQuotaMeter(Config{Inventory: &fakeStore{}, DataDir: dir, CacheDirs: []string{filepath.Join(dir, "recent")}, QuotaBytes: gib})
-	if used := m.measure(95).Used; used>>20 != 1 {
+	if used := m.measure(95, 0).Used; used>>20 != 1 {
 		t.Errorf("got %d bytes, want about 1 MiB", used)
 	}
 }

@@ -16,6 +16,7 @@ type report struct {
 	percent   float64 // usage of the fullest volume
 	volumes   []volume
 	limit     float64 // configured usage limit, in percent
+	kept      float64 // see volume.kept
 	near      bool
 	nearest   string         // describes a volume that is near its limit
 	nearestBy admin.FrozenBy // the kind of that limit
@@ -29,7 +30,7 @@ type report struct {
 func (r *report) effectiveLimit() float64 {
 	for _, v := range r.volumes {
 		if r.limit >= 0 && v.percent() == r.percent {
-			percent, _ := v.bounds().Limit(r.limit)
+			percent, _ := v.bounds().Limit(r.limit - v.kept)
 			return percent
 		}
 	}
@@ -84,15 +85,21 @@ func (w *Watch) IsFilling() bool { return w.last.Load().near }
 
 // Describe sets the fields of status that concern disk usage and the frozen state.
 func (w *Watch) Describe(status *admin.NodeStatus) {
-	frozen := w.Frozen()
+	d, r := w.lastDecision(), w.last.Load()
+	frozen := w.stateOf(d)
 	status.Frozen = frozen.Frozen
 	status.FrozenSince = frozen.Since
 	status.FrozenBy = frozen.By
 	status.FrozenWhy = frozen.Why
 	status.HeldSeconds = frozen.Held.Seconds()
+	status.OwnRoom = d.ownRoom
+	status.OwnOnly = d.ownOnly
+	if d.ownOnly && !d.frozen {
+		status.FrozenSince = d.fullSince
+		r.describeOwnOnly(status)
+	}
 
-	r := w.last.Load()
-	status.FreezePercent = r.limit
+	status.FreezePercent = r.limit - r.kept
 	status.NearFreeze = r.near
 	status.Usage = r.percent
 	if r.growing {
@@ -104,8 +111,8 @@ func (w *Watch) Describe(status *admin.NodeStatus) {
 			continue
 		}
 		status.Disks = append(status.Disks, admin.Disk{
-			Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree,
-			Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
+			Dirs: v.dirs, UsedBytes: v.usage.Used, TotalBytes: v.usage.Total, FreeBytes: v.usage.Free,
+			MinFreeBytes: v.bounds().MinFreeBytes, Usage: v.percent(), GrowthBytesPerSecond: v.growth.Rate(),
 		})
 	}
 }
@@ -123,7 +130,7 @@ func (w *Watch) Checks(relieved, fullAsPlanned func() bool) []health.Check {
 
 func (w *Watch) checkFilling(time.Time) string {
 	r := w.last.Load()
-	if !r.near || w.store.Frozen() {
+	if !r.near || w.store.Frozen() || w.IsOwnOnly() {
 		return ""
 	}
 	if !r.growing {

@@ -27,8 +27,11 @@ func (v *volume) hasAmpleRoom(limit float64) bool {
 
 // trackRoom updates w.ampleSince after a measurement. The caller holds mu.
 func (w *Watch) trackRoom() {
-	ample := w.store.Frozen() && w.measurementErrors(false) == nil
+	ample := (w.store.Frozen() || w.share == shareInUse) && w.measurementErrors(false) == nil
 	for _, v := range w.volumes {
+		if w.share == shareInUse {
+			v = v.keeping(shareOf(w.limit))
+		}
 		ample = ample && (v.mirror || v.hasAmpleRoom(w.limit))
 	}
 	switch {
@@ -67,10 +70,15 @@ func (w *Watch) freezeIsOver() bool {
 	switch {
 	case w.hold.remaining(time.Now()) > 0:
 		return false
-	case by == admin.FrozenByMaintenance, w.quotaRaised:
+	case by == admin.FrozenByMaintenance, w.limitRaised:
 		return true
 	}
-	return judge.IsOutOfSpace(by) && !w.ampleSince.IsZero() && time.Since(w.ampleSince) >= ampleRoomFor
+	return judge.IsOutOfSpace(by) && w.hasHadAmpleRoom()
+}
+
+// hasHadAmpleRoom reports whether the room has lasted long enough. The caller holds mu.
+func (w *Watch) hasHadAmpleRoom() bool {
+	return !w.ampleSince.IsZero() && time.Since(w.ampleSince) >= ampleRoomFor
 }
 
 // Resume ends a freeze that was temporary, and reports whether it did. A freeze is temporary if it was for a maintenance hold that has
@@ -90,7 +98,7 @@ func (w *Watch) Resume() (bool, error) {
 		return false, nil
 	}
 	err := w.unfreeze()
-	if why := w.freezeReason(); why.by == admin.FrozenByQuota {
+	if why := w.freezeReason(); why.by == admin.FrozenByQuota || why.by != "" && w.share != noShare {
 		// The restart is over, and the indexer now waits for room.
 		err = errors.Join(err, w.replaceReason(why))
 	}

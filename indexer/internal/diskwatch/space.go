@@ -19,6 +19,7 @@ func (s Space) Capacity() int64 { return s.Room + s.Used }
 // Space returns the last measurement. storeBytes is the size of the store's files.
 func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
 	s, r := Space{Room: -1, Used: storeBytes}, w.last.Load()
+	ownOnly := w.IsOwnOnly()
 	for i := 0; i < len(r.volumes) && r.limit >= 0; i++ {
 		v := &r.volumes[i]
 		room := int64(min(max(v.bytesUntilLimit(r.limit), 0), 1<<56))
@@ -26,6 +27,9 @@ func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
 			needed, reserved := quota.Usage()
 			s.Used = needed - reserved // it includes the log, which needs a reserve too once it has been flushed
 			room = max(quota.DataWithin(needed+room)-s.Used, 0)
+		}
+		if ownOnly { // the share is not for copies
+			room = 0
 		}
 		if s.Room < 0 || room < s.Room {
 			s.Room = room

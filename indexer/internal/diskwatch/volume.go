@@ -21,6 +21,7 @@ type volume struct {
 	mirror      bool         // only the mirror depends on it, so it never freezes the indexer
 	checkpoints *pinnedMeter // nil if the checkpoints are on another volume
 	minFree     uint64       // bytes that must stay free (the reserve); 0 for a quota
+	kept        float64      // the percentage of the size by which the share for own content lowers the limit
 
 	usage    disk.UsageStat // in bytes
 	reserved uint64         // the part of the usage of a quota that is reserved for compactions
@@ -52,7 +53,11 @@ func (v *volume) percent() float64 {
 // bounds returns the figures from which the freeze limit of v is computed: its used, free and reserved bytes. A quota
 // is treated as a disk without a reserve.
 func (v *volume) bounds() admin.Disk {
-	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
+	d := admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free}
+	if v.minFree > 0 {
+		d.MinFreeBytes = v.minFree + uint64(v.keptBytes())
+	}
+	return d
 }
 
 // bytesUntilLimit returns the number of bytes that can be written until the indexer freezes, given the configured limit
@@ -62,25 +67,27 @@ func (v *volume) bytesUntilLimit(limit float64) float64 {
 	case limit < 0:
 		return math.Inf(1)
 	case v.quota:
-		return v.size()*limit/100 - float64(v.usage.Used)
+		return v.size()*(limit-v.kept)/100 - float64(v.usage.Used)
 	}
-	return v.bounds().Room(limit)
+	return v.bounds().Room(limit - v.kept)
 }
 
 // describe returns which limit applies to v, and a text with that limit and the current usage. The limit is the
 // configured percentage or the reserve, whichever is reached first.
 func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
+	limit -= v.kept
 	if v.quota {
-		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%%s",
+		return admin.FrozenByQuota, fmt.Sprintf("%s of data and %s reserved for compactions are %.1f %% %s, and the limit is %g %%%s%s",
 			humanize.IBytes(v.usage.Used-v.reserved), humanize.IBytes(v.reserved), v.percent(), quotaSizeOf(v.usage.Total).phrase(), limit,
-			v.ledgerNote())
+			v.shareNote(), v.ledgerNote())
 	}
 	free := humanize.IBytes(v.usage.Free)
 	if _, byReserve := v.bounds().Limit(limit); byReserve {
-		return admin.FrozenByFree, fmt.Sprintf("%s has %s free, and the reserve is %s", v.dirs[0], free, humanize.IBytes(v.minFree))
+		return admin.FrozenByFree, fmt.Sprintf("%s has %s free, and the reserve is %s%s",
+			v.dirs[0], free, humanize.IBytes(v.bounds().MinFreeBytes), v.shareNote())
 	}
-	return admin.FrozenByPercent, fmt.Sprintf("%s is %.1f %% full with %s free, and the limit is %g %%",
-		v.dirs[0], v.percent(), free, limit)
+	return admin.FrozenByPercent, fmt.Sprintf("%s is %.1f %% full with %s free, and the limit is %g %%%s",
+		v.dirs[0], v.percent(), free, limit, v.shareNote())
 }
 
 // freezeReason returns the reason to freeze if v has reached its limit, and the zero reason otherwise.

@@ -59,6 +59,8 @@ type Config struct {
 	Log           *slog.Logger
 	Registerer    prometheus.Registerer
 
+	// Follows reports whether the indexer must keep a share of its space for own content (ownshare.go). It may be nil.
+	Follows func() bool
 	// Unfreezing is called just before a freeze ends, unless frontends expect that because it was for a maintenance hold. It may be nil.
 	Unfreezing func()
 }
@@ -72,15 +74,20 @@ type Watch struct {
 	stat      func(dir string) (*disk.UsageStat, error)
 	metrics   *watchMetrics
 
-	unfreezing func() // see Config.Unfreezing
+	unfreezing func()      // see Config.Unfreezing
+	follows    func() bool // see Config.Follows
 
 	mu      wait.Mutex // serializes decisions; never held during a measurement
 	limit   float64    // in percent; negative for no limit
 	volumes []*volume
 	hold    hold
-	// quotaRaised is set while the indexer is frozen for a quota that only an earlier process had.
-	quotaRaised bool
-	ampleSince  time.Time // since when the frozen indexer has had ample room; zero if it has not
+	// limitRaised is set while the indexer is frozen for a quota that only an earlier process had, or for a share that it no longer keeps.
+	limitRaised bool
+	ampleSince  time.Time // since when the full indexer has had ample room; zero if it has not
+	share       shareState
+	fullSince   time.Time // when the freeze began that UseShare has ended
+
+	chainsPaused atomic.Bool
 
 	decided atomic.Pointer[decision]
 	last    atomic.Pointer[report] // before the first check, its percent is -1
@@ -115,14 +122,19 @@ func Open(cfg Config) (*Watch, error) {
 		volumes:   volumes,
 
 		unfreezing: cfg.Unfreezing,
+		follows:    cfg.Follows,
 	}
 	var quota *volume
 	if cfg.QuotaBytes > 0 {
 		w.quota = newQuotaMeter(cfg)
-		quota = &volume{dirs: []string{cfg.DataDir}, quota: true, checkpoints: checkpoints, usage: *w.quota.measure(w.limit)}
+		quota = &volume{dirs: []string{cfg.DataDir}, quota: true, checkpoints: checkpoints}
 		w.volumes = append(w.volumes, quota)
 	}
-	w.quotaRaised = w.quotaWasRaised(quota)
+	w.updateShare()
+	if quota != nil {
+		quota.usage = *w.quota.measure(w.limit, quota.kept)
+	}
+	w.limitRaised = w.quotaWasRaised(quota)
 	w.metrics.limit.Set(w.limit)
 	w.last.Store(&report{percent: -1, limit: w.limit})
 	path := filepath.Join(cfg.DataDir, holdFile)
@@ -164,6 +176,7 @@ func (w *Watch) check() {
 	w.measure()
 	w.mu.Lock()
 	defer w.unlock()
+	w.updateShare()
 	err := w.measurementErrors(true)
 	if why := w.freezeReason(); why.by != "" {
 		if ferr := w.freeze(why); ferr != nil {
@@ -174,6 +187,7 @@ func (w *Watch) check() {
 		err = errors.Join(err, fmt.Errorf("record the reason for the freeze (will retry): %w", rerr))
 	}
 	w.trackRoom()
+	w.updateChainsPaused()
 	w.publish(err)
 }
 
@@ -210,8 +224,8 @@ func (w *Watch) startMeasurement(v *volume) {
 	v.measuring = m
 	stat := w.stat
 	if v.quota {
-		limit := w.limit
-		stat = func(string) (*disk.UsageStat, error) { return w.quota.measure(limit), nil }
+		limit, kept := w.limit, v.kept
+		stat = func(string) (*disk.UsageStat, error) { return w.quota.measure(limit, kept), nil }
 	}
 	go func() {
 		defer close(m.done)
@@ -262,6 +276,7 @@ func (w *Watch) publish(trouble error) {
 		if !v.known || v.mirror {
 			continue
 		}
+		r.kept = v.kept
 		r.percent = max(r.percent, v.percent())
 		r.volumes = append(r.volumes, *v)
 		if v.isNearLimit(w.limit, w.last.Load().near) {

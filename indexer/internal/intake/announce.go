@@ -29,7 +29,7 @@ type Config struct {
 	Liveness   *liveness.Tracker
 	Ingester   *ingest.Ingester
 	Client     *ipnisync.Client
-	Heard      func(publisher peer.ID) // called for each received announce, before the policy is checked; may be nil
+	Heard      func(message.Announce) // called for each received announce, before the policy is checked; may be nil
 	Log        *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -56,7 +56,7 @@ func New(cfg Config) *Receiver {
 // An HTTP announce is durable when ReceiveAnnounce returns nil.
 func (in *Receiver) ReceiveAnnounce(ctx context.Context, a message.Announce) error {
 	if in.cfg.Heard != nil {
-		in.cfg.Heard(a.Publisher.ID)
+		in.cfg.Heard(a)
 	}
 	result, err := in.TakeAnnounce(ctx, a)
 	way := "gossip"

@@ -9,14 +9,17 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// The entries that result from --follow-only. Package follow maintains them.
+// The entries that result from --follow and --follow-only. Package follow maintains them.
 const (
 	// UnselectedPrefix precedes the ID of a stored publisher that the flag does not select. The value is Stopped or Announces.
+	// It also precedes the IDs with the value Own, whether they are selected or not.
 	UnselectedPrefix = "unselected "
 	Stopped          = "stopped"   // the publisher is treated as denied
 	Announces        = "announces" // it announces to this index itself, so the flag does not apply to it
+	Own              = "own"       // like Announces, but over HTTP; see package ownshare
 
-	// SelectionKey has the SelectionDigest of the flag for which all publishers have been examined.
+	// SelectionKey has the SelectionDigest of the flag for which all publishers have been examined. Until then, and without that
+	// flag, it has the digest of no IDs. It exists only while the pool follows an index.
 	SelectionKey = UnselectedPrefix + "by"
 )
 
@@ -28,6 +31,9 @@ func SelectionDigest(only []peer.ID) string {
 
 // Selection returns the value of SelectionKey, or "".
 func (p *Policy) Selection() string { return p.entries[SelectionKey].Value }
+
+// Follows reports whether the pool follows another index.
+func (p *Policy) Follows() bool { return p.Selection() != "" }
 
 // Stops reports whether --follow-only has stopped a publisher.
 func (p *Policy) Stops(publisher peer.ID) bool { return p.stopped[publisher] }

@@ -19,6 +19,6 @@
 //     effect.
 //  4. Indexes that follow each other do not loop, because a publisher is contacted only if the list has something that
 //     is new to the local index.
-//  5. Only the decisions about Config.Only are stored (selection.go). After a restart, the tracker derives
-//     its state from the list and the local index's progress.
+//  5. Only the decisions about Config.Only (selection.go) and the own publishers (own.go) are stored. After a restart, the tracker
+//     derives its state from the list and the local index's progress.
 package follow

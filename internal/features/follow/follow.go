@@ -117,6 +117,7 @@ type Config struct {
 	Only       []peer.ID     // if not empty, only these publishers, and those of these providers, are followed
 	Site       Site
 	Enforcer   Enforcer // required if Only is not empty
+	KeepsShare bool     // the site keeps space for its own publishers (own.go); it requires Enforcer
 	Head       HeadFunc
 	Frozen     func() bool           // reports whether the site has stopped ingesting; may be nil
 	Logger     *slog.Logger          // may be nil

@@ -12,17 +12,16 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
-	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 )
@@ -55,11 +54,19 @@ type selector struct {
 	announcers *lru.Cache[peer.ID, struct{}]
 	status     atomic.Pointer[admin.FollowSelection] // never nil
 	failures   wait.Streak
+
+	// See own.go.
+	keepsShare bool
+	site       Site
+	direct     *lru.Cache[peer.ID, struct{}]
+	storedOwn  atomic.Pointer[[]peer.ID] // never nil
 }
 
 func newSelector(cfg Config) *selector {
-	s := &selector{only: cfg.Only, enforcer: cfg.Enforcer, log: cfg.Logger}
+	s := &selector{only: cfg.Only, enforcer: cfg.Enforcer, log: cfg.Logger, keepsShare: cfg.KeepsShare, site: cfg.Site}
 	s.announcers, _ = lru.New[peer.ID, struct{}](maxAnnouncers) // it fails only for an invalid size
+	s.direct, _ = lru.New[peer.ID, struct{}](maxAnnouncers)
+	s.storedOwn.Store(new([]peer.ID))
 	s.status.Store(new(admin.FollowSelection))
 	return s
 }
@@ -69,7 +76,9 @@ type providersByPublisher map[peer.ID][]peer.ID
 
 // runSelector updates the decisions until ctx ends.
 func (f *Follower) runSelector(ctx context.Context) {
-	for pause := surveyInterval; wait.For(ctx, pause); {
+	// The first update is immediate, so that the indexers keep their share before the first followed content arrives.
+	for pause := time.Duration(0); wait.For(ctx, pause); {
+		pause = surveyInterval
 		if !f.site.Active() {
 			continue
 		}
@@ -88,8 +97,11 @@ func (f *Follower) runSelector(ctx context.Context) {
 }
 
 // NoteAnnounce must be called before the local index checks its policy for an announce. It resumes a stopped publisher.
-func (f *Follower) NoteAnnounce(publisher peer.ID) {
-	s := f.selector
+func (f *Follower) NoteAnnounce(a message.Announce) {
+	s, publisher := f.selector, a.Publisher.ID
+	if s.keepsShare && a.Direct {
+		s.direct.Add(publisher, struct{}{})
+	}
 	if len(s.only) > 0 {
 		s.announcers.Add(publisher, struct{}{})
 	}
@@ -118,9 +130,14 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 			unselected = append(unselected, publisher)
 		}
 	}
-	var stopped []peer.ID
+	var stopped, storedOwn []peer.ID
+	own := s.ownToStore()
 	err := s.enforcer.ChangeDecisions(func(values map[string]string) {
 		s.decide(values, selected, unselected)
+		if s.keepsShare {
+			decideOwn(values, own)
+			storedOwn = publishersWith(values, poolpolicy.Own)
+		}
 		if final {
 			values[poolpolicy.SelectionKey] = poolpolicy.SelectionDigest(s.only)
 		}
@@ -130,6 +147,7 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 		s.log.Log(context.Background(), level, "cannot apply --follow-only; will retry", "err", err)
 		return
 	}
+	s.storedOwn.Store(&storedOwn)
 	status := &admin.FollowSelection{Complete: final, Stopped: len(stopped)}
 	if complete && len(listed) > 0 {
 		status.Unmatched = s.unmatched(listed)
@@ -150,15 +168,19 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 // decide edits the decisions. It keeps those about other publishers, so that an unavailable list resumes nothing.
 func (s *selector) decide(values map[string]string, selected, unselected []peer.ID) {
 	if len(s.only) == 0 {
-		maps.DeleteFunc(values, func(_, value string) bool { return value != poolpolicy.Stopped })
+		maps.DeleteFunc(values, func(_, value string) bool {
+			return value != poolpolicy.Stopped && (value != poolpolicy.Own || !s.keepsShare)
+		})
 	}
 	for _, publisher := range selected {
-		delete(values, decisionKey(publisher))
+		if key := decisionKey(publisher); values[key] != poolpolicy.Own {
+			delete(values, key)
+		}
 	}
 	for _, publisher := range unselected {
 		key := decisionKey(publisher)
 		switch {
-		case values[key] == "" && len(values) >= maxDecisions:
+		case values[key] == poolpolicy.Own, values[key] == "" && len(values) >= maxDecisions:
 		case s.announcers.Contains(publisher):
 			values[key] = poolpolicy.Announces
 		case values[key] == "":
@@ -168,15 +190,7 @@ func (s *selector) decide(values map[string]string, selected, unselected []peer.
 }
 
 // StoppedIn returns the publishers that the given decisions stop.
-func StoppedIn(values map[string]string) (stopped []peer.ID) {
-	for key, value := range values {
-		id, err := userinput.PeerID(strings.TrimPrefix(key, poolpolicy.UnselectedPrefix))
-		if err == nil && value == poolpolicy.Stopped {
-			stopped = append(stopped, id)
-		}
-	}
-	return stopped
-}
+func StoppedIn(values map[string]string) []peer.ID { return publishersWith(values, poolpolicy.Stopped) }
 
 // unmatched returns the IDs in Config.Only that select no publisher.
 func (s *selector) unmatched(listed providersByPublisher) []peer.ID {

@@ -8,6 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/libp2p/go-libp2p/core/test"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 )
 
@@ -65,7 +66,7 @@ func TestAnnounceResumesAStoppedPublisherAfterFollowingHasEnded(t *testing.T) {
 	if !f.Admission(publisher).Denied {
 		t.Error("the publisher has resumed without an announce")
 	}
-	f.NoteAnnounce(publisher)
+	f.NoteAnnounce(message.Announce{Publisher: peer.AddrInfo{ID: publisher}})
 	if f.Admission(publisher).Denied {
 		t.Error("the publisher is still stopped after its announce")
 	}
