@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -58,7 +57,7 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 	}
 }
 
-// TestFetchedRangeHasAllOfItsContent fetches a range that encloses an earlier one. A copy of the larger range must include the content of
+// TestFetchedRangeHasAllOfItsContent fetches a range that encloses a copied one. A copy of the larger range must include the content of
 // both.
 func TestFetchedRangeHasAllOfItsContent(t *testing.T) {
 	c, ads := longChain(t, 6)
@@ -67,11 +66,15 @@ func TestFetchedRangeHasAllOfItsContent(t *testing.T) {
 	takeover := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: c.head, Pos: positionStride}, Height: 6}
 	succeed(t, n.store.TakeOver([]store.Takeover{takeover})[0])
 	bulk := storeapi.Of(n.store).Bulk
-	for _, top := range []cid.Cid{ads[1], ads[3]} {
-		succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: top, Height: 4}))
-		succeed(t, bulk.FillByCopy(c.id(), top, false))
-		n.finishRequests(c)
-	}
+
+	// Record a copy of the first ad. Its content is omitted, so the larger range can get that content only from the publisher.
+	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: ads[0], Height: 1}))
+	succeed(t, bulk.AddLedger([]storeapi.LedgerRow{{Publisher: c.id(), Key: bulk.LedgerKey(ads[0]), Verdict: uint8(store.Applied)}}))
+	succeed(t, bulk.Filled(c.id(), ads[0], storeapi.ChainPart{}, c.head, uint64(positionStride)))
+
+	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: ads[3], Height: 4}))
+	succeed(t, bulk.FillByCopy(c.id(), ads[3], false))
+	n.finishRequests(c)
 
 	part, ok, err := bulk.SectionTo(c.id(), ads[3], c.head, nil)
 	if err != nil || !ok {
