@@ -6,6 +6,7 @@ package ingest
 // that, the worker skims the unread sections of the chain instead. It applies removals, metadata and addresses to the existing records,
 // and keeps its progress outside the store's rows. Those do not change, so ordinary walks read the same sections when there is room
 // again. Package skimmed passes the progress on to the indexer's reports, and to the next run after a clean restart.
+// The only ad that a skim records is the first of a new branch; see recordFork.
 
 import (
 	"context"
@@ -79,10 +80,18 @@ type section struct {
 	ads      uint64         // the number that it has read
 	passed   []cid.Cid      // the ends of the store's spans among them
 	trouble  store.Trouble
+	oldest   loadedAd // the ad at which the section has ended
 
 	overtaken bool                          // a newer section has started, so this one applies only removals
 	contexts  map[storeapi.ContextHash]bool // the records whose metadata a newer ad has set
 	providers map[peer.ID]bool              // the providers whose addresses a newer ad has set
+}
+
+// loadedAd is an ad with its CID and its encoded form.
+type loadedAd struct {
+	id    cid.Cid
+	ad    *schema.Advertisement
+	block []byte
 }
 
 // save returns the part of the section that survives a restart. That omits which updates it has applied, so a section whose ads share one
@@ -239,6 +248,10 @@ func (s *session) skimOnce(ctx context.Context) (worked bool, err error) {
 	}
 	done, err := k.sections[n].run(ctx, s)
 	if done {
+		if recorded, err := s.recordFork(ctx, k.sections[n], scans); recorded || err != nil {
+			s.w.endSkim() // the next sync starts over from the store's new state
+			return true, err
+		}
 		k.finish(n)
 	}
 	s.i.skimmed().SetProgress(s.publisher, k.progress())
@@ -267,7 +280,7 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 		return s.isKnown(ad)
 	}
 	for n := 0; !done && (n < minWalkAds || !s.shouldYield()); n++ {
-		ad, _, err := s.prefetcher.loadAd(ctx, sec.next, stopsAt)
+		ad, block, err := s.prefetcher.loadAd(ctx, sec.next, stopsAt)
 		if err != nil {
 			return false, sec.handleLoadError(ctx, s, err)
 		}
@@ -280,6 +293,9 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 		}
 		if done, err = stopsAt(ad.PreviousID); err != nil {
 			return false, err
+		}
+		if done {
+			sec.oldest = loadedAd{id: sec.next, ad: ad, block: block}
 		}
 		s.i.skimmed().Add(sec.next)
 		sec.next, sec.trouble = ad.PreviousID, store.Trouble{}

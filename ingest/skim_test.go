@@ -3,6 +3,9 @@ package ingest
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -169,4 +172,84 @@ func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.wantGone(removed)
+}
+
+// fullHolder returns a holder with a full quota, which has stored the three returned ads.
+func fullHolder(t *testing.T, c *testChain, limits storeapi.QuotaLimits) (n *testNode, ads []cid.Cid) {
+	for _, contextID := range []string{"first", "second", "third"} {
+		ads = append(ads, c.put(contextID, testMultihashes(t, contextID, 1)))
+	}
+	n = openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	n.open(c)
+	n.sync(c)
+	if err := n.store.Freeze(timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	n.closeRole(c)
+	n.i.diskQuota.SetLimits(limits)
+	return n, ads
+}
+
+func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
+	for name, tc := range map[string]struct {
+		skimsOldBranch, isNewChain bool
+		newAds                     int
+	}{
+		"one ad":                   {newAds: 1},
+		"several ads":              {newAds: 5},
+		"one ad after a skim":      {newAds: 1, skimsOldBranch: true},
+		"several ads after a skim": {newAds: 5, skimsOldBranch: true},
+		"new chain":                {newAds: 5, skimsOldBranch: true, isNewChain: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newTestChain(t)
+			n, ads := fullHolder(t, c, storeapi.QuotaLimits{Total: 1 << 30})
+			if tc.skimsOldBranch {
+				n.notify(c, c.put("unrecorded", testMultihashes(t, "unrecorded", 1)))
+				n.until("the old branch is skimmed", func() bool { return n.i.skimmed().Has(c.head) })
+			}
+			abandoned := store.Range{From: ads[0], To: ads[2]}
+			if tc.isNewChain {
+				abandoned.From = cid.Undef
+			}
+			c.head = abandoned.From
+			var first cid.Cid
+			var newest []byte
+			for i := range tc.newAds {
+				newest = fmt.Append(nil, "version ", i)
+				if ad := c.ad(schema.Advertisement{ContextID: []byte("first"), Metadata: newest}); i == 0 {
+					first = ad
+				}
+			}
+			n.notify(c, c.head)
+			n.until("the range is reported as abandoned", func() bool {
+				role, _, err := n.store.RoleState(c.id())
+				return err == nil && slices.Contains(slices.Collect(maps.Values(role.Layout.Abandoned)), abandoned)
+			})
+			n.until("the other ads are skimmed", func() bool { return n.i.skimmed().Progress(c.id()).Ads == uint64(tc.newAds-1) })
+			if p := n.store.Progress(c.id()); p.Mark.Ad != first || p.Pending+p.AppliedCount > 0 {
+				t.Errorf("got progress %+v, want only the first ad of the branch to be recorded", p)
+			}
+			if got := n.found(testMultihashes(t, "first", 1)[0]); len(got) != 1 || !bytes.Equal(got[0].Metadata, newest) {
+				t.Errorf("got %v, want the metadata %q", got, newest)
+			}
+			n.wantFound(testMultihashes(t, "third", 1), "third")
+
+			n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
+			n.until("the rest is recorded when there is room", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+		})
+	}
+}
+
+func TestForkDoesNotUseTheRoomForRemovals(t *testing.T) {
+	c := newTestChain(t)
+	n, ads := fullHolder(t, c, storeapi.QuotaLimits{})
+	c.head = ads[0]
+	n.notify(c, c.remove("first"))
+	n.until("the branch is skimmed", func() bool { return n.i.skimmed().Progress(c.id()).Complete })
+	n.wantGone(testMultihashes(t, "first", 1))
+	if p := n.store.Progress(c.id()); p.Mark.Ad != ads[2] || p.Pending+p.AppliedCount > 0 {
+		t.Errorf("got progress %+v, want no ad of the branch to be recorded", p)
+	}
 }

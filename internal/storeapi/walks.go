@@ -15,6 +15,9 @@ type Walks interface {
 	Record(batch WalkBatch) (applied []bool, err error)
 	// Superseded reports for each of a publisher's content advertisements whether a newer removal has been applied to its context.
 	Superseded(publisher peer.ID, ads []ContentAd) ([]bool, error)
+	// AdmitsFork reports whether Record accepts a single ad that follows point, even if the quota is full. That requires that the
+	// publisher has ranges, and that the ad is known to abandon the checkpoint. point is undefined for the first ad of a chain.
+	AdmitsFork(publisher peer.ID, point cid.Cid) (bool, error)
 }
 
 // ContentAd has the position of an advertisement, and the context to which it adds multihashes.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -71,6 +72,19 @@ func (c walks) Superseded(publisher peer.ID, ads []storeapi.ContentAd) ([]bool, 
 		}
 		return nil
 	})
+}
+
+// AdmitsFork implements storeapi.Walks.
+func (c walks) AdmitsFork(publisher peer.ID, point cid.Cid) (admitted bool, err error) {
+	if err := c.s.Enter(); err != nil {
+		return false, err
+	}
+	defer c.s.Exit()
+	err = c.s.Read(func(t *state.Tx) (err error) {
+		admitted, err = chains.AdmitsFork(t, publisher, point)
+		return err
+	})
+	return admitted, err
 }
 
 // commitRemoval does the work of AdWriter.Plan and AdWriter.Commit for a removal, within a transaction. It reports whether it has

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -36,6 +37,21 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	}
 	before, known, err := LedgerEntry(t, pub, ad.Prev)
 	return known && before.Pos <= mark.Pos, err
+}
+
+// AdmitsFork implements storeapi.Walks.AdmitsFork.
+func AdmitsFork(t *state.Tx, pub peer.ID, point cid.Cid) (bool, error) {
+	a, w := t.Publisher(pub).Assignment, t.Progress(pub)
+	if len(a.Ranges)+len(a.Spans) == 0 || !w.Mark.Ad.Defined() || !t.State.Quota.HasRoomForFork() {
+		return false, nil
+	}
+	// A store that has not read all older ads can pass the real fork point without recognizing it. It then reaches the end of a copied
+	// range, or the start of the chain.
+	if !point.Defined() {
+		return a.Continued == "" && len(a.Ranges) > 0 && !a.Ranges[0].From.Defined(), nil
+	}
+	entry, known, err := LedgerEntry(t, pub, point)
+	return known && entry.Pos < w.Mark.Pos && rows.IsAboveSlots(entry.Pos, w.Epoch), err
 }
 
 // requeueOldBranch prepares the checkpoint to jump to the given ad, which starts a new branch. The jump would skip the pending ads of the

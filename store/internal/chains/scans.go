@@ -24,8 +24,8 @@ func AddScanned(t *state.Tx, pub peer.ID, ads []rows.AdRef, from rows.Position, 
 	if err := checkScanned(ads, next); err != nil {
 		return err
 	}
-	if len(ads) > 0 && t.State.Quota.Full() {
-		return storeapi.ErrQuotaFull
+	if err := checkQuota(t, pub, ads); err != nil {
+		return err
 	}
 	if err := PlaceLoans(t, pub, ads); err != nil {
 		return err
@@ -37,6 +37,19 @@ func AddScanned(t *state.Tx, pub peer.ID, ads []rows.AdRef, from rows.Position, 
 		return err
 	}
 	return MoveScan(t, pub, from, next)
+}
+
+// checkQuota returns storeapi.ErrQuotaFull if the store has no room to record the ads.
+func checkQuota(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
+	if len(ads) == 0 || !t.State.Quota.Full() {
+		return nil
+	}
+	if len(ads) == 1 {
+		if admitted, err := AdmitsFork(t, pub, ads[0].Prev); admitted || err != nil {
+			return err
+		}
+	}
+	return storeapi.ErrQuotaFull
 }
 
 // addVisited is like QueuePending for ads that are ordered newest first. Usually no rows exist at the positions of these

@@ -20,6 +20,7 @@ import (
 //     That can take minutes, so only content waits for it. Other writes share the room that the compaction does not need. Newly found
 //     advertisements are rejected once half of it is used, so that the rest remains for removals.
 //  4. At the limits, the store rejects content, and then newly found advertisements. Other writes, such as removals, are never rejected.
+//     The one advertisement that records a fork is accepted until half of the room for those writes is used.
 
 const (
 	// logExpansion is the disk space that one logged byte may need: itself, two bytes in a sparse table, and two in that table's copy.
@@ -143,6 +144,17 @@ func (q *quota) Headroom() float64 {
 // Full implements storeapi.Quota.
 func (q *quota) Full() bool {
 	return q.full.Load() || q.compactionDue.Load() && q.written.Load() >= q.chainsUntil.Load()
+}
+
+// HasRoomForFork reports whether the store may record the first advertisement of a new branch, even if it is full. A publisher can fork
+// any number of times, so half of the margin between the reserve and the needs of compactions remains for removals.
+func (q *quota) HasRoomForFork() bool {
+	limits, f := q.limits.Load(), q.last.Load()
+	if limits == nil || f == nil {
+		return true
+	}
+	margin := f.reserve() - compactionBytes(f.tables)
+	return f.spare(limits) > margin/2
 }
 
 // NoteWasFull makes the next measurement assume that Full was true before a restart. It then stays true until there is room for content.
