@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth aging scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth aging crowd scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -114,7 +114,7 @@ CPUS = $(shell getconf _NPROCESSORS_ONLN)
 #   - With -trimpath, the cache also serves other clones.
 #   - Version control stamps are off because git refuses to read another user's checkout.
 SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
-  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal rollback upgrade operations
+  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal crowd rollback upgrade operations
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 race: export CGO_ENABLED := 1
@@ -279,6 +279,9 @@ growth: ## ingest 1e8 entries on machines that each hold a third of them, then r
 
 aging: ## replace 1e7 live entries ten times on three machines, with a peak and departing publishers; FLAGS='-entries 1e6' sets the size
 	@$(MAKE) rehearsal FLAGS='-aging -entries 1e7 -dir bin/aging $(FLAGS)'
+
+crowd: ## disturb one and three machines for ten minutes each with careless publishers and clients; needs Linux and an idle machine
+	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 45m -v -run '^TestServeWithstandsACrowd$$' .
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
 	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings
