@@ -207,7 +207,7 @@ func TestDrainWaitsForEvictedConnections(t *testing.T) {
 	})
 }
 
-func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
+func TestOpenConnectionsAreBounded(t *testing.T) {
 	const capacity, conns = 20, 100
 	for _, busy := range []bool{false, true} {
 		l := newTestListener(capacity)
