@@ -236,8 +236,8 @@ func overlongPeerID(size int) peer.ID {
 	return peer.ID(append(binary.AppendUvarint([]byte{0}, uint64(size)), bytes.Repeat([]byte{'k'}, size)...))
 }
 
-// leakConnections opens a new connection for each lookup until ctx ends, and keeps the newest crowdLeaks of them open. It slows down once it
-// has that many.
+// leakConnections opens a new connection for each lookup until ctx ends, and keeps the newest crowdLeaks of them open.
+// It slows down once it has that many.
 func (d *disturbance) leakConnections(ctx context.Context, addr string) {
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}, Timeout: time.Second}
 	request := "GET /cid/" + harness.Raw(harness.Multihashes("leak", 1)[0]).String() + " HTTP/1.1\r\nHost: index\r\n\r\n"

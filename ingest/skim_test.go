@@ -155,7 +155,9 @@ func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
 	n.sync(c)
 	pending.Ad, pending.Pos = c.put("removed", removed), n.store.Progress(c.id()).Mark.Pos+1
 	removal := c.remove("removed")
-	w, err := n.store.Begin(store.Ad{AdRef: pending, Publisher: c.id(), Provider: c.id(), ContextID: []byte("removed"), Metadata: []byte("m")})
+	w, err := n.store.Begin(store.Ad{
+		AdRef: pending, Publisher: c.id(), Provider: c.id(), ContextID: []byte("removed"), Metadata: []byte("m"),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

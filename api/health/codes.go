@@ -143,7 +143,7 @@ var definitions = []Definition{
 	{GossipAlone, Info, "indexer, assigner", "no gossip peer is connected, so announces arrive by HTTP only",
 		"add a peer with --gossip-peer, or disable gossip with --listen-p2p none"},
 	{AnnouncesDropped, Warning, "indexer, assigner", "announces were dropped or refused in the last ten minutes",
-		"check for slow, frozen or unresponsive indexers, and check this daemon's disk"},
+		"check for slow, frozen or unresponsive indexers, or many publishers that were never fetched; also check this daemon's disk"},
 	{FallbackFailing, Warning, "indexer, frontend", "the fallback index fails or is slow, so lookups without a local result get 503",
 		"check that index, the URL in --fallback and the limit in --fallback-rate"},
 	{DenylistStale, Warning, "indexer, frontend", "the denylist file cannot be loaded, so the previous list is still in effect",

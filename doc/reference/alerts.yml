@@ -159,7 +159,7 @@ groups:
           code: announces-dropped
           doc: doc/reference/health.md#announces-dropped
           summary: "announces were dropped or refused in the last ten minutes"
-          remedy: "check for slow, frozen or unresponsive indexers, and check this daemon's disk"
+          remedy: "check for slow, frozen or unresponsive indexers, or many publishers that were never fetched; also check this daemon's disk"
       - alert: SignpostFallbackFailing
         expr: signpost_health_condition{code="fallback-failing"} == 1
         for: 2m
