@@ -224,7 +224,7 @@ func (ix *Indexer) open() error {
 		QuotaBytes:    ix.cfg.DiskQuotaBytes,
 		FreezePercent: ix.cfg.FreezePercent,
 		RestartHold:   ix.cfg.AwayFor,
-		Follows:       func() bool { return ix.cfg.AssignedOnly && ix.policy.Pool().Follows() },
+		Follows:       ix.poolFollows,
 		Unfreezing:    func() { ix.replica.Unfreezing() },
 		Log:           ix.log,
 		Registerer:    ix.registry,

@@ -71,6 +71,14 @@ func (ix *Indexer) rules() *admin.Rules {
 	}
 }
 
+// poolFollows reports whether the indexer is a member of a pool that follows another index.
+func (ix *Indexer) poolFollows() bool {
+	if follows := ix.cfg.hooks.Follows; follows != nil && follows() {
+		return true
+	}
+	return ix.cfg.AssignedOnly && ix.policy.Pool().Follows()
+}
+
 // policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
 // unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {

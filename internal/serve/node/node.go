@@ -97,6 +97,7 @@ func Open(cfg Config) (*Node, error) {
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
 			Members:          n.otherIndexers,
 			PolicyOpened:     func(allows func(peer.ID) bool) { n.allows.Store(&allows) },
+			Follows:          func() bool { return len(n.Follows()) > 0 },
 			ComponentFailure: role.recentFailure,
 		}
 		n.indexer.cfg.Metrics, n.indexer.hooks.ShareMetrics = metrics.add("indexer")
