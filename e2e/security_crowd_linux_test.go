@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +52,7 @@ func startCrowdMachines(t *testing.T, count int, followedURL string) (machines [
 	dir := harness.WorkDir(t)
 	for n := range count {
 		flags := []string{
-			"--allow-private", "--follow", followedURL, "--freeze-at", "95", "--disk-quota", "32MiB",
+			"--allow-private", "--follow", followedURL, "--freeze-at", "95", "--disk-quota", "1GiB",
 			"--store-memory", "160MiB", "--ingest-memory", "80MiB",
 		}
 		if n > 0 {
@@ -58,10 +60,19 @@ func startCrowdMachines(t *testing.T, count int, followedURL string) (machines [
 		}
 		m := harness.StartServed(t, dir, fmt.Sprint("m", n+1), flags...)
 		t.Cleanup(m.Kill) // an orderly shutdown would wait for the other replicas
+		addBallast(t, m.Dir)
 		machines = append(machines, m)
 	}
 	machines[0].AwaitActive(t, count)
 	return machines
+}
+
+// addBallast uses most of the quota for a sparse file, which stands for the content that a real follower has collected.
+func addBallast(t *testing.T, dataDir string) {
+	path := filepath.Join(dataDir, "ballast")
+	if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, 880<<20)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func runCrowd(t *testing.T, size crowdSize, count int) {
@@ -119,10 +130,13 @@ func checkCrowdEffects(t *testing.T, crowd *disturbance, machines []*harness.Ser
 		if strings.Contains(output, "\x1b") {
 			t.Errorf("the output of %s contains an escape sequence", line)
 		}
-		if line == "health" && slices.ContainsFunc(strings.Split(output, "\n"), isCritical) {
+		if line == "health" && slices.ContainsFunc(strings.Split(output, "\n"), isUnexpectedlyCritical) {
 			t.Error("health is critical")
 		}
 	}
 }
 
-func isCritical(line string) bool { return strings.HasPrefix(line, "critical") }
+// isUnexpectedlyCritical reports whether a line of health is critical for another reason than the quota, which the test fills on purpose.
+func isUnexpectedlyCritical(line string) bool {
+	return strings.HasPrefix(line, "critical") && !slices.Contains([]string{"frozen", "disk-filling"}, strings.Fields(line)[1])
+}
