@@ -136,7 +136,7 @@ var definitions = []Definition{
 		"check the response of the publisher's server in the publisher's status" + seeHealth},
 	{PublishersUnreachable, Warning, "indexer", "more than half of the recently contacted publishers are unreachable",
 		"check the indexer's network and DNS first"},
-	{PublisherUnfetched, Info, "indexer, assigner", "some publishers have never been fetched; announced ones are retried for a limited time",
+	{PublisherUnfetched, Info, "indexer, assigner", "some publishers have never been fetched; they are retried for a limited time",
 		"fix the cause in the detail, and ask the publisher to announce again"},
 	{MirrorFailing, Warning, "indexer", "a mirror could not be written or read in the last ten minutes",
 		"check the location of the mirror that the detail names"},
