@@ -14,7 +14,8 @@ import (
 
 // This file checks that a pool survives the loss of a machine or a zone (property 4).
 
-// In these cases, health is too optimistic, and a failure causes 503. They excuse no wrong answer. doc/manual/guarantees.md lists them.
+// In these cases, health is too optimistic, and a failure causes 503. They excuse no wrong answer.
+// doc/reference/exceptions.md lists them.
 const (
 	// unheardFrontend means that the frontend has not reached any assigner since that assigner started. The assigners then do not know
 	// that it exists, so only its own health reflects its lookups.
@@ -26,7 +27,7 @@ const (
 	unnoticedDamage knownLimit = "unnoticed-damage"
 )
 
-// forkFollowedWithin is how long after a fork the failure of an indexer can still cause 503, according to doc/manual/guarantees.md.
+// forkFollowedWithin is how long after a fork the failure of an indexer can still cause 503, according to doc/reference/exceptions.md.
 const forkFollowedWithin = time.Minute
 
 // probeResult says whether a probe has crashed its machines, or else why not.

@@ -7,7 +7,7 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
-// This file has the five situations in which doc/manual/guarantees.md allows a wrong answer. Each check concerns the record and the
+// This file has the five situations in which doc/reference/exceptions.md allows a wrong answer. Each check concerns the record and the
 // frontend of that answer, and holds only while its cause lasts. It uses what the script has done, what the publishers have served and
 // what the stores contain, but nothing that the pool says about itself. Callers of all functions must hold world.mu.
 
