@@ -46,11 +46,11 @@ func (r *runner) load(pub int) error {
 		}
 		return nil
 	}
-	return r.bring(a)
+	return r.runLoad(a)
 }
 
-// bring runs both operations of a load, which must be in r.loads.
-func (r *runner) bring(a *modelAd) error {
+// runLoad runs both operations of a load, which must be in r.loads.
+func (r *runner) runLoad(a *modelAd) error {
 	loader, id, err := r.startLoad(a)
 	if err != nil {
 		return err
@@ -142,6 +142,6 @@ func TestPowerLossWithinALoad(t *testing.T) {
 		t.Fatalf("loaded content after the power loss: got %v, want nothing, because the load was not flushed", got)
 	}
 
-	storetest.Must(t, r.bring(content))
+	storetest.Must(t, r.runLoad(content))
 	storetest.Must(t, r.current().verify(r.s))
 }

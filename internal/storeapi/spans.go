@@ -124,7 +124,7 @@ type FillRequest struct {
 	FollowsCheckpoint bool
 	// KeepsRoom is true if the copy must leave room for new advertisements.
 	KeepsRoom bool
-	// OffChain is true if the range is an off-chain part. Its content then counts as older than all other.
+	// OffChain is true if the range is an off-chain part. Its content then is treated as older than all other content.
 	OffChain bool
 	// Order lets the store accept a range beyond its checkpoint that it has not read. It may be nil. If it is not, no walk of the chain
 	// may be running.

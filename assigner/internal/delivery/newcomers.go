@@ -61,7 +61,7 @@ func (t *Table) runReviews(ctx context.Context) {
 	}
 }
 
-// reviewNewcomers records the results of the trials, forgets the newcomers that have had their time, and starts further trials.
+// reviewNewcomers records the results of the trials, forgets the expired newcomers, and starts further trials.
 func (t *Table) reviewNewcomers(now time.Time) {
 	ids := t.newcomers.Publishers()
 	var unproven []peer.ID

@@ -24,7 +24,7 @@ func announceAt(publisher, host int) message.Announce {
 	return an
 }
 
-// assignWanted plays the pool for a while. It assigns the publishers that the table wants, and returns how many those were. The trial of a
+// assignWanted simulates the pool for d. It assigns the publishers that need an owner, and returns their number. The trial of a
 // publisher fails unless works returns true.
 func (c *tableCase) assignWanted(d time.Duration, works func(peer.ID) bool) (assigned int) {
 	if c.pool.dead == nil {

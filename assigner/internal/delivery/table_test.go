@@ -26,7 +26,7 @@ import (
 type fakePool struct {
 	mu     sync.Mutex
 	owned  map[peer.ID]bool
-	dead   map[peer.ID]bool // the publishers that the indexer has tried in vain
+	dead   map[peer.ID]bool // the publishers from which the indexer has failed to fetch
 	answer error            // the error that Announce returns; nil if the indexer accepts announces
 	calls  int              // number of announces sent to the indexer
 	got    []string         // heads of the announces that the indexer has accepted

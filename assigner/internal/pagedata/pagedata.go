@@ -1,5 +1,5 @@
 // Package pagedata passes data to the pool page in the context of a request. Package page is public, so a new field of its Config would
-// have to be supported for ever.
+// have to be supported indefinitely.
 package pagedata
 
 import (

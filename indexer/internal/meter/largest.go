@@ -6,7 +6,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// Health checks ask for the largest providers for as long as an indexer is full, which can be for ever. These limits keep that cheap.
+// Health checks ask for the largest providers for as long as an indexer is full, which can be indefinitely. These limits keep that cheap.
 const (
 	// minRecount is the minimum time between two counts that Largest starts.
 	minRecount = 5 * time.Second

@@ -22,8 +22,8 @@ type Indexer struct {
 	Members func() map[peer.ID]string
 	// PolicyOpened is called while the indexer opens. Its argument reports whether the current policy allows a provider.
 	PolicyOpened func(allows func(peer.ID) bool)
-	// Follows reports whether the pool follows another index. The pool's policy says so too, but only after the first followed content may
-	// have arrived.
+	// Follows reports whether the pool follows another index. The pool's policy has the same information, but may reach the indexer after
+	// the first followed content.
 	Follows func() bool
 	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the health
 	// condition component-failed.

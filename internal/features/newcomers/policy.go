@@ -22,7 +22,7 @@ const (
 	keepCrowdFor = time.Minute
 	// fewArrivals is the number of newcomers that a host may send without counting as part of a crowd.
 	fewArrivals = 4
-	// manyFailed is the number of failed newcomers from which the hosts that have not been tried are under suspicion too.
+	// manyFailed is the number of failed newcomers from which the newcomers of untried hosts are expendable too.
 	manyFailed = Room / 4
 	// trustFor is how long a host is trusted after one of its newcomers has worked.
 	trustFor = time.Minute
@@ -144,8 +144,8 @@ func (r *Roster) StartWaiting(now time.Time) bool {
 
 // Surplus returns the newcomers that the caller should forget because of a crowd. It must be called every few seconds.
 //
-// It returns nobody unless attempts have failed, so newcomers that only wait for a working indexer are safe. The newcomers of a host that
-// has sent only a few are returned last, and only as far as they exceed Room.
+// The result is empty unless attempts have failed, so newcomers that only wait for a working indexer are safe. Newcomers whose host has
+// sent only a few are returned last, and only if there are more than Room of them.
 func (r *Roster) Surplus(now time.Time) (ids []peer.ID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +176,7 @@ func (r *Roster) Surplus(now time.Time) (ids []peer.ID) {
 	return ids
 }
 
-// isExpendable reports whether a newcomer has been part of a crowd, has had its time, and is unlikely to work.
+// isExpendable reports whether a newcomer has been part of a crowd, is older than keepCrowdFor, and is unlikely to work.
 func (r *Roster) isExpendable(m *member, now time.Time) bool {
 	if m.since.After(r.crowdedAt) || now.Sub(m.since) < keepCrowdFor || m.host.trusted(now) {
 		return false

@@ -87,7 +87,7 @@ func HostOf(addrs []multiaddr.Multiaddr) string {
 	return ""
 }
 
-// Add records an announce of a newcomer. A newcomer that announces another host starts afresh there, except that its trial continues.
+// Add records an announce of a newcomer. A newcomer that announces another host is recorded as new there, except that its trial continues.
 func (r *Roster) Add(id peer.ID, hostName string, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

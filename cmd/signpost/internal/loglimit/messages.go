@@ -47,7 +47,7 @@ func (m *messages) admit(message string, repetitions int, now time.Time) (omitte
 	return omitted, true
 }
 
-// namesPublisher reports whether r is about one publisher. Anybody can create publishers, and so cause any number of such lines.
+// namesPublisher reports whether r is about one publisher. Anyone can create publishers, and so cause any number of such lines.
 func namesPublisher(r slog.Record) bool {
 	for a := range r.Attrs {
 		if a.Key == "publisher" {

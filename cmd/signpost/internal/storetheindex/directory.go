@@ -56,10 +56,8 @@ func Open(path, relayx string) (*Dir, error) {
 		return nil, err
 	}
 	if err := d.openStores(); err != nil {
-		if len(d.Notes) > 0 {
-			for _, note := range d.Notes {
-				err = errors.Join(err, errors.New(note))
-			}
+		for _, note := range d.Notes {
+			err = errors.Join(err, errors.New(note))
 		}
 		return nil, err
 	}
