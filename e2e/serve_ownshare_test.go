@@ -100,6 +100,7 @@ func TestIndexForKnownPublishersOnly(t *testing.T) {
 	harness.CommandOK(t, "pool", "allow", known.ID.String(), "--data", s.Dir)
 	s.Stop()
 	s.Start().AwaitReady()
+	s.AwaitActive(t, 1) // the ready line waits only briefly for the assigner, without which an announce gets 503
 
 	unknown.Add("refused", harness.Multihashes("refused", 1))
 	err := announce.NewSender(harness.Client).Send(t.Context(), s.HTTP, unknown.Announced())
