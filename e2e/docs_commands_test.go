@@ -142,7 +142,11 @@ func (s *sandbox) means(base, port string, hosts ...string) {
 // learn maps placeholders to the real addresses in the JSON line that a daemon prints when it is ready.
 func (s *sandbox) learn(r harness.ReadyLine) {
 	if r.Frontend != nil && r.Assigner != nil {
-		s.means(r.Frontend.HTTP, "3000", "127.0.0.1", "FRONTEND")
+		s.means(r.Frontend.HTTP, "3000", "127.0.0.1", "INDEX", "FRONTEND")
+		// Unlike serve, this pool receives announces on a port of their own.
+		for _, flag := range []string{"--announce ", "--to "} {
+			s.names[flag+"http://INDEX:3000"] = flag + r.Assigner.HTTP
+		}
 		s.means(r.Assigner.HTTP, "3001", "127.0.0.1", "ASSIGNER")
 		s.means(r.Assigner.Admin, "3004", "127.0.0.1", "ASSIGNER")
 		r = r.Indexers[0]

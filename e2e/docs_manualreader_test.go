@@ -37,8 +37,8 @@ func newManualReader(t *testing.T, page string, machines []*harness.Served) *man
 	s.indexerFlags = ""
 	s.env = []string{"SIGNPOST_STORE_MEMORY=64MiB", "SIGNPOST_INGEST_MEMORY=64MiB"}
 	s.script("sleep", "exec /bin/sleep 0.5")
-	s.means(first.HTTP, "3000", "127.0.0.1", "FRONTEND", "OLD")
-	s.means(machines[1].HTTP, "3001", "127.0.0.1", "ASSIGNER")
+	s.means(first.HTTP, "3000", "127.0.0.1", "INDEX", "FRONTEND", "OLD")
+	s.means(machines[1].HTTP, "3001", "127.0.0.1")
 	s.means(machines[1].HTTP, "3000", "NEW")
 	s.publish(t)
 	for name, value := range map[string]string{

@@ -79,7 +79,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		t.Fatal(err)
 	}
 	port := make(map[string]string)
-	for _, p := range []string{"3000", "3001", "3004", "3104", "4000", "4001", "4002", "5000", "5001", "5002"} {
+	for _, p := range []string{"3000", "3001", "3002", "3004", "3104", "4000", "4001", "4002", "5000", "5001", "5002"} {
 		_, free, err := net.SplitHostPort(harness.FreeAddr(t))
 		if err != nil {
 			t.Fatal(err)
@@ -87,7 +87,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		port[p], s.names["127.0.0.1:"+p] = free, "127.0.0.1:"+free
 	}
 	proc := filepath.Join(filepath.Dir(s.dir), "proc") // replaces /proc, so that health --local sees only this test's processes
-	asks := fmt.Sprintf("export SIGNPOST_FIND=http://127.0.0.1:%s SIGNPOST_ANNOUNCE=http://127.0.0.1:%s", port["3000"], port["3001"])
+	asks := fmt.Sprintf("export SIGNPOST_FIND=http://127.0.0.1:%s SIGNPOST_ANNOUNCE=http://127.0.0.1:%[1]s", port["3000"])
 	text := strings.Join([]string{
 		"#!/bin/sh", `case "$1" in`,
 		"frontend) export SIGNPOST_LISTEN=:" + port["3000"] + ";;",

@@ -48,7 +48,7 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 	dir, addr, site := harness.WorkDir(t), harness.FreeAddr(t), string(block[1])
 	for from, to := range map[string]string{
 		"/var/lib/nginx/signpost": filepath.Join(dir, "cache"),
-		"FRONTEND:3000":           harness.HostPort(frontend),
+		"INDEX:3000":              harness.HostPort(frontend),
 		"listen 80;":              "listen " + addr + ";",
 		"proxy_http_version 1.0;": "proxy_http_version " + httpVersion + ";",
 	} {

@@ -162,9 +162,9 @@ func TestServeInstall(t *testing.T) {
 	traffic := startCapture(p.TestNetwork)
 
 	// Only the first machine gets these settings. They are needed because the test's addresses are private, and because the test
-	// cannot wait five minutes for a repair.
+	// cannot wait five minutes for a repair. The machine also follows the public index, as the page suggests.
 	machine := p.AddMachine("first")
-	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s "+p.start, machine)
+	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s SIGNPOST_FOLLOW=https://cid.contact "+p.start, machine)
 	if want := "--join " + first.HostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.Proc.Log(), want) {
 		t.Errorf("the first machine has not printed %q:\n%s", want, first.Proc.Log())
 	}
@@ -207,8 +207,10 @@ func TestServeInstall(t *testing.T) {
 	end := time.Now()
 	harness.Eventually(t, "all advertisements are indexed", func() error { return load.checkIndexed(end) })
 	harness.Eventually(t, "the followed content is found", func() error {
-		if r := load.lookUp(fourth, &checkedAd{LedgerAd: elsewhere.Ads[1], provider: elsewhere.ID}); r.failure != "" || r.wrong != "" {
-			return errors.New(r.failure + r.wrong)
+		ad := &checkedAd{LedgerAd: elsewhere.Ads[1], provider: elsewhere.ID}
+		a, err := load.get(t.Context(), fourth, "/multihash/"+ad.Multihashes[0].B58String()+"?fallback=false")
+		if err != nil || !ad.isOnlyResultIn(a.Body) {
+			return fmt.Errorf("got status %d, the body %q and the error %v", a.Status, a.Body, err)
 		}
 		return nil
 	})

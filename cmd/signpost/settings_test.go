@@ -167,8 +167,7 @@ func TestSettingsShownRoundTrip(t *testing.T) {
 	}
 }
 
-// TestSettingsExampleInDocsIsValid checks that the example configuration in the manual is valid. Only the path of its pool file is
-// replaced.
+// TestSettingsExampleInDocsIsValid checks that the example configuration in the manual is valid. Only its data directory is replaced.
 func TestSettingsExampleInDocsIsValid(t *testing.T) {
 	withoutSettings(t)
 	doc, err := os.ReadFile(filepath.Join("..", "..", "doc", "manual", "configuration.md"))
@@ -181,22 +180,17 @@ func TestSettingsExampleInDocsIsValid(t *testing.T) {
 		t.Fatal("doc/manual/configuration.md has no example in yaml")
 	}
 	dir := t.TempDir()
-	pool := filepath.Join(dir, "pool.txt")
-	if err := os.WriteFile(pool, []byte("find=127.0.0.1:1 ingest=127.0.0.1:2 admin=127.0.0.1:3\n"), 0o600); err != nil {
+	file := configText(t, filepath.Join(dir, "signpost.yaml"), strings.ReplaceAll(example, "/var/lib/signpost", filepath.Join(dir, "data")))
+	r, _ := roles().Named("serve")
+	s, err := r.Resolve(aboveRole(r), nil, file)
+	if err == nil {
+		err = s.Explain(r.Check(s.Ctx))
+	}
+	if err != nil {
 		t.Fatal(err)
 	}
-	file := configText(t, filepath.Join(dir, "signpost.yaml"), strings.ReplaceAll(example, "/etc/signpost/pool.txt", pool))
-	for _, name := range []string{"indexer", "assigner", "frontend"} {
-		r, _ := roles().Named(name)
-		s, err := r.Resolve(aboveRole(r), nil, file)
-		if err == nil {
-			err = s.Explain(r.Check(s.Ctx))
-		}
-		if err != nil {
-			t.Errorf("%s: %v", name, err)
-		} else if s.Given() == 0 {
-			t.Errorf("the example has nothing for %s", name)
-		}
+	if s.Given() == 0 {
+		t.Error("the example has nothing for serve")
 	}
 }
 

@@ -40,7 +40,7 @@ func TestKuboFetchesFromAnotherKubo(t *testing.T) {
 	}
 	placeholders := strings.NewReplacer(
 		"/ip4/203.0.113.7/tcp/4001", first.run("swarm", "addrs", "local")[0], ":3104", "127.0.0.1:0",
-		"http://ASSIGNER:3001", pool.assigner.HTTP, "http://FRONTEND:3000", pool.frontend.HTTP)
+		"--announce http://INDEX:3000", "--announce "+pool.assigner.HTTP, "http://INDEX:3000", pool.frontend.HTTP)
 	shell := func(ctx context.Context, script string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, "sh", "-euc", placeholders.Replace(script))
 		cmd.Dir = home
