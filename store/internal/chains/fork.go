@@ -8,6 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -29,15 +30,18 @@ type fork struct {
 func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	p := t.Publisher(pub)
 	if isDescribedByRanges(t, pub, f) {
-		d := divider{t: t, fork: f, Assignment: p.Assignment, earlier: p.Assignment.Abandoned(p.Runs)}
-		if err := d.divide(); err != nil {
+		d, err := divideAtFork(t, pub, f)
+		if err != nil {
 			return nil, err
 		}
 		if runs, fits := p.Runs.LeaveRanges(f.point.Pos, f.mark.Pos, f.next, d.names); fits {
 			return runs, t.Assign(d.Assignment)
 		}
 	}
-	runs := leaveAsOnePart(t, pub, f)
+	runs, err := leaveAsOnePart(t, pub, f)
+	if err != nil {
+		return nil, err
+	}
 	if a := p.Assignment; len(a.Loans) > 0 {
 		contentEnd := t.Stand(pub).Pos
 		if !t.Takes(pub) {
@@ -54,13 +58,8 @@ func leaveBranch(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
 	p := t.Publisher(pub)
 	a := p.Assignment
-	isBackfilling := p.Requests.Fill != nil && a.Fill == nil
 	switch {
-	case a.Role != rows.RoleOwner && a.Role != rows.RoleHolder:
-		return false
-	case !f.mark.Ad.Defined(), storeapi.IsPlaceholder(f.mark.Ad):
-		return false
-	case isBackfilling, !a.HasRoomForFork(), a.HasPartsWithoutRange(p.Runs):
+	case !isDivisible(p, f):
 		return false
 	case t.Takes(pub):
 		return f.last == f.mark.Pos && p.Requests.Skipped == nil
@@ -68,15 +67,35 @@ func isDescribedByRanges(t *state.Tx, pub peer.ID, f fork) bool {
 	return len(a.Above) == 0 || a.Claimed || p.Progress.Multihashes == 0
 }
 
+// isDivisible reports whether the store's ranges and spans can be divided at the fork point.
+func isDivisible(p *state.Publisher, f fork) bool {
+	a := p.Assignment
+	isBackfilling := p.Requests.Fill != nil && a.Fill == nil
+	switch {
+	case a.Role != rows.RoleOwner && a.Role != rows.RoleHolder:
+		return false
+	case !f.mark.Ad.Defined(), storeapi.IsPlaceholder(f.mark.Ad):
+		return false
+	}
+	return !isBackfilling && a.HasRoomForFork() && !a.HasPartsWithoutRange(p.Runs)
+}
+
 // leaveAsOnePart returns a publisher's Runs with the whole old branch recorded as a single piece of off-chain content. Equal names must
-// mean equal content, so the branch gets a name only if the store has all of the branch's content.
-func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
+// mean equal content, so the branch gets a name only if the store can tell exactly which of the branch's content it has.
+func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	p := t.Publisher(pub)
 	a := p.Assignment
 	beforeRanges := f.last <= a.Tail
 	afterRanges := a.Role == rows.RoleHolder && a.Stop.Pos <= f.point.Pos && len(a.Above) == 0
 	if beforeRanges || afterRanges { // the store has no content of the old branch
-		return p.Runs.Before(f.point.Pos+1, f.last)
+		return p.Runs.Before(f.point.Pos+1, f.last), nil
+	}
+	if f.last > f.mark.Pos+1 {
+		name, err := nameWithTail(t, pub, f)
+		if name != (rows.ChainID{}) {
+			f.last-- // The bound directly precedes the new branch, so its position must hold the name; see rows.Runs.Named.
+		}
+		return p.Runs.Leave(f.point.Pos, f.last, f.next, name), err
 	}
 	name, after := rows.ChainID{}, f.point.Ad
 	if f.point.Pos < a.Tail {
@@ -86,7 +105,38 @@ func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) rows.Runs {
 	if f.last == f.mark.Pos && accepted && !p.Requests.BearsOnMark() {
 		name = rows.ChainOf(pub, after, f.mark.Ad)
 	}
-	return p.Runs.Leave(f.point.Pos, f.last, f.next, name)
+	return p.Runs.Leave(f.point.Pos, f.last, f.next, name), nil
+}
+
+// nameWithTail returns a name for an old branch that continues beyond the checkpoint, or the zero ChainID if the store cannot list its
+// content of that branch. The name is derived from the abandoned ranges and the applied ads of the tail. Replicas that are stuck at the
+// same lost block therefore agree on it, and need not copy the branch from each other.
+func nameWithTail(t *state.Tx, pub peer.ID, f fork) (none rows.ChainID, _ error) {
+	p := t.Publisher(pub)
+	if !t.Takes(pub) || p.Requests.BearsOnMark() || !isDivisible(p, f) {
+		return none, nil
+	}
+	start, end := rows.PeerPosKey(rows.PrefixAbove, pub, f.mark.Pos+1), rows.PeerPosKey(rows.PrefixAbove, pub, f.next)
+	tail, err := collectRows(engine.Scan, t.Batch, start, end, maxAdsPerMove+1, decodeRef)
+	if err != nil || len(tail) > maxAdsPerMove {
+		return none, err
+	}
+	ads := []cid.Cid{f.point.Ad}
+	for _, ad := range tail {
+		entry, known, err := LedgerEntry(t, pub, ad.Ad)
+		if err != nil {
+			return none, err
+		}
+		isApplied := entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded
+		if known && isApplied && !p.Assignment.Borrows(ad.Pos) {
+			ads = append(ads, ad.Ad)
+		}
+	}
+	d, err := divideAtFork(t, pub, f)
+	if err != nil {
+		return none, err
+	}
+	return rows.NameOfBranch(pub, d.names, ads), nil
 }
 
 // loansAfterFork returns the borrowed ranges, except those on the old branch that start after the given position. If such a borrowed
@@ -103,6 +153,13 @@ type divider struct {
 	rows.Assignment
 	earlier map[rows.Range]rows.ChainID // the ranges that earlier forks have abandoned
 	names   []rows.ChainID              // the names of the ranges that this fork abandons
+}
+
+// divideAtFork divides a copy of the publisher's assignment. It changes nothing in the store.
+func divideAtFork(t *state.Tx, pub peer.ID, f fork) (*divider, error) {
+	p := t.Publisher(pub)
+	d := &divider{t: t, fork: f, Assignment: p.Assignment, earlier: p.Assignment.Abandoned(p.Runs)}
+	return d, d.divide()
 }
 
 func (d *divider) divide() error {

@@ -144,6 +144,23 @@ func abandonedSlots(known *state.Publisher) (positions []rows.Position) {
 	return positions
 }
 
+// skipAbandonedTail returns the lowest position that a copy of the interval [first, last] needs. If the interval leads from an abandoned
+// tail to the new branch, that is the start of the new branch. The tail is an off-chain part, which the pool copies separately.
+func skipAbandonedTail(known *state.Publisher, first, last rows.Position) rows.Position {
+	a, next := known.Assignment, known.Runs.NextOnChain(first)
+	if next > last || !known.Runs.WasBypassed(first) {
+		return first
+	}
+	// A backfill or a merge may have given an abandoned position to ads that precede the fork point.
+	mayBeShared := !a.InPlace || a.MergedUpTo(first) != 0
+	// A store chooses the position of a copy before it has read the ads, so a copy among the abandoned positions may be of the new branch.
+	isCopyBetween := func(s rows.Span) bool { return s.Copied && first <= s.Last && s.Last < next }
+	if mayBeShared || slices.ContainsFunc(a.Spans, isCopyBetween) {
+		return first
+	}
+	return next
+}
+
 // ContentEnd returns the highest position at which the store can have content of the ad at pos, or of an older one.
 func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, error) {
 	b, err := contentInRanges(t, pub, 0, pos)

@@ -73,14 +73,14 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 	return p, ok && err == nil, err
 }
 
-// namedPart returns the off-chain part that top names, if top is a result of offchain.End. The store cannot tell which content belongs
-// to which of those parts, so the result selects the content of all of them.
+// namedPart returns the off-chain part that top names, if top is a result of offchain.End. The result can select more content than
+// the part has; see rows.Runs.Locating.
 func namedPart(known *state.Publisher, top cid.Cid) (_ storeapi.ChainPart, found bool) {
 	name, isPart := offchain.NameOf(top)
 	if !isPart || name == (rows.ChainID{}) || offchain.IsUnserved(name) || !slices.Contains(known.Runs.LeftNames(), name) {
 		return storeapi.ChainPart{}, false
 	}
-	p := allOffChainParts(known.Runs)
+	p := allOffChainParts(known.Runs.Locating(name))
 	p.LeftNames = [][16]byte{name}
 	return p, true
 }
@@ -239,6 +239,9 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 			// Both CIDs identify the same ad. Report the one from the request, because that is the one that the pool knows.
 			p.From = stop
 		}
+	}
+	if s.inRanges {
+		first = skipAbandonedTail(known, first, last)
 	}
 	content := contentBounds{first: first, last: last, rangeEnds: s.otherCopies}
 	if s.Copied {

@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -78,6 +79,11 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 		}
 	}
 	return On(c.s).extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
+		// Indexers report a fork one after another, so the assigner may not know yet that this store has the part.
+		name, _ := offchain.NameOf(request.Top)
+		if name != (rows.ChainID{}) && slices.Contains(t.Publisher(publisher).Runs.LeftNames(), name) {
+			return engine.ErrStop
+		}
 		if request.OffChain {
 			request.Stops = rows.OffChainStops(request.Top, request.Stops)
 			return requestFill(t, publisher, request)

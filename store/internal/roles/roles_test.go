@@ -671,7 +671,7 @@ func offChainParts(t *testing.T, s *state.State) []string {
 }
 
 // TestOffChainIncludesContentAfterCheckpoint covers an abandoned branch whose last ad is applied, but not the ad before it. The store
-// must report off-chain content. It must not give that content a name, because a name identifies the complete content of a branch.
+// must report off-chain content. It must not give that content the name of the complete branch.
 func TestOffChainIncludesContentAfterCheckpoint(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
@@ -682,8 +682,13 @@ func TestOffChainIncludesContentAfterCheckpoint(t *testing.T) {
 	for _, ad := range []records.Ad{first, left, next} {
 		storetest.Write(t, s, ad, storetest.Content, storetest.MH(uint64(ad.Pos)))
 	}
-	if got := offChainParts(t, s); !slices.Equal(got, []string{""}) {
-		t.Errorf("got %q, want one that is not known", got)
+	complete := storetest.Open(t, vfs.NewMem())
+	storetest.Must(t, roles.On(complete).Open([]peer.ID{"pub"}, storetest.Time)[0])
+	for _, ad := range []records.Ad{first, missing, left, next} {
+		storetest.Write(t, complete, ad, storetest.Content, storetest.MH(uint64(ad.Pos)))
+	}
+	if got, other := offChainParts(t, s), offChainParts(t, complete); len(got) != 1 || slices.Equal(got, other) {
+		t.Errorf("got %q, want one part that differs from the complete branch %q", got, other)
 	}
 }
 

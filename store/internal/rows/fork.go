@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
 )
@@ -36,6 +37,12 @@ func (a Assignment) NameOf(r Range) ChainID {
 		return name
 	}
 	return ChainOf(a.Publisher, r.From, r.To)
+}
+
+// NameOfBranch returns the name of an off-chain part that consists of the named ranges and of single ads. It differs from the name of
+// any range.
+func NameOfBranch(pub peer.ID, ranges []ChainID, ads []cid.Cid) ChainID {
+	return joinNames(append([]ChainID{abandonedBranch, ChainOf(pub, ads...)}, ranges...))
 }
 
 // Abandoned returns the ranges and spans that the publisher has abandoned in a fork, each with the name under which runs lists it.

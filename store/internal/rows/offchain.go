@@ -165,10 +165,7 @@ const maxBranchNames = 64
 // WithLeft returns rs with an abandoned branch added for each name. It is for branches whose real positions are
 // unknown. They are stored at the lowest positions, starting at 1, which are never assigned to ads.
 func (rs Runs) WithLeft(names []ChainID) Runs {
-	n := 0
-	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].lastPos == rs[n].Pos {
-		n++
-	}
+	n := rs.countUnplaced()
 	known, added := rs.LeftNames(), rs[:n].LeftNames()
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool {
 		// Omit the names that rs already lists. The zero name identifies no content, so it counts as listed only if WithLeft has added it
@@ -199,6 +196,28 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 		rest[0].Pos = firstFree
 	}
 	return append(left, rest.makeRoom(len(left))...)
+}
+
+// countUnplaced returns the number of Runs at the start of rs that WithLeft has added.
+func (rs Runs) countUnplaced() (n int) {
+	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].lastPos == rs[n].Pos {
+		n++
+	}
+	return n
+}
+
+// Locating returns the Runs whose abandoned branches include all content with the given name. If the positions of that content are known,
+// the result omits the branches whose positions are unknown, because those could be anywhere in the chain.
+func (rs Runs) Locating(name ChainID) Runs {
+	n := rs.countUnplaced()
+	placed := rs[n:]
+	if slices.Contains(rs[:n].LeftNames(), name) || len(placed) == 0 {
+		return rs
+	}
+	if placed[0].Pos == Position(n+1) { // WithLeft has moved the start of an abandoned chain
+		return rs
+	}
+	return placed
 }
 
 // LeftTo returns the highest position of an ad that is no longer in the publisher's chain, because it is on an
