@@ -115,6 +115,9 @@ type CoveredPublisher struct {
 	// for so long that its lookups omit the content.
 	Unreachable bool `json:",omitzero"`
 	Hidden      bool `json:",omitzero"`
+	// Releasing is true if the indexer may have deleted this replica since the report, because other indexers have its content and
+	// its removals.
+	Releasing bool `json:",omitzero"`
 	// Lacks lists ads that are within Ranges, but whose content is stored only on another indexer. Only data written by
 	// an older release has such ads. The field is cleared when this indexer has fetched their content.
 	//

@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/cluster/ownshare"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/releasing"
 )
 
 const maxRequestBody = 1 << 20
@@ -168,6 +169,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))
 		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Backfill)}))
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
+		if a, ok := k.(releaseAnnouncer); ok {
+			mux.HandleFunc(releasing.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], a.AnnounceRelease)}))
+		}
 		if f, ok := k.(rangeFiller); ok {
 			mux.HandleFunc(fill.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[fill.Request], f.Fill)}))
 		}

@@ -308,6 +308,11 @@ type RoleKeeper interface {
 	SetPoolMap(ctx context.Context, m PoolMap) error
 }
 
+// releaseAnnouncer is a RoleKeeper that can tell frontends which publishers it is about to release; see package releasing.
+type releaseAnnouncer interface {
+	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
+}
+
 // rangeFiller is a RoleKeeper that can store single ranges of a chain. The work runs in the background.
 type rangeFiller interface {
 	Fill(ctx context.Context, requests []fill.Request) ([]Outcome, error)

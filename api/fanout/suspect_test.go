@@ -145,7 +145,9 @@ func TestLookupWithAStaleReplicaThatHasNewerContent(t *testing.T) {
 		a      string   // the report of a
 		atA    []string // the response of a
 		height uint64   // of b's result
-		want   outcome
+		// releasing is the publisher that a is about to release, or has released since its report.
+		releasing string
+		want      outcome
 	}{
 		{name: "a frozen owner has removed the record", a: "p[..m]@5", height: 5, want: outcome{partial: true}},
 		{name: "a holder has removed the record", a: "p[..m]", height: 3, want: outcome{partial: true}},
@@ -153,6 +155,8 @@ func TestLookupWithAStaleReplicaThatHasNewerContent(t *testing.T) {
 		{name: "a fails", a: "p[..m]", atA: []string{"fail"}, height: 3, want: outcome{found: true, partial: true}},
 		{name: "only b has the record", a: "p[..m]", height: 6, want: outcome{found: true}},
 		{name: "the height is unknown", a: "p[..m]", want: outcome{found: true}},
+		{name: "a has released its replica", a: "p[..m]", height: 3, releasing: "p", want: outcome{found: true}},
+		{name: "a releases another publisher", a: "p[..m] q[..m]", height: 3, releasing: "q", want: outcome{partial: true}},
 		{name: "a lacks the start of the chain", a: "p[k..m]", height: 5, want: outcome{found: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -168,6 +172,7 @@ func TestLookupWithAStaleReplicaThatHasNewerContent(t *testing.T) {
 					atA.Publisher, atB.Publisher = peerNamed("p"), peerNamed("p")
 					atA.Mark, atA.Passed, atA.ExactHeight = "m", "removal", true
 					atB.Mark, atB.ExactHeight = "n", true
+					all[0].Coverage.Releasing, atA.Releasing = c.releasing != "", c.releasing == "p"
 					if atA.Role == admin.RoleHolder {
 						atA.Height, atA.Layout = 9, &admin.Layout{Complete: true, Heights: map[string]uint64{"m": 5}}
 					} else {

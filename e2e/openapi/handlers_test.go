@@ -153,6 +153,7 @@ var bodies = map[string]string{
 	"POST /signpost/v1/roles/ownshare":          `["%s"]`,
 	"POST /signpost/v1/roles/reclaim":           `[{"Publisher":"%s","To":"` + someCID + `"}]`,
 	"POST /signpost/v1/roles/release":           `["%s"]`,
+	"POST /signpost/v1/roles/releasing":         `["%s"]`,
 	"POST /signpost/v1/roles/takeover":          `{"From":"%[1]s","Offers":[{"Publisher":"%[1]s","Height":0}]}`,
 	"PATCH /signpost/v1/poolstate":              `{"Entries":{"rebalance":{"Stamp":1,"Value":"rebalance off"}}}`,
 	"PUT /signpost/v1/poolmap":                  `{"Version":1,"Time":"2026-01-02T03:04:05Z","Members":[]}`,

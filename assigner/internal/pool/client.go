@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/ownshare"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/releasing"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -79,14 +80,20 @@ type ownShareUser interface {
 	UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcome, error)
 }
 
+// releaseAnnouncer is a Client that can tell its indexer which publishers it is about to release.
+type releaseAnnouncer interface {
+	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error)
+}
+
 // The pool finds these optional interfaces with type assertions.
 var (
-	_ branch.Witness = httpClient{}
-	_ rangeFiller    = httpClient{}
-	_ measurer       = httpClient{}
-	_ forgetter      = httpClient{}
-	_ rangeReclaimer = httpClient{}
-	_ ownShareUser   = httpClient{}
+	_ branch.Witness   = httpClient{}
+	_ rangeFiller      = httpClient{}
+	_ measurer         = httpClient{}
+	_ forgetter        = httpClient{}
+	_ rangeReclaimer   = httpClient{}
+	_ ownShareUser     = httpClient{}
+	_ releaseAnnouncer = httpClient{}
 )
 
 // Fill implements rangeFiller.
@@ -117,6 +124,12 @@ func (c httpClient) Reclaim(ctx context.Context, requests []reclaim.Request) (do
 func (c httpClient) UseOwnShare(ctx context.Context, own []peer.ID) (closed []admin.Outcome, err error) {
 	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: ownshare.Path, Body: own, Limit: 16 << 20}, &closed)
 	return closed, err
+}
+
+// AnnounceRelease implements releaseAnnouncer.
+func (c httpClient) AnnounceRelease(ctx context.Context, publishers []peer.ID) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: releasing.Path, Body: publishers, Limit: 1 << 20}, &done)
+	return done, err
 }
 
 // Progress implements branch.Witness. It is not promoted, because admin.Client has a method of the same name.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
@@ -94,25 +95,47 @@ func (p *Planner) recheckReleases(indexer peer.ID) DeletionCheck {
 	}
 }
 
-// announceReleases tells a member that it is about to release publishers, if a Release step is waiting. The member can then warn
+// announceReleases tells a member which publishers it is about to release, if Release steps are waiting. The member can then warn
 // the frontends during that wait, instead of delaying the deletion after the assigner has last checked that it is safe.
 func (ex *Executor) announceReleases(ctx context.Context, ix Client, member peer.ID) {
 	// An assigner that has become passive keeps the steps of its last plan, but does not execute them.
-	if active, _ := ex.cfg.Active(); !active || !ex.awaitsRelease(member) {
+	if active, _ := ex.cfg.Active(); !active {
+		return
+	}
+	publishers := ex.awaitedReleases(member)
+	if len(publishers) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
 	defer cancel()
-	_, _ = ix.Release(ctx, []peer.ID{}) // after a failure, the member only waits for longer
+	if err := nameReleases(ctx, ix, publishers); err != nil {
+		// An older indexer accepts only a notice without publishers. If that fails too, the member only waits for longer.
+		_, _ = ix.Release(ctx, []peer.ID{})
+	}
 }
 
-func (ex *Executor) awaitsRelease(member peer.ID) bool {
+// nameReleases sends the request of package releasing, in as many batches as necessary.
+func nameReleases(ctx context.Context, ix Client, publishers []peer.ID) error {
+	announcer, ok := ix.(releaseAnnouncer)
+	if !ok {
+		return admin.ErrNotSupported
+	}
+	for batch := range slices.Chunk(publishers, admin.MaxBatch) {
+		if _, err := announcer.AnnounceRelease(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitedReleases returns the publishers of a member's Release steps in the last plan.
+func (ex *Executor) awaitedReleases(member peer.ID) (publishers []peer.ID) {
 	ex.registry.mu.Lock()
 	defer ex.registry.mu.Unlock()
 	for s := range ex.releases {
 		if s.Indexer == member {
-			return true
+			publishers = append(publishers, s.Publisher)
 		}
 	}
-	return false
+	return publishers
 }

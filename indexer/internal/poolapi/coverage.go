@@ -90,6 +90,7 @@ func (k *Keeper) updateCoverage() error {
 		r.frozen, r.replicated = c.Frozen, replicated
 		r.invalidate()
 	}
+	storeapi.Of(k.cfg.Store).Changes.Note(k.notice.expire()...)
 	changes := r.changes()
 	compared := k.cfg.Repairer.Compared()
 	states, ended, err := r.update(changes, func(st store.RoleState) *admin.CoveredPublisher {
@@ -131,6 +132,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 		Spans: apiform.Spans(st.Spans), Borrowed: apiform.Spans(st.Borrowed), Layout: apiform.Layout(st),
 	}
+	p.Releasing = k.notice.isNamed(st.Publisher)
 	p.Layout = k.dividedLayout(st, p.Layout)
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following

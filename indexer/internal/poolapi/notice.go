@@ -8,6 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -20,9 +21,14 @@ type releaseNotice struct {
 	since, until time.Time
 	releases     int       // the number of releases in progress
 	announced    time.Time // when give was last called
+	// named has the publishers that an assigner has recently announced. Their notices end in expire.
+	named map[peer.ID]period
 
 	withdrawn sync.Map // the peer IDs of the publishers that the coverage report omits; see Keeper.releaseWithNotice
 }
+
+// period is the time during which one publisher's release is announced.
+type period struct{ since, until time.Time }
 
 // isActive returns the value of admin.Coverage.Releasing.
 func (n *releaseNotice) isActive() bool {
@@ -39,6 +45,60 @@ func (n *releaseNotice) give() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.announced = time.Now()
+}
+
+// name starts or extends the notices for the given publishers. It returns those whose notice has started.
+func (n *releaseNotice) name(publishers []peer.ID) (started []peer.ID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.named == nil {
+		n.named = make(map[peer.ID]period)
+	}
+	now := time.Now()
+	for _, id := range publishers {
+		p, known := n.named[id]
+		if !known {
+			p.since = now
+			started = append(started, id)
+		}
+		p.until = now.Add(holdings.ReportedAfter)
+		n.named[id] = p
+	}
+	return started
+}
+
+// isNamed returns the value of admin.CoveredPublisher.Releasing.
+func (n *releaseNotice) isNamed(publisher peer.ID) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	_, known := n.named[publisher]
+	return known
+}
+
+// remainingFor returns how much longer frontends may need to learn of the notices for the given publishers.
+func (n *releaseNotice) remainingFor(publishers []peer.ID) (remaining time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, id := range publishers {
+		if p, known := n.named[id]; known {
+			remaining = max(remaining, holdings.ReleaseNoticeDelay-time.Since(p.since))
+		}
+	}
+	return remaining
+}
+
+// expire ends the notices for the publishers that no assigner has announced recently, and returns those publishers.
+func (n *releaseNotice) expire() (ended []peer.ID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now := time.Now()
+	for id, p := range n.named {
+		if now.After(p.until) {
+			delete(n.named, id)
+			ended = append(ended, id)
+		}
+	}
+	return ended
 }
 
 // isAnnounced reports whether give was called recently.
@@ -72,6 +132,16 @@ func (n *releaseNotice) update(releases int) time.Time {
 	return n.since
 }
 
+// AnnounceRelease tells frontends that the indexer is about to release the publishers; see package releasing.
+func (k *Keeper) AnnounceRelease(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(publishers)); err != nil {
+		return nil, err
+	}
+	k.notice.give()
+	storeapi.Of(k.cfg.Store).Changes.Note(k.notice.name(publishers)...)
+	return k.outcomes(publishers, nil), nil
+}
+
 // releaseWithNotice calls release once frontends no longer rely on this indexer for the publishers.
 //
 // The planner announces its releases, and they leave enough replicas. An operator's discard is not announced, and may leave only a
@@ -82,7 +152,7 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 		return known || err != nil
 	}
 	if k.notice.isAnnounced() || !slices.ContainsFunc(publishers, hasAds) {
-		return k.notice.during(ctx, 0, release)
+		return k.notice.during(ctx, k.notice.remainingFor(publishers), release)
 	}
 	for _, id := range publishers {
 		k.notice.withdrawn.Store(id, true)

@@ -79,7 +79,8 @@ func findReplacements(all []Holdings, lags map[replicaKey]lag, supply map[peer.I
 				// Two replicas can each miss removals that the other has. The one that has read further then counts as current.
 				isCurrent := !lags[replicaKey{other.backend, needed.Publisher}].stale ||
 					other.backend != h.Backend && holdings.MayMissRemovals(latest, other.CoveredPublisher)
-				if isCurrent && !other.incomplete {
+				// A replica that is being released may be deleted already, so the absence of a record there does not show a removal.
+				if isCurrent && !other.incomplete && !other.Releasing {
 					r.current = append(r.current, other)
 				}
 			}
