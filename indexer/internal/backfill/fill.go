@@ -132,7 +132,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {
 		// Stuck reprocessing and a lack of slots can both last for hours. Report the range as declined, as if it did not fit, so that the
 		// assigner chooses another indexer instead of waiting for this one.
-		c.noteUnfilled(copies.Part{Publisher: r.Publisher, Top: request.Top}, 0, c.cfg.Space().Room)
+		c.noteUnfilled(r.Publisher, unfilledRange{top: request.Top, room: c.cfg.Space().Room, awaitsReprocessing: isStuck})
 	}
 	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
 		return err
@@ -152,6 +152,13 @@ func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
 	request, _, _ := c.cfg.Store.Revisit(publisher) // the error is ignored, because health reports an unreadable store
 	cannotFetchSkipped := request.Skipped && c.PublisherUnavailable(publisher)
 	return cannotFetchSkipped || c.walkGap(publisher).Ad.Defined()
+}
+
+// mayReprocessingBlock reports whether the reprocessing of a chain is stuck, or has yet to fetch skipped ads. Unlike isReprocessingStuck,
+// it stays true while an unreliable publisher responds briefly, and while a restarted walk for skipped ads returns to its gap.
+func (c *Copier) mayReprocessingBlock(publisher peer.ID) bool {
+	request, _, err := c.cfg.Store.Revisit(publisher)
+	return err != nil || request.Skipped || c.walkGap(publisher).Ad.Defined()
 }
 
 func parseFill(r fill.Request) (storeapi.FillRequest, error) {

@@ -194,7 +194,7 @@ func (c *Copier) perform(a action, p copies.Part) (err error) {
 		err = c.bulk().RequestFill(p.Publisher, storeapi.FillRequest{Top: p.Top})
 		c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
 	case decline:
-		err = c.decline(p, 0, c.cfg.Space().Room)
+		err = c.declineWhileReprocessing(p)
 	case giveUp:
 		err = c.giveUp(p)
 	}

@@ -52,6 +52,8 @@ type unfilledRange struct {
 	bytes int64 // the estimated size of the range
 	room  int64 // the indexer's room when it declined the range
 	since time.Time
+	// awaitsReprocessing is true if the indexer declined the range because it was stuck reprocessing the chain, not for lack of room.
+	awaitsReprocessing bool
 }
 
 // Unfilled returns the newest ad and the estimated size of the publisher's range that the indexer has recently declined. top is undefined
@@ -67,30 +69,39 @@ func (c *Copier) Unfilled(publisher peer.ID) (top cid.Cid, bytes int64) {
 // indexers for the range. The report expires once this indexer has more free space than the argument room; see expireUnfilled. The
 // argument bytes is the size of the range, or 0 if the size is unknown.
 func (c *Copier) decline(p copies.Part, bytes, room int64) error {
-	c.noteUnfilled(p, bytes, room)
+	c.noteUnfilled(p.Publisher, unfilledRange{top: p.Top, bytes: bytes, room: room})
+	return c.bulk().CancelFill(p.Publisher, p.Top)
+}
+
+// declineWhileReprocessing is like decline for a range that the indexer cannot store because it is stuck reprocessing the chain. The
+// report also expires once that reprocessing has ended.
+func (c *Copier) declineWhileReprocessing(p copies.Part) error {
+	c.noteUnfilled(p.Publisher, unfilledRange{top: p.Top, room: c.cfg.Space().Room, awaitsReprocessing: true})
 	return c.bulk().CancelFill(p.Publisher, p.Top)
 }
 
 // noteUnfilled records a declined range without ending a transfer. Callers use it instead of decline if the store has refused the request,
-// because there is then no transfer to end.
-func (c *Copier) noteUnfilled(p copies.Part, bytes, room int64) {
+// because there is then no transfer to end. It sets u.since.
+func (c *Copier) noteUnfilled(publisher peer.ID, u unfilledRange) {
+	u.bytes, u.since = max(u.bytes, 1), time.Now()
 	c.unfilled.mu.Lock()
 	if c.unfilled.byPublisher == nil {
 		c.unfilled.byPublisher = make(map[peer.ID]unfilledRange)
 	}
-	c.unfilled.byPublisher[p.Publisher] = unfilledRange{top: p.Top, bytes: max(bytes, 1), room: room, since: time.Now()}
+	c.unfilled.byPublisher[publisher] = u
 	c.unfilled.mu.Unlock()
-	storeapi.Of(c.cfg.Store).Changes.Note(p.Publisher)
+	storeapi.Of(c.cfg.Store).Changes.Note(publisher)
 }
 
-// expireUnfilled forgets the declined ranges that may fit now, so that the assigner can request them from this indexer again.
+// expireUnfilled forgets the declined ranges that the indexer may be able to store now, so that the assigner can request them again.
 func (c *Copier) expireUnfilled() {
 	space := c.cfg.Space()
 	var expired []peer.ID
 	c.unfilled.mu.Lock()
 	for publisher, u := range c.unfilled.byPublisher {
 		hasGrown := space.Room < 0 || space.Room > u.room+space.Capacity()/minRoomDivisor
-		if hasGrown || time.Since(u.since) >= retryUnfilledAfter {
+		isUnblocked := u.awaitsReprocessing && !c.mayReprocessingBlock(publisher)
+		if hasGrown || isUnblocked || time.Since(u.since) >= retryUnfilledAfter {
 			delete(c.unfilled.byPublisher, publisher)
 			expired = append(expired, publisher)
 		}
