@@ -66,7 +66,8 @@ func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
 	older := c.olderThan(top)
 	at := position{upTo: []end{top}, after: c.older[top]}
 	for _, l := range c.links {
-		if l.to == top {
+		// An abandoned range only seems to end at top, which is then its fork point. Its start does not precede top.
+		if l.to == top && !l.isAbandoned {
 			at.after = append(slices.Clip(at.after), l.from)
 		}
 	}

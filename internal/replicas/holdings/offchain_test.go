@@ -124,3 +124,12 @@ func TestFalseOrderDoesNotReplaceAnAbandonedRange(t *testing.T) {
 		}
 	}
 }
+
+func TestHoleAtTheForkPointIsFoundBesideAPartialCopyOfTheBranch(t *testing.T) {
+	// The last part has copied only the end of the abandoned branch. No range ends at 1, where that copy starts.
+	parts := forkedParts("-F, xF-L L-L L-F F-, xF-L L-L L-F F-, x1-L")
+	parts[1].Layout.Runs = spans("F-1 1-L")
+	if holes := NewChain(parts, 0).Holes(2); len(holes) != 1 || holes[0].Top != "F" {
+		t.Errorf("got the holes %+v, want one that ends at F", holes)
+	}
+}
