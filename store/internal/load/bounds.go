@@ -1,6 +1,7 @@
 package load
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -175,7 +176,17 @@ func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, err
 
 // isInPlace reports whether only resets and the recorded merges have separated content from its ledger entries.
 func isInPlace(p *state.Publisher) bool {
-	return p.Assignment.InPlace && !p.Assignment.HasPartsWithoutRange(p.Runs)
+	return p.Assignment.InPlace && !hasUnplacedParts(p)
+}
+
+// hasUnplacedParts reports whether the store has off-chain content that may lie within any of its ranges, without belonging to their ads.
+// Unlike Assignment.HasPartsWithoutRange, it ignores the parts that NameUnserved creates. Such a part only names ads of the chain, and
+// their content stays where it was.
+func hasUnplacedParts(p *state.Publisher) bool {
+	ranges := slices.Collect(maps.Values(p.Assignment.Abandoned(p.Runs)))
+	return slices.ContainsFunc(p.Runs.LeftNames(), func(name rows.ChainID) bool {
+		return !name.IsUnserved() && !slices.Contains(ranges, name)
+	})
 }
 
 // mayShareInRanges reports whether several ads may share a position within Assignment.Ranges, because a copy or a merge may have

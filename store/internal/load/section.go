@@ -264,7 +264,7 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		}
 		return s.Has(pos) && (first <= pos && pos <= last || s.Copied && pos == s.Slot)
 	}
-	p.Divisible = placed && !s.Copied && !known.Assignment.HasPartsWithoutRange(known.Runs)
+	p.Divisible = placed && !s.Copied && !hasUnplacedParts(known)
 	if s.abandoned {
 		p.Left, p.LeftNames = uint64(last), [][16]byte{known.Assignment.NameOf(rows.Range{From: p.From, To: top})}
 	}

@@ -332,15 +332,39 @@ func checkIncludes(t *testing.T, found []int, want ...int) {
 	}
 }
 
-// TestRangeWithoutHeightsIsCopiedExactly uses an owner that has taken over at an ad whose height is unknown, as after a skipped gap.
-func TestRangeWithoutHeightsIsCopiedExactly(t *testing.T) {
-	c, source := newTestChain(10), openMember(t, vfs.NewMem())
+// ownerWithoutHeights returns a store that has taken over at ad 2 without knowing its height, as after a skipped gap, and has applied ads
+// 3 to 10.
+func ownerWithoutHeights(t *testing.T, c testChain) *state.State {
+	t.Helper()
+	s := openMember(t, vfs.NewMem())
 	takeover := roles.Takeover{Publisher: "pub", From: "before", Time: storetest.Time, Mark: rows.AdRef{Ad: c[2].Ad, Pos: 1 << 32}}
-	storetest.Must(t, roles.On(source).TakeOver([]roles.Takeover{takeover})...)
-	c.walk(t, source, 2, 10)
-	c.apply(t, source, 3, 4, 5, 6, 7, 8, 9, 10)
+	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{takeover})...)
+	c.walk(t, s, 2, 10)
+	c.apply(t, s, 3, 4, 5, 6, 7, 8, 9, 10)
+	return s
+}
+
+func TestRangeWithoutHeightsIsCopiedExactly(t *testing.T) {
+	c := newTestChain(10)
+	source := ownerWithoutHeights(t, c)
 	holder := newHolder(t, source)
 	fill(t, source, holder, c[7].Ad, c[4].Ad)
+	checkList(t, "content", c.found(t, holder), 5, 6, 7)
+}
+
+func TestRangeIsCutAndCopiedExactlyAlthoughAnotherStoreCannotFetchAnAd(t *testing.T) {
+	c := newTestChain(10)
+	source := ownerWithoutHeights(t, c)
+	_, err := load.On(source).NameUnserved("pub", [][]byte{load.On(source).LedgerKey(c[6].Ad)})
+	storetest.Must(t, err)
+	part, _, err := load.On(source).SectionTo("pub", c[7].Ad, c[7].Ad, nil)
+	storetest.Must(t, err)
+	cut, err := load.On(source).Cut("pub", part, 3*entriesPerAd, func() error { return nil })
+	if err != nil || !cut.Defined() {
+		t.Fatalf("got the cut %s and error %v, want a cut", cut, err)
+	}
+	holder := newHolder(t, source)
+	fill(t, source, holder, c[7].Ad, cut)
 	checkList(t, "content", c.found(t, holder), 5, 6, 7)
 }
 
