@@ -163,3 +163,33 @@ func TestBackfillDoesNotClaimAnAbandonedBranch(t *testing.T) {
 	a.must(bulk.FillByCopy(q.c.id, q.c.cids[4], false))
 	a.catchUpAndCheck()
 }
+
+// TestSkipAheadKeepsNewerLoans lets an owner without content skip to a checkpoint in a section that it has not read. It must not store the
+// borrowed range after that section.
+func TestSkipAheadKeepsNewerLoans(t *testing.T) {
+	q, lender, owner, other := newHistory(t)
+	q.open(other, member{})
+	q.c.add(1, 2)
+	other.catchUp()
+	q.freeze(other, member{})
+	q.c.add(3, 4, 5)
+	other.catchUp()
+	lender.read(2)
+	for _, pending := range lender.backlog() {
+		lender.apply(pending)
+	}
+	q.freeze(lender, member{})
+	q.handOff(lender, owner)
+	owner.read(2)
+	for _, pending := range owner.backlog() {
+		owner.apply(pending)
+	}
+
+	if q.skipAhead(owner, other) == "" {
+		t.Fatal("the owner does not skip ahead")
+	}
+	owner.catchUpAndCheck()
+	if !owner.finds(3) || owner.finds(5) {
+		t.Errorf("the owner has ad 3: %t, and the borrowed ad 5: %t; want only ad 3", owner.finds(3), owner.finds(5))
+	}
+}

@@ -50,8 +50,24 @@ func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, order storeap
 		if p.Progress.Multihashes == 0 {
 			runs = nil
 		}
+		if o.Spans, err = loansAfter(t, publisher, order); err != nil {
+			return err
+		}
 		return skipAhead(t, withRuns(p, runs, t.Stand(publisher)), o, end)
 	})[0]
+}
+
+// loansAfter returns the borrowed ranges that are known to follow the ad whose order other stores have reported. If a skip starts a new
+// epoch, the owner must borrow them again, or it would store their content a second time.
+func loansAfter(t *state.Tx, pub peer.ID, order storeapi.Order) (ranges []rows.Range, _ error) {
+	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
+	for _, l := range t.Publisher(pub).Assignment.Loans {
+		separates := func(scan rows.Scan) bool { return scan.Pos < l.First && slices.Contains(order.Newer, scan.Next) }
+		if slices.ContainsFunc(scans, separates) {
+			ranges = append(ranges, l.Range)
+		}
+	}
+	return ranges, err
 }
 
 func checkMaySkip(p *state.Publisher) error {
