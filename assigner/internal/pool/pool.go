@@ -3,7 +3,7 @@ package pool
 import (
 	"context"
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -31,15 +31,16 @@ type Pool struct {
 	Poller     *Poller
 
 	cfg *Config
-	// firstPlan is done when Run is ready to make its first plan. All members are known by then.
-	firstPlan sync.WaitGroup
+	// firstPlan is closed when Run is ready to make its first plan. All members are known by then.
+	firstPlan chan struct{}
+	begun     atomic.Bool // whether Begin was called
 }
 
 // New returns a pool without members.
 func New(config Config) *Pool {
 	cfg := &config
 	registry := newRegistry(cfg)
-	p := &Pool{cfg: cfg, Registry: registry}
+	p := &Pool{cfg: cfg, Registry: registry, firstPlan: make(chan struct{})}
 	p.Router = &Router{registry: registry}
 	p.History = &History{cfg: cfg, registry: registry}
 	p.Freshness = &Freshness{cfg: cfg, registry: registry}

@@ -28,7 +28,7 @@ func (p *Pool) Run(ctx context.Context) {
 	wg.Go(func() { p.Planner.reclaimRanges(ctx) })
 	wg.Go(func() { p.Planner.useOwnShares(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
-	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
+	first, markReady := time.After(firstPollWait), sync.OnceFunc(func() { close(p.firstPlan) })
 	defer markReady()
 	periodic := false // the ticker has started this round, and the previous round has planned
 	for {
@@ -84,11 +84,15 @@ func (p *Pool) Run(ctx context.Context) {
 }
 
 // Begin makes AwaitFirstPlan block until Run is ready for its first plan. It must be called before Run.
-func (p *Pool) Begin() { p.firstPlan.Add(1) }
+func (p *Pool) Begin() { p.begun.Store(true) }
 
 // AwaitFirstPlan waits until Run has polled every member once, or for about a second. It returns immediately if Begin
 // was not called.
-func (p *Pool) AwaitFirstPlan() { p.firstPlan.Wait() }
+func (p *Pool) AwaitFirstPlan() {
+	if p.begun.Load() {
+		<-p.firstPlan
+	}
+}
 
 // start starts a member's goroutines: one that polls, several that execute steps, and one that delivers announces. They
 // stop when ctx is canceled or the member leaves the pool.
