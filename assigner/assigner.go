@@ -224,9 +224,9 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	if err := a.openFiles(); err != nil {
 		return nil, err
 	}
-	var own func() map[peer.ID]bool
+	var own func() pool.PublisherSet
 	if len(cfg.Follow) > 0 {
-		own = func() map[peer.ID]bool { return a.follower.Own() }
+		own = func() pool.PublisherSet { return a.follower.Own() }
 	}
 	a.pool = pool.New(pool.Config{
 		ID: a.id, Standby: cfg.Announces.StandbyFor != "", Replication: cfg.Replication,

@@ -21,13 +21,15 @@ func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
 	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
-// SetOwnOnly records that an indexer is full, and accepts only the given publishers and no copies; see package ownshare.
-func SetOwnOnly(ix *Indexer, own map[peer.ID]bool) {
+// SetOwnOnly records that an indexer is full, and accepts only own publishers and no copies; see package ownshare.
+func SetOwnOnly(ix *Indexer) {
 	ix.ownOnly = true
-	ix.own = own
 	ix.full = true
 	ix.Room = 0
 }
+
+// SetOwn records which publishers of the view are own publishers.
+func SetOwn(v *View, own map[peer.ID]bool) { v.own = own }
 
 // keepsZonesApart reports whether publisher p's replicas must wait for room in separate zones. That is the case if a zone is full, or if
 // one of p's indexers has frozen for lack of space.

@@ -82,6 +82,8 @@ type View struct {
 	//
 	// Deprecated: use Plan without it; a plan starts any number of backfills.
 	Fills int
+
+	own map[peer.ID]bool // see SetOwn
 }
 
 // Indexer is what the assigner knows about one indexer. An indexer stores its roles on disk, so an outage does not
@@ -150,9 +152,7 @@ type Indexer struct {
 	full bool
 	used int64 // see SetUsed
 
-	// See SetOwnOnly.
-	ownOnly bool
-	own     map[peer.ID]bool
+	ownOnly bool // see SetOwnOnly
 
 	// See SetFills.
 	fills         bool

@@ -14,7 +14,10 @@ import (
 
 // withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
 func withSuccessor(copies []placement) map[*entry]bool {
-	if len(copies) < 2 {
+	// A handoff leaves a closed range or the name of a predecessor. Most publishers have neither, and every plan examines all of them.
+	isClosed := func(r admin.Range) bool { return r.To != "" }
+	showsHandoff := func(c placement) bool { return c.Continued != "" || slices.ContainsFunc(c.Ranges, isClosed) }
+	if len(copies) < 2 || !slices.ContainsFunc(copies, showsHandoff) {
 		return nil
 	}
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })

@@ -97,7 +97,7 @@ func setOf(ids []peer.ID) map[peer.ID]bool {
 
 func newTally(v View) *tally {
 	t := &tally{
-		v: v, placements: make(map[peer.ID][]placement),
+		v: v, placements: make(map[peer.ID][]placement, len(v.Wanted)),
 		pinned: setOf(v.Bound), denied: setOf(v.Denied), busy: setOf(v.Busy), wanted: setOf(v.Wanted),
 		prefer: make(map[peer.ID][]*entry), pinnedTo: make(map[peer.ID][]*entry),
 		moves: v.Moves, moved: make(map[peer.ID]bool),
@@ -106,6 +106,7 @@ func newTally(v View) *tally {
 		t.indexers = append(t.indexers, &entry{Indexer: ix, presets: setOf(ix.Presets), refused: setOf(ix.Refused), spent: setOf(ix.Spent)})
 	}
 	slices.SortFunc(t.indexers, func(a, b *entry) int { return cmp.Compare(a.ID, b.ID) })
+	usualCopies := min(max(v.Replication, 1), len(v.Indexers))
 	for _, e := range t.indexers {
 		e.domain = holdings.DomainOf(e.ID, e.Zone)
 		t.zoned = t.zoned || e.Zone != ""
@@ -113,7 +114,11 @@ func newTally(v View) *tally {
 			e.multihashes += h.multihashes
 			// A frozen indexer still reports its backfill, but makes no progress with it, so the planner must not wait for that backfill.
 			h.Filling = h.Filling && !e.Frozen
-			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
+			copies := t.placements[h.Publisher]
+			if copies == nil {
+				copies = make([]placement, 0, usualCopies)
+			}
+			t.placements[h.Publisher] = append(copies, placement{e, h, &e.Held[i]})
 		}
 		for _, p := range e.Expected {
 			t.busy[p] = true
@@ -163,7 +168,7 @@ func (ix *Indexer) acceptsPublishers() bool {
 // canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
 // without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
-	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) || e.ownOnly && !e.own[p] {
+	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) || e.ownOnly && !t.v.own[p] {
 		return false
 	}
 	isOwner := func(c placement) bool { return c.on == e && (c.Role == admin.RoleOwner || e.Plain) }

@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
@@ -27,11 +28,32 @@ func (s *Seen) CanStoreOwn() bool {
 	return s.State == StateFrozen && (s.Facts.Node.OwnRoom || !s.Facts.Frozen)
 }
 
-func (p *Planner) ownPublishers() map[peer.ID]bool {
+// A PublisherSet is a set of publishers that may be too large to copy for each plan.
+type PublisherSet interface {
+	Contains(peer.ID) bool
+	IsEmpty() bool
+}
+
+// ownPublishersOf returns the own publishers among those of a view.
+func (p *Planner) ownPublishersOf(v plan.View) map[peer.ID]bool {
 	if p.cfg.Own == nil {
 		return nil
 	}
-	return p.cfg.Own()
+	all, own := p.cfg.Own(), make(map[peer.ID]bool)
+	add := func(id peer.ID) {
+		if !own[id] && all.Contains(id) {
+			own[id] = true
+		}
+	}
+	for _, id := range v.Wanted {
+		add(id)
+	}
+	for _, ix := range v.Indexers {
+		for n := range ix.Held {
+			add(ix.Held[n].Publisher)
+		}
+	}
+	return own
 }
 
 // useOwnShares sends the requests of package ownshare when they are needed, until ctx is canceled.
@@ -46,7 +68,7 @@ func (p *Planner) useOwnShares(ctx context.Context) {
 		if len(full) == 0 {
 			continue
 		}
-		own := p.ownPublishers()
+		own := p.cfg.Own()
 		if !lacksOwners(own, members, p.Outcome().Homeless, p.cfg.Replication) {
 			continue
 		}
@@ -59,7 +81,7 @@ func (p *Planner) useOwnShares(ctx context.Context) {
 }
 
 // lacksOwners reports whether the own publishers need the space of frozen members. homeless lists the publishers without any owner.
-func lacksOwners(own map[peer.ID]bool, members []Seen, homeless []peer.ID, replication int) bool {
+func lacksOwners(own PublisherSet, members []Seen, homeless []peer.ID, replication int) bool {
 	ingesting := 0
 	for _, m := range members {
 		switch m.State {
@@ -71,18 +93,18 @@ func lacksOwners(own map[peer.ID]bool, members []Seen, homeless []peer.ID, repli
 			}
 		}
 	}
-	return len(own) > 0 && ingesting < replication || slices.ContainsFunc(homeless, func(id peer.ID) bool { return own[id] })
+	return !own.IsEmpty() && ingesting < replication || slices.ContainsFunc(homeless, own.Contains)
 }
 
 // requestOwnShare sends the request to one member. The planner reopens the own publishers that do not fit in it.
-func (p *Planner) requestOwnShare(ctx context.Context, m Seen, own map[peer.ID]bool) error {
+func (p *Planner) requestOwnShare(ctx context.Context, m Seen, own PublisherSet) error {
 	user, ok := m.Client.(ownShareUser)
 	if !ok {
 		return errors.ErrUnsupported
 	}
 	open := []peer.ID{}
 	for _, r := range m.Facts.Roles {
-		if r.Role == admin.RoleOwner && own[r.Publisher] && len(open) < admin.MaxBatch {
+		if r.Role == admin.RoleOwner && own.Contains(r.Publisher) && len(open) < admin.MaxBatch {
 			open = append(open, r.Publisher)
 		}
 	}

@@ -2,7 +2,6 @@ package pool
 
 import (
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -53,7 +52,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 	// indexers then get no new publishers.
 	regularMayRecover := false
 	policy, outdated := p.cfg.Requests.Policy(), make(map[peer.ID]bool)
-	own := sync.OnceValue(p.ownPublishers)
+	hasOwnOnly := false
 	for _, n := range p.registry.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
@@ -74,7 +73,8 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 			plan.SetBranches(&ix, n.facts.branches)
 		}
 		if n.facts.Node.OwnOnly {
-			plan.SetOwnOnly(&ix, own())
+			plan.SetOwnOnly(&ix)
+			hasOwnOnly = true
 		}
 		drain, drained := requests.DrainOf(ix.ID)
 		ix.Draining, ix.NoNew = drained && !drain.Paused, drain.Paused
@@ -87,6 +87,9 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 	}
 	for i := range v.Indexers {
 		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby
+	}
+	if hasOwnOnly {
+		plan.SetOwn(&v, p.ownPublishersOf(v))
 	}
 	addPublisherRequests(&v, requests)
 	addPolicy(&v, policy, outdated)

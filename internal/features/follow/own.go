@@ -15,17 +15,19 @@ import (
 // maxStoredOwn limits the own publishers that are known after a restart. Each of the others is known again from its next announce.
 const maxStoredOwn = 1000
 
+// OwnSet is the current set of own publishers. It is safe for concurrent use.
+type OwnSet struct{ selector *selector }
+
 // Own returns the set of own publishers. It is empty unless Config.KeepsShare is set.
-func (f *Follower) Own() map[peer.ID]bool {
-	own := make(map[peer.ID]bool)
-	for _, publisher := range f.selector.direct.Keys() {
-		own[publisher] = true
-	}
-	for _, publisher := range *f.selector.storedOwn.Load() {
-		own[publisher] = true
-	}
-	return own
+func (f *Follower) Own() OwnSet { return OwnSet{f.selector} }
+
+// Contains reports whether the publisher is an own publisher.
+func (o OwnSet) Contains(publisher peer.ID) bool {
+	return (*o.selector.storedOwn.Load())[publisher] || o.selector.direct.Contains(publisher)
 }
+
+// IsEmpty reports whether there is no own publisher.
+func (o OwnSet) IsEmpty() bool { return len(*o.selector.storedOwn.Load())+o.selector.direct.Len() == 0 }
 
 // ownToStore returns the publishers for which there should be a decision poolpolicy.Own. Announces are unsigned, so a new one must have
 // served an advertisement.
@@ -35,7 +37,7 @@ func (s *selector) ownToStore() map[peer.ID]bool {
 	}
 	own := make(map[peer.ID]bool)
 	knowsAll := s.enforcer.KnowsPublishers()
-	for _, publisher := range *s.storedOwn.Load() {
+	for publisher := range *s.storedOwn.Load() {
 		own[publisher] = !knowsAll || s.enforcer.HasPublisher(publisher)
 	}
 	if s.direct.Len() == 0 || len(own) >= maxStoredOwn {

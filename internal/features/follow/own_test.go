@@ -39,7 +39,13 @@ func TestOwnPublishersAreThoseThatAnnounceDirectly(t *testing.T) {
 	expect := func(when string, f *Follower, want map[peer.ID]bool) {
 		t.Helper()
 		f.selector.update(providersByPublisher{direct: {direct}, gossiped: {gossiped}}, true)
-		if got := f.Own(); !maps.Equal(got, want) {
+		got := make(map[peer.ID]bool)
+		for _, publisher := range e.publishers {
+			if f.Own().Contains(publisher) {
+				got[publisher] = true
+			}
+		}
+		if !maps.Equal(got, want) || f.Own().IsEmpty() != (len(want) == 0) {
 			t.Errorf("%s: got the own publishers %v, want %v", when, got, want)
 		}
 	}

@@ -59,14 +59,14 @@ type selector struct {
 	keepsShare bool
 	site       Site
 	direct     *lru.Cache[peer.ID, struct{}]
-	storedOwn  atomic.Pointer[[]peer.ID] // never nil
+	storedOwn  atomic.Pointer[map[peer.ID]bool] // never nil
 }
 
 func newSelector(cfg Config) *selector {
 	s := &selector{only: cfg.Only, enforcer: cfg.Enforcer, log: cfg.Logger, keepsShare: cfg.KeepsShare, site: cfg.Site}
 	s.announcers, _ = lru.New[peer.ID, struct{}](maxAnnouncers) // it fails only for an invalid size
 	s.direct, _ = lru.New[peer.ID, struct{}](maxAnnouncers)
-	s.storedOwn.Store(new([]peer.ID))
+	s.storedOwn.Store(new(map[peer.ID]bool))
 	s.status.Store(new(admin.FollowSelection))
 	return s
 }
@@ -147,7 +147,11 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 		s.log.Log(context.Background(), level, "cannot apply --follow-only; will retry", "err", err)
 		return
 	}
-	s.storedOwn.Store(&storedOwn)
+	ownSet := make(map[peer.ID]bool, len(storedOwn))
+	for _, publisher := range storedOwn {
+		ownSet[publisher] = true
+	}
+	s.storedOwn.Store(&ownSet)
 	status := &admin.FollowSelection{Complete: final, Stopped: len(stopped)}
 	if complete && len(listed) > 0 {
 		status.Unmatched = s.unmatched(listed)
