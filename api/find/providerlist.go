@@ -15,9 +15,9 @@ import (
 const (
 	// longListBytes is the size from which requests share a provider list. It is that of about 750 providers.
 	longListBytes = 256 << 10
-	// A long list is reused for listRestFactor times the duration of its computation, so that computing it takes about 5 % of
+	// A long list is reused for listRestFactor times the duration of its computation, so that computing it takes about 1 % of
 	// the time. maxListAge limits that.
-	listRestFactor = 20
+	listRestFactor = 100
 	maxListAge     = 30 * time.Second
 	// maxFailedListAge replaces maxListAge after an error, when the duration may be that of a timeout.
 	maxFailedListAge = 5 * time.Second
