@@ -134,6 +134,11 @@ func (t *Tx) notePeer(key []byte) {
 // DeletePrefix deletes all rows whose keys have the given prefix.
 func (t *Tx) DeletePrefix(prefix []byte) error {
 	t.noteModified(prefix)
+	// After each range deletion, the next read sorts all range deletions in the memtable, so avoid needless ones. If the rows are
+	// unreadable, they must still be deleted.
+	if some, err := HasPrefix(t.Batch, prefix); err == nil && !some {
+		return nil
+	}
 	return t.Batch.DeleteRange(prefix, rows.KeyEnd(prefix), nil)
 }
 
