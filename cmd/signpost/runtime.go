@@ -29,26 +29,33 @@ const (
 	// The heap may grow by minGarbage plus garbagePerScanned times the memory that a collection scans.
 	minGarbage        = 32 << 20
 	garbagePerScanned = 3
+	// Collections that are further apart than restInterval save no noticeable CPU time. The heap therefore grows beyond minGarbage only
+	// by what the process allocates in that time, and shrinks again when the load has passed.
+	restInterval = 20 * time.Second
 	// The resulting GOGC stays in this range.
 	minGCPercent, maxGCPercent = 25, 400
 )
 
-// gcPercentFor returns the GOGC value for a live heap of the given size, given the bytes that a collection scans.
-func gcPercentFor(live, scanned uint64) int {
-	garbage := minGarbage + garbagePerScanned*scanned
-	return int(min(max(100*garbage/max(live, 1), minGCPercent), maxGCPercent))
+// gcPercentFor returns the GOGC value for a live heap of the given size, given the bytes that a collection scans and the bytes that the
+// process allocates per second.
+func gcPercentFor(live, scanned uint64, allocationRate float64) int {
+	garbage := min(float64(minGarbage+garbagePerScanned*scanned), max(minGarbage, allocationRate*restInterval.Seconds()))
+	return int(min(max(100*garbage/float64(max(live, 1)), minGCPercent), maxGCPercent))
 }
 
-// paceCollections adjusts GOGC now, and after every later garbage collection. At other times, the metrics would include garbage.
-func paceCollections() {
-	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+// paceCollections adjusts GOGC now, and after every later garbage collection. At other times, the metrics would include garbage. The
+// arguments are the time of the previous call, and the total bytes that had been allocated by then.
+func paceCollections(previous time.Time, allocatedBefore uint64) {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(samples)
-	debug.SetGCPercent(gcPercentFor(samples[0].Value.Uint64(), samples[1].Value.Uint64()))
+	now, allocated := time.Now(), samples[2].Value.Uint64()
+	rate := float64(allocated-allocatedBefore) / max(now.Sub(previous), time.Microsecond).Seconds()
+	debug.SetGCPercent(gcPercentFor(samples[0].Value.Uint64(), samples[1].Value.Uint64(), rate))
 	// The next collection frees this object. It contains a pointer, so that the runtime does not combine it with other allocations.
-	runtime.AddCleanup(new(*byte), func(struct{}) { paceCollections() }, struct{}{})
+	runtime.AddCleanup(new(*byte), func(struct{}) { paceCollections(now, allocated) }, struct{}{})
 }
 
-var startPacingCollections = sync.OnceFunc(paceCollections)
+var startPacingCollections = sync.OnceFunc(func() { paceCollections(time.Now(), 0) })
 
 // limitMemory sets the Go runtime's soft memory limit, and adapts GOGC from now on. The variables GOGC and GOMEMLIMIT take precedence.
 func limitMemory(bytes int64) {
