@@ -23,7 +23,7 @@ func serveCommand() *cli.Command {
 		Name:  "serve",
 		Usage: "run a complete index on this machine, or add this machine to one",
 		Description: "For operators. Example:\n" +
-			"  signpost serve --data ~/.signpost/index --follow https://cid.contact\n" +
+			"  signpost serve --data ~/.signpost/index --fallback https://cid.contact --fallback-merge\n" +
 			"  signpost serve --data ~/.signpost/index --join FIRST:3002 --token-file join-token\n\n" +
 			"The first command starts an index, and the second adds a further machine to it. Each machine\n" +
 			"serves lookups and accepts announces at --listen. With two or more, all content has two replicas.\n" +
