@@ -60,9 +60,11 @@ func newCluster(t *testing.T, size int, token string) *cluster {
 		f.fakes = func(u string) *fakeIndexer { return finds[u] }
 		adminSrv := httptest.NewServer(admin.NewHandler(f, admin.HandlerConfig{Token: token}))
 		ingestSrv := httptest.NewServer(announce.NewHandler(f.announced))
+		findSrv := httptest.NewServer(http.NotFoundHandler())
+		t.Cleanup(findSrv.Close)
 		t.Cleanup(adminSrv.Close)
 		t.Cleanup(ingestSrv.Close)
-		m := admin.PoolMember{Find: fmt.Sprintf("http://find-%d.example", i), Ingest: ingestSrv.URL, Admin: adminSrv.URL}
+		m := admin.PoolMember{Find: findSrv.URL, Ingest: ingestSrv.URL, Admin: adminSrv.URL}
 		finds[m.Find] = f
 		c.fakes, c.members = append(c.fakes, f), append(c.members, m)
 	}
