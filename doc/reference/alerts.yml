@@ -445,7 +445,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          doc: doc/reference/health.md#what-to-do-when
+          doc: doc/manual/troubleshooting.md#a-daemon-does-not-start
           summary: "Prometheus cannot scrape a daemon"
           remedy: "restart it; its log says why it stopped"
       # Failures that clients see.
