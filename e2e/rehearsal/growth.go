@@ -112,7 +112,7 @@ func (g *growth) run(ctx context.Context) error {
 	return g.runGrowthPhase(ctx, "retire", g.retire)
 }
 
-// runGrowthPhase runs a phase, and records its result. If remove is not nil, it is called first with the fullest frozen machine.
+// runGrowthPhase runs a phase, and records its result. If remove is not nil, it is called first with a machine that has been full.
 func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(context.Context, string, *machine) error) (err error) {
 	defer func() {
 		if err != nil {
@@ -125,7 +125,7 @@ func (g *growth) runGrowthPhase(ctx context.Context, name string, remove func(co
 	if remove != nil {
 		before := g.results[len(g.results)-1]
 		result.publishedBefore = before.published
-		if result.removed, err = before.fullestFrozen(); err != nil {
+		if result.removed, err = before.storeToReplace(); err != nil {
 			return err
 		}
 		log.Printf("%s: machine %d, which has %d entries", name, result.removed.machine.number, result.removed.entries)

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,17 +35,17 @@ type growthResult struct {
 	faultyAds                  int // the result of the audit
 }
 
-// fullestFrozen leaves out the first machine, which runs the primary assigner. A failover would only add half a minute of waiting.
-func (r growthResult) fullestFrozen() (fullest storeSize, _ error) {
-	for _, s := range r.stores[1:] {
-		if s.frozen && s.entries > fullest.entries {
-			fullest = s
-		}
+// storeToReplace returns the fullest frozen store. If all have resumed since their freeze, because compactions have freed enough space, it
+// returns the fullest of all. It omits the first machine, which runs the primary assigner. A failover would only add half a minute.
+func (r growthResult) storeToReplace() (storeSize, error) {
+	if len(r.stores) <= replicas {
+		return storeSize{}, errors.New("the pool has not outgrown its first machines")
 	}
-	if fullest.machine == nil {
-		return fullest, errors.New("no machine is frozen")
+	candidates := r.stores[1:]
+	if frozen := slices.DeleteFunc(slices.Clone(candidates), func(s storeSize) bool { return !s.frozen }); len(frozen) > 0 {
+		candidates = frozen
 	}
-	return fullest, nil
+	return slices.MaxFunc(candidates, func(a, b storeSize) int { return cmp.Compare(a.entries, b.entries) }), nil
 }
 
 // amount is a measured quantity with the least that it could be.
