@@ -20,6 +20,7 @@ var (
 	seedCount     = flag.Uint64("histories", 0, "the number of histories of each kind, or 0 for the default of that kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	onlyServe     = flag.Bool("serve", false, "run signpost serve in every history")
+	omitForks     = flag.Bool("no-forks", false, "omit the forks from life histories, to tell whether they cause a failure")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a history, which is then minimized")

@@ -25,7 +25,11 @@ func TestLifeHistories(t *testing.T) {
 }
 
 func lifeHistory(seed uint64, focus *regexp.Regexp) script {
-	return generateLife(seed, *onlyServe || seed%4 == 0, focus)
+	s := generateLife(seed, *onlyServe || seed%4 == 0, focus)
+	if *omitForks {
+		s.steps = slices.DeleteFunc(s.steps, func(step string) bool { return strings.HasPrefix(step, "fork ") })
+	}
+	return s
 }
 
 // In the events of this file, P is a publisher that lives, and E is the number of entries in one of its advertisements. D is a publisher
