@@ -18,7 +18,8 @@ const heliaEnv = "SIGNPOST_HELIA"
 
 // TestHeliaFetchesInABrowser checks that a web page from another origin can use Helia, the JavaScript IPFS client, to look up a file at the
 // frontend and fetch it from the publisher over HTTPS. The page must also be able to send a lookup with custom headers and a double slash
-// in its path, and to read the Retry-After header of a failed lookup.
+// in its path, and to read the Retry-After header of a failed lookup. As doc/manual/clients.md says, IPNS names resolve if the frontend is
+// added to the default router, and not if it replaces that router.
 func TestHeliaFetchesInABrowser(t *testing.T) {
 	t.Parallel()
 	script := os.Getenv(heliaEnv)
@@ -49,14 +50,20 @@ func TestHeliaFetchesInABrowser(t *testing.T) {
 	})
 	page := httptest.NewServer(mux)
 	t.Cleanup(page.Close)
-	query := url.Values{"router": {pool.frontend.HTTP}, "down": {down.HTTP}, "root": {named(p.events, "added")[0].Roots[0]}}
+	root := named(p.events, "added")[0].Roots[0]
+	public := startPublicRouter(t, root)
+	query := url.Values{
+		"router": {pool.frontend.HTTP}, "down": {down.HTTP}, "root": {root}, "publicRouter": {public.url}, "name": {public.name.String()},
+	}
 	open(t, page.URL+"/?"+query.Encode())
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	select {
 	case got := <-found:
-		for what, want := range map[string]string{"file": "file 0", "asked": "200 1", "retryAfter": "5"} {
+		for what, want := range map[string]string{
+			"file": "200 file 0", "nameWithBoth": "200 file 0", "nameWithFrontendOnly": "504", "asked": "200 1", "retryAfter": "5",
+		} {
 			if got[what] != want {
 				t.Errorf("%s: %q, want %q", what, got[what], want)
 			}

@@ -27,7 +27,7 @@ import (
 // kuboEnv is the environment variable that names Kubo's ipfs binary. "make kubo" builds it and runs these tests.
 const kuboEnv = "SIGNPOST_KUBO"
 
-// kubo is a Kubo node that uses a single delegated router and no other routing.
+// kubo is a Kubo node.
 type kubo struct {
 	t    *testing.T
 	repo string
@@ -41,35 +41,71 @@ func needKubo(t *testing.T) {
 	}
 }
 
-// startKubo starts a new Kubo node, configured by the commands in doc/manual/clients.md.
+// kuboRecipe is the position of a block of commands among those for Kubo in doc/manual/clients.md.
+type kuboRecipe int
+
+const (
+	addRouter  kuboRecipe = iota // adds the frontend to the default routers
+	onlyRouter                   // makes the frontend the only router
+)
+
+// startKubo starts a new Kubo node that has no other router than the given one.
 func startKubo(t *testing.T, router string, env ...string) *kubo {
+	t.Helper()
+	k := initKubo(t, env...)
+	k.follow(onlyRouter, router)
+	k.start()
+	return k
+}
+
+// initKubo creates the repository of a node that listens only on loopback.
+func initKubo(t *testing.T, env ...string) *kubo {
 	t.Helper()
 	k := &kubo{t, filepath.Join(workDir(t), "repo"), append(env, "IPFS_TELEMETRY=off")}
 	k.run("init")
-	for key, value := range map[string]string{ // these settings only keep the node's traffic on loopback
+	k.configure(map[string]string{
 		"Addresses.API":           `"/ip4/127.0.0.1/tcp/0"`,
 		"Addresses.Gateway":       `"/ip4/127.0.0.1/tcp/0"`,
 		"Addresses.Swarm":         `["/ip4/127.0.0.1/tcp/0"]`,
 		"Discovery.MDNS.Enabled":  "false",
 		"Swarm.DisableNatPortMap": "true",
 		"AutoTLS.Enabled":         "false",
-	} {
+	})
+	return k
+}
+
+// configure changes settings, whose values are JSON.
+func (k *kubo) configure(settings map[string]string) {
+	k.t.Helper()
+	for key, value := range settings {
 		k.run("config", "--json", key, value)
 	}
+}
+
+// follow runs the commands of a recipe, with router as the frontend's URL.
+func (k *kubo) follow(recipe kuboRecipe, router string) {
+	t := k.t
+	t.Helper()
 	page, err := os.ReadFile("../../doc/manual/clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	recipe := regexp.MustCompile("(?s)```sh\n(ipfs config .*?)ipfs daemon\n```").FindSubmatch(page)
-	if recipe == nil {
-		t.Fatal("doc/manual/clients.md has no recipe for Kubo")
+	blocks := regexp.MustCompile("(?s)```sh\n(ipfs config .*?)```").FindAllStringSubmatch(string(page), -1)
+	if len(blocks) != 2 {
+		t.Fatalf("doc/manual/clients.md has %d recipes for Kubo, want 2", len(blocks))
 	}
-	script := `ipfs() { "$0" "$@"; }; ` + strings.ReplaceAll(string(recipe[1]), "http://FRONTEND:3000", router)
+	script := `ipfs() { "$0" "$@"; }; ` + strings.ReplaceAll(blocks[recipe][1], "http://FRONTEND:3000", router)
 	shell := exec.Command("sh", "-ec", script, os.Getenv(kuboEnv))
 	shell.Env = k.command(t.Context()).Env
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("the recipe failed: %v\n%s", err, out)
 	}
+}
+
+// start runs the daemon until the test ends.
+func (k *kubo) start() {
+	t := k.t
+	t.Helper()
 	cmd := k.command(context.Background(), "daemon")
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -105,7 +141,6 @@ func startKubo(t *testing.T, router string, env ...string) *kubo {
 	case <-time.After(time.Minute):
 		t.Fatal("kubo did not come up")
 	}
-	return k
 }
 
 func (k *kubo) command(ctx context.Context, args ...string) *exec.Cmd {

@@ -4,13 +4,14 @@
 set -eu
 
 bundle=$PWD/bin/helia-$1.js
-if [ -f "$bundle" ] || ! command -v npm >/dev/null; then
+page=e2e/interop/testdata/helia.js
+if [ "$bundle" -nt "$page" ] || ! command -v npm >/dev/null; then
   exit 0
 fi
 mkdir -p bin
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
-cp e2e/interop/testdata/helia.js "$dir"
+cp "$page" "$dir"
 cd "$dir"
 npm install --silent --fetch-retries=5 --legacy-peer-deps --ignore-scripts --no-audit --no-fund --before="$1" \
   helia@7 @helia/http@4 @helia/verified-fetch@8 esbuild@0

@@ -3,7 +3,7 @@ import { withHTTP } from '@helia/http'
 import { createVerifiedFetch } from '@helia/verified-fetch'
 import { createHeliaLight } from 'helia'
 
-const { router, down, root } = Object.fromEntries(new URLSearchParams(location.search))
+const { router, down, root, publicRouter, name } = Object.fromEntries(new URLSearchParams(location.search))
 
 async function tell (what) {
   try {
@@ -13,12 +13,18 @@ async function tell (what) {
   }
 }
 
+// retrieve fetches a URL with a new Helia node. It returns the status, followed by the body if the request succeeded.
+async function retrieve (url, delegatedRouters) {
+  const helia = withHTTP(createHeliaLight(), { delegatedRouters, recursiveGateways: [], allowLocal: true })
+  const verifiedFetch = await createVerifiedFetch(await helia.start())
+  const response = await verifiedFetch(url)
+  return response.ok ? `${response.status} ${await response.text()}` : `${response.status}`
+}
+
 const found = {
-  file: await tell(async () => {
-    const helia = withHTTP(createHeliaLight(), { delegatedRouters: [router], recursiveGateways: [], allowLocal: true })
-    const verifiedFetch = await createVerifiedFetch(await helia.start())
-    return (await verifiedFetch(`ipfs://${root}/folder 0/0`)).text()
-  }),
+  file: await tell(() => retrieve(`ipfs://${root}/folder 0/0`, [router])),
+  nameWithFrontendOnly: await tell(() => retrieve(`ipns://${name}/folder 0/0`, [router])),
+  nameWithBoth: await tell(() => retrieve(`ipns://${name}/folder 0/0`, [publicRouter, router])),
   // Headers of one's own make the browser ask first.
   asked: await tell(async () => {
     const response = await fetch(`${router}//routing/v1/providers/${root}`, { headers: { 'X-Page': 'test', 'Cache-Control': 'no-cache' } })
