@@ -71,6 +71,10 @@ type Options struct {
 	// advertised until the caller passes the result of [Publisher.Superseded] to [Publisher.RemoveSuperseded]. Its other blocks are no
 	// longer served.
 	KeepPrevious bool `json:"-"`
+	// Incremental makes a changed directory advertise little more than the difference, as [Publisher.UpdateList] does for a list. It
+	// implies KeepPrevious. Indexers see a directory of more than 256 blocks as many contexts, which [Publisher.Contents] and
+	// [Publisher.Remove] treat as one. A plain file is divided only after it has changed in part, and a CAR file never is.
+	Incremental bool `json:"-"`
 }
 
 // Add calls [Publisher.AddWith] with the options from the publisher's [Config].

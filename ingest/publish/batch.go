@@ -148,7 +148,7 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 			return errors.New("it is published as a list of CIDs: update the list with --cids, or remove it before you publish the file")
 		}
 		if src.Path == abs && src.Index != "" && src.problem() == nil && !slices.ContainsFunc(c.Sources, (*source).vanished) {
-			add.Added = c.added(src, true)
+			add.Added = published.whole(c).added(src, true)
 			return nil
 		}
 	}

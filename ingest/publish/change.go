@@ -2,6 +2,7 @@ package publish
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -41,10 +42,12 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	if err := fn(d); err != nil {
 		return errors.Join(err, p.tidy(s))
 	}
-	if d.dirty {
-		return d.commit()
+	if !d.dirty {
+		p.current.Store(d.next)
+	} else if err := d.commit(); err != nil {
+		return err
 	}
-	p.current.Store(d.next)
+	p.pruneIfDue()
 	return nil
 }
 
@@ -85,8 +88,12 @@ func (d *draft) ad(a schema.Advertisement) (cid.Cid, error) {
 	return k, nil
 }
 
-// remove deletes c from the draft and appends a removal advertisement for its context ID.
+// remove deletes c and its parts from the draft, and appends a removal advertisement for each context ID. It returns the last one.
 func (d *draft) remove(c *content) (cid.Cid, error) {
+	if _, err := d.removeList(c.Parts); err != nil {
+		return cid.Undef, err
+	}
+	d.next.withdrawn += c.Multihashes
 	delete(d.next.contents, string(c.ContextID))
 	return d.ad(schema.Advertisement{Entries: schema.NoEntries, ContextID: c.ContextID, IsRm: true})
 }
@@ -160,8 +167,7 @@ var adoptedName = regexp.MustCompile(`^[0-9a-f]{32}-[0-9a-f]{16}\.(car|idx)$`)
 // isAdopted reports whether draft.adopt has created the entry of cars/.
 func isAdopted(e os.DirEntry) bool { return e.Type().IsRegular() && adoptedName.MatchString(e.Name()) }
 
-// tidy deletes our files in cars/ that the state s does not refer to. It keeps chain blocks, which are reused if the
-// same content is added again. The caller must hold p.changing.
+// tidy deletes our files in cars/ that the state s does not refer to. The caller must hold p.changing.
 func (p *Publisher) tidy(s *state) error {
 	if p.manifest.err != nil { // a failed append may still take effect after a restart, so keep its files
 		return nil
@@ -186,38 +192,50 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, o Option
 	if known != nil && read.CAR != "" {
 		src := known.source(read)
 		if src != nil && src.Path == read.Path && src.CAR != "" && slices.Equal(src.Roots, read.Roots) && src.problem() == nil {
-			return known.added(src, true), nil
+			return d.next.whole(known).added(src, true), nil
 		}
 	}
 	src, err := d.adopt(b, work, known)
 	if err != nil {
 		return a, err
 	}
-	if o.KeepPrevious {
+	unchanged := known != nil && !known.Superseded
+	divided := !unchanged && o.Incremental && d.shouldDivide(b, src)
+	if !unchanged {
+		b.Sources = nil
+		m.stage(StageEntries)
+	}
+	var removed cid.Cid
+	if divided {
+		if removed, err = d.divide(ctx, b, src, work); err != nil {
+			return a, err
+		}
+		m.multihashes(d.next.whole(b).Multihashes)
+	}
+	if o.KeepPrevious || o.Incremental {
 		d.supersedeOthers(src, known)
 	}
-	removed, err := d.dropOthers(read, known)
+	dropped, err := d.dropOthers(read, known)
 	if err != nil {
 		return a, err
 	}
-	unchanged := known != nil && !known.Superseded
-	if !unchanged {
-		known = b
-		known.Sources = nil
-		m.stage(StageEntries)
-		if known.Entries, err = d.entries(ctx, src.multihashes, m.multihashes); err == nil {
-			err = d.put(known)
+	if !unchanged && !divided {
+		if b.Entries, err = d.entries(ctx, src.multihashes, m.multihashes); err == nil {
+			err = d.put(b)
 		}
 		if err != nil {
 			return a, err
 		}
 	}
+	if !unchanged {
+		known = b
+	}
 	known = known.withSource(src)
 	known.Sources = slices.DeleteFunc(known.Sources, func(s *source) bool { return s != src && s.vanished() })
 	d.set(known)
 	d.catalog.add(known, src)
-	a = known.added(src, unchanged)
-	a.Removed = removed
+	a = d.next.whole(known).added(src, unchanged)
+	a.Removed = cmp.Or(dropped, removed)
 	return a, nil
 }
 

@@ -7,7 +7,8 @@
 //  1. Adding content is idempotent. The context ID is the sha2-256 multihash of the content's sorted multihashes, so
 //     the same blocks have the same context ID whether they come from a directory, a CARv1 or a CARv2. Adding them
 //     again creates no new advertisement. If a path's content has changed, the old context is removed, unless another
-//     path still has it, and then the new one is advertised. [Options.KeepPrevious] postpones the removal.
+//     path still has it, and then the new one is advertised. [Options.KeepPrevious] postpones the removal,
+//     and [Options.Incremental] advertises little more than the difference.
 //  2. Advertised content can be fetched. The advertisements for a CAR list the multihash of each of its blocks once,
 //     and [Publisher.Handler] serves the same CARs as a trustless gateway. Identity multihashes are omitted, because
 //     they contain their block. Superseded content is an exception: it is still advertised, but no longer served.
@@ -20,7 +21,8 @@
 //  6. Memory use is bounded. Multihashes are sorted on disk, and blocks are written as they are created. Only three
 //     things grow with the content: Bloom filters of ten to twenty bits per multihash, which locate the CAR that has a
 //     block, the names and links of a directory while it is being imported, and two bytes per multihash of a list while
-//     [Publisher.UpdateList] compares it with the previous one.
+//     [Publisher.UpdateList] or [Options.Incremental] compares it with the previous one. Pruning needs about 200 bytes per
+//     advertisement and entry chunk.
 //
 // # The state directory
 //
@@ -37,6 +39,7 @@
 // problems. For [Publisher.AddMultihashes] and for lists, only the advertisements and their entries are
 // stored, and the calling program or another node serves the blocks.
 //
-// Chain blocks are never deleted, even for removed contexts, so an indexer that syncs the entire chain finds every
-// link. Files in cars/ that are no longer referenced are deleted once the change is durable, or by the next [Open].
+// By default, chain blocks are never deleted, even for removed contexts, so an indexer that syncs the entire chain finds
+// every link. [Config.Prune] deletes the entry chunks that only removed contexts refer to. Files in cars/ that are no
+// longer referenced are deleted once the change is durable, or by the next [Open].
 package publish

@@ -231,13 +231,17 @@ func entries(t *testing.T, src ipnihttp.Source, ad *schema.Advertisement) (mhs [
 func indexer(t *testing.T, src ipnihttp.Source) map[string]map[string]bool {
 	t.Helper()
 	known := make(map[string]map[string]bool) // context ID -> multihashes
-	for _, ad := range walk(t, src) {
+	removed := make(map[string]bool)
+	for _, ad := range slices.Backward(walk(t, src)) {
 		id := string(ad.ContextID)
-		if ad.IsRm {
-			delete(known, id)
+		removed[id] = removed[id] || ad.IsRm
+		if removed[id] && isPruned(src) {
 			continue
 		}
 		mhs, _ := entries(t, src, ad)
+		if removed[id] {
+			continue
+		}
 		for _, mh := range mhs {
 			if known[id] == nil {
 				known[id] = make(map[string]bool)
@@ -246,6 +250,12 @@ func indexer(t *testing.T, src ipnihttp.Source) map[string]map[string]bool {
 		}
 	}
 	return known
+}
+
+// isPruned reports whether src may lack the entries of removed contexts.
+func isPruned(src ipnihttp.Source) bool {
+	p, ok := src.(*Publisher)
+	return ok && p.cfg.Prune
 }
 
 // pb is a minimal protobuf encoder, with which tests build dag-pb nodes independently of the production code.

@@ -22,6 +22,7 @@ import (
 //   - A part that loses all its multihashes is removed.
 //   - A part that loses some is superseded: the others are advertised again, as if they were new. The part is removed in a later
 //     change (superseded.go).
+//   - A part whose entries are damaged on disk is removed, because new indexers cannot fetch it. Its multihashes count as new.
 //
 // The parts that are not superseded contain exactly the list. A list from AddList or AddMultihashes counts as one large part.
 
@@ -29,6 +30,9 @@ const (
 	// A new part holds 1/listParts of its list, but at least minPartSize multihashes and at most one entry chunk.
 	listParts   = 256
 	minPartSize = 64
+	// rewrittenParts replaces listParts in an update that replaces most of a list. The next update is likely to do the same, and each
+	// part leaves two advertisements in the chain for ever.
+	rewrittenParts = 8
 	// maxPartAds limits how often a part is appended to, because the manifest repeats all its advertisements each time.
 	maxPartAds = 32
 
@@ -91,6 +95,8 @@ type listDraft struct {
 	id       []byte
 	src      *source
 	metadata []byte
+	// formerPath is the path of the file or directory whose blocks are listed (divided.go). It is empty for other lists.
+	formerPath string
 }
 
 // update changes the list's parts to match the input of diff.
@@ -106,29 +112,17 @@ func (l *listDraft) update(ctx context.Context, diff *listDiff) (u ListUpdate, e
 		return u, err
 	}
 
-	pending := diff.added // the number of multihashes to advertise
-	for _, part := range diff.parts {
-		switch {
-		case part.kept == 0:
-			u.Removed, err = l.remove(part.content)
-		case part.dropped > 0:
-			superseded := *part.content
-			superseded.Superseded = true
-			l.set(&superseded)
-			pending += part.kept
-		case !bytes.Equal(part.Metadata, l.metadata):
-			_, err = l.setMetadata(part.content, l.metadata)
-		}
-		if err != nil {
-			return u, err
-		}
-		u.Dropped += part.dropped
+	dropped, removed, err := l.retireParts(diff)
+	if err != nil {
+		return u, err
 	}
+	u.Dropped = dropped
+	u.Removed = cmp.Or(removed, u.Removed)
 
 	if diff.size == 0 {
 		_, err = l.removeList(l.id) // the superseded parts have nothing left to keep findable
 	} else {
-		err = l.advertisePending(ctx, diff, pending)
+		err = l.advertisePending(ctx, diff)
 	}
 	if err != nil {
 		return u, err
@@ -170,10 +164,39 @@ func (l *listDraft) currentParts() []*content {
 	return slices.DeleteFunc(l.next.parts(l.id), func(c *content) bool { return c.Superseded })
 }
 
-// advertisePending advertises the multihashes of diff.forEachPending, of which there are count.
-func (l *listDraft) advertisePending(ctx context.Context, diff *listDiff, count int) error {
-	size := min(max(diff.size/listParts, minPartSize), l.p.cfg.ChunkSize)
-	var target *content // the part for the next batch; nil for a new one
+// retireParts removes or supersedes the parts that diff does not keep, and updates the metadata of the others. It returns the number of
+// dropped multihashes, and the last removal advertisement.
+func (l *listDraft) retireParts(diff *listDiff) (dropped int, removed cid.Cid, err error) {
+	for _, part := range diff.parts {
+		switch {
+		case part.kept == 0:
+			removed, err = l.remove(part.content)
+		case part.isReplaced():
+			l.supersede(part.content, l.formerPath)
+		case !bytes.Equal(part.Metadata, l.metadata):
+			_, err = l.setMetadata(part.content, l.metadata)
+		}
+		if err != nil {
+			return 0, cid.Undef, err
+		}
+		dropped += part.dropped
+	}
+	return dropped, removed, nil
+}
+
+// partSize returns the number of multihashes in a new part.
+func (l *listDraft) partSize(diff *listDiff) int {
+	parts := listParts
+	if diff.isRewrite() {
+		parts = rewrittenParts
+	}
+	return min(max(diff.size/parts, minPartSize), l.p.cfg.ChunkSize)
+}
+
+// advertisePending advertises the multihashes of diff.forEachPending.
+func (l *listDraft) advertisePending(ctx context.Context, diff *listDiff) error {
+	size, count := l.partSize(diff), diff.pending()
+	var target *content // the part for the first batch; nil for a new one
 	for _, part := range l.currentParts() {
 		if part.Multihashes+count <= size && len(part.Ads) < maxPartAds {
 			target = part
@@ -182,20 +205,31 @@ func (l *listDraft) advertisePending(ctx context.Context, diff *listDiff, count 
 	if len(diff.parts) == 0 && l.next.contents[string(l.id)] == nil && l.isUnused(l.id) {
 		target = &content{ContextID: l.id} // lookups of a short list then return the context ID that Contents reports
 	}
-	var batch []multihash.Multihash
-	err := diff.forEachPending(func(mh multihash.Multihash) error {
-		batch = append(batch, mh)
-		if len(batch) < size {
-			return nil
-		}
-		err := l.appendTo(ctx, target, batch)
-		target, batch = nil, nil
-		return err
-	})
-	if err != nil || len(batch) == 0 {
+	last, err := l.advertiseAllButLast(ctx, diff, target)
+	if err != nil || len(last) == 0 {
 		return err
 	}
-	return l.appendTo(ctx, target, batch)
+	if count > size {
+		target = nil
+	}
+	return l.appendTo(ctx, target, last)
+}
+
+// advertiseAllButLast divides the multihashes of diff.forEachPending into batches, and returns the last one. It advertises the first of
+// the others in target, if that is not nil, and the rest in new parts.
+func (l *listDraft) advertiseAllButLast(ctx context.Context, diff *listDiff, target *content) (batch []multihash.Multihash, err error) {
+	size := l.partSize(diff)
+	err = diff.forEachPending(func(mh multihash.Multihash) error {
+		if len(batch) == size {
+			if err := l.appendTo(ctx, target, batch); err != nil {
+				return err
+			}
+			target, batch = nil, nil
+		}
+		batch = append(batch, mh)
+		return nil
+	})
+	return batch, err
 }
 
 // isUnused reports whether a context ID is known not to occur in the chain. storetheindex keeps the multihashes of a removed context, and
@@ -227,14 +261,7 @@ func (l *listDraft) appendTo(ctx context.Context, part *content, batch []multiha
 		}
 		part = &content{ContextID: id}
 	}
-	entries, err := l.entries(ctx, func(fn func(multihash.Multihash) error) error {
-		for _, mh := range batch {
-			if err := fn(mh); err != nil {
-				return err
-			}
-		}
-		return nil
-	}, func(int) {})
+	entries, err := l.batchEntries(ctx, batch)
 	if err != nil {
 		return err
 	}
@@ -249,6 +276,18 @@ func (l *listDraft) appendTo(ctx context.Context, part *content, batch []multiha
 	return nil
 }
 
+// batchEntries is like draft.entries for multihashes that are in memory.
+func (d *draft) batchEntries(ctx context.Context, batch []multihash.Multihash) ([]cid.Cid, error) {
+	return d.entries(ctx, func(fn func(multihash.Multihash) error) error {
+		for _, mh := range batch {
+			if err := fn(mh); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, func(int) {})
+}
+
 // removeList removes all parts of a list. It returns the last removal advertisement, or cid.Undef if the list has no parts.
 func (d *draft) removeList(id []byte) (removed cid.Cid, err error) {
 	for _, part := range d.next.parts(id) {
@@ -261,6 +300,9 @@ func (d *draft) removeList(id []byte) (removed cid.Cid, err error) {
 
 // parts returns all parts of the list with the given ID, in the order of their newest advertisements.
 func (s *state) parts(id []byte) []*content {
+	if id == nil {
+		return nil
+	}
 	var parts []*content
 	for _, c := range s.contents {
 		if c.List != nil && bytes.Equal(c.List, id) {
@@ -302,6 +344,12 @@ func (s *state) joined() []*content {
 	}
 	for _, parts := range lists {
 		slices.SortFunc(parts, byHeight)
+	}
+	for n, c := range all {
+		all[n] = c.withParts(lists[string(c.Parts)])
+		delete(lists, string(c.Parts))
+	}
+	for _, parts := range lists {
 		all = append(all, joinParts(parts))
 	}
 	slices.SortFunc(all, func(a, b *content) int { return bytes.Compare(a.ContextID, b.ContextID) })

@@ -9,6 +9,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/multiformats/go-multihash"
 
@@ -36,6 +37,10 @@ type partDiff struct {
 	start, end    int // the range of the part's numbers
 	kept, dropped int
 }
+
+// isReplaced reports whether the multihashes that the part keeps must move to other parts. That is always so for the context of a
+// previous version of a directory, which belongs to no list.
+func (p partDiff) isReplaced() bool { return p.dropped > 0 || p.List == nil }
 
 // newListDiff returns a listDiff that keeps its files in dir. The caller must close it and cancel ctx.
 func newListDiff(ctx context.Context, dir string, c chain) (*listDiff, error) {
@@ -73,20 +78,28 @@ func (d *listDiff) readInput(list iter.Seq2[multihash.Multihash, error]) error {
 // compare compares the input with the entries of the parts.
 func (d *listDiff) compare(parts []*content) error {
 	count := d.inputs
+	d.differs = make([]bool, count)
 	for _, part := range parts {
 		start := count
+		var sortErr error
 		err := d.chain.forEachEntry(part.Entries, func(mh multihash.Multihash) error {
+			sortErr = d.sorter.add(mh, int64(count))
 			count++
-			return d.sorter.add(mh, int64(count-1))
+			return sortErr
 		})
-		if err != nil {
-			return err
+		if sortErr != nil {
+			return sortErr
 		}
+		damaged := err != nil
+		d.differs = append(d.differs, slices.Repeat([]bool{damaged}, count-start)...)
 		d.parts = append(d.parts, partDiff{content: part, start: start, end: count})
 	}
 
-	d.differs = make([]bool, count)
 	err := d.sorter.forEachGroup(func(numbers []int) {
+		numbers = slices.DeleteFunc(numbers, func(n int) bool { return d.differs[n] }) // a damaged part keeps nothing
+		if len(numbers) == 0 {
+			return
+		}
 		first, last := numbers[0], numbers[len(numbers)-1]
 		if first >= d.inputs {
 			for _, n := range numbers {
@@ -117,11 +130,32 @@ func (d *listDiff) compare(parts []*content) error {
 	return nil
 }
 
-// forEachPending calls fn for each multihash that must be advertised: those that remain of each part that has lost some, and then
+// isRewrite reports whether the input drops most of the previous list, and is mostly new.
+func (d *listDiff) isRewrite() bool {
+	kept, dropped := 0, 0
+	for _, part := range d.parts {
+		kept += part.kept
+		dropped += part.dropped
+	}
+	return dropped > kept && d.added > kept
+}
+
+// pending returns the number of multihashes for which forEachPending calls its function.
+func (d *listDiff) pending() int {
+	count := d.added
+	for _, part := range d.parts {
+		if part.isReplaced() {
+			count += part.kept
+		}
+	}
+	return count
+}
+
+// forEachPending calls fn for each multihash that must be advertised: those that remain of each part that is replaced, and then
 // the new ones. fn may retain the multihash.
 func (d *listDiff) forEachPending(fn func(multihash.Multihash) error) error {
 	for _, part := range d.parts {
-		if part.dropped == 0 || part.kept == 0 {
+		if !part.isReplaced() || part.kept == 0 {
 			continue
 		}
 		n := part.start

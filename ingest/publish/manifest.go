@@ -31,6 +31,8 @@ type change struct {
 	Metadata  []byte     `json:"metadata,omitempty"` // the value last set by UpdateMetadata
 	Put       []*content `json:"put,omitempty"`
 	Drop      [][]byte   `json:"drop,omitempty"` // context IDs
+	// Withdrawn is state.withdrawn. Old manifests omit it.
+	Withdrawn *int `json:"withdrawn,omitempty"`
 }
 
 // A manifest is an append-only log of changes. Each line has the form:
@@ -143,8 +145,21 @@ func (m *manifest) replace(c change) error {
 	if err != nil {
 		return err
 	}
-	if err := durable.Replace(m.path, line, 0o644); err != nil {
-		return err
+	if err = durable.Replace(m.path, line, 0o644); err == nil {
+		err = m.reopen()
 	}
-	return m.reopen()
+	if err != nil && !m.isOpen() { // further appends would go to a file that has been replaced
+		m.err = fmt.Errorf("replace manifest %s: %w", m.path, err)
+	}
+	return err
+}
+
+// isOpen reports whether m.f is the file at m.path.
+func (m *manifest) isOpen() bool {
+	opened, err := m.f.Stat()
+	if err != nil {
+		return false
+	}
+	current, err := os.Stat(m.path)
+	return err == nil && os.SameFile(opened, current)
 }

@@ -95,7 +95,7 @@ func (p *Publisher) addMultihashes(
 				removed, err = d.dropOthers(src, known)
 			}
 			if err == nil && known != nil {
-				if !slices.Equal(known.Entries, c.Entries) {
+				if known.Parts != nil || !slices.Equal(known.Entries, c.Entries) {
 					removed, err = d.remove(known)
 				} else if metadata == nil || bytes.Equal(known.Metadata, metadata) {
 					a = known.added(c.Sources[0], true)

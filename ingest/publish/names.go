@@ -174,7 +174,8 @@ func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	return c, src, err
 }
 
-// byName finds published content by context ID or root CID. For the ID of a list, it returns one of the parts.
+// byName finds published content by context ID or root CID. For the ID of a list, it returns one of the parts. For a part of
+// divided content, it returns that content.
 func (s *state) byName(name string) (*content, error) {
 	var ids [][]byte
 	asIs := func(name string) ([]byte, error) { return []byte(name), nil }
@@ -187,13 +188,13 @@ func (s *state) byName(name string) (*content, error) {
 			continue
 		}
 		if c := s.contents[string(id)]; c != nil {
-			return c, nil
+			return s.owner(c), nil
 		}
 		ids = append(ids, id)
 	}
 	for _, id := range ids {
 		if parts := s.parts(id); len(parts) > 0 {
-			return parts[0], nil
+			return s.owner(parts[0]), nil
 		}
 	}
 	root, err := userinput.CID(name)

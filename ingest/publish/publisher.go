@@ -92,6 +92,9 @@ type Config struct {
 	Hidden bool
 	// Skip lists directories that are never published. Dir is always skipped.
 	Skip []string
+	// Prune enables deleting the entries of removed contexts, which indexers do not fetch. They are deleted after a change, once they
+	// amount to about a quarter of the published entries. Advertisements are never deleted.
+	Prune bool
 	// Logger receives log messages. Nil disables logging.
 	Logger *slog.Logger
 	// Registerer is where the gateway registers its metrics. It may be nil.
@@ -262,6 +265,11 @@ func (p *Publisher) load(dir string) error {
 	}
 	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, advertisedAddrs: last.Addrs, metadata: p.cfg.Metadata,
 		updated: last.Metadata, contents: contents}
+	if last.Withdrawn != nil {
+		s.withdrawn = *last.Withdrawn
+	} else if s.head.Defined() {
+		s.withdrawn = unknownWithdrawn
+	}
 	for _, c := range contents {
 		for _, src := range c.Sources {
 			src.open(p.cars) // a failure is reported later, by Publisher.Contents

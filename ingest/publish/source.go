@@ -14,6 +14,7 @@ import (
 	"github.com/ipfs/go-cid"
 	format "github.com/ipfs/go-ipld-format"
 	"github.com/multiformats/go-multihash"
+	"github.com/multiformats/go-varint"
 )
 
 // A source is one published path, together with the CAR and the index from which the path's blocks are served. Once
@@ -86,6 +87,33 @@ func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 	}
 	defer f.Close()
 	return s.index.forEach(f, fn)
+}
+
+// inFileOrder iterates over the multihashes of a CAR that this package has built, in the order of its blocks. It skips the blocks' data.
+func (s *source) inFileOrder(yield func(multihash.Multihash, error) bool) {
+	f, err := os.Open(s.carPath)
+	if err != nil {
+		yield(nil, err)
+		return
+	}
+	defer f.Close()
+	r := bufio.NewReaderSize(nil, 64) // holds a section's length and CID
+	for at := int64(carv1HeadLen); at < s.DataSize; {
+		r.Reset(io.NewSectionReader(f, s.DataOffset+at, s.DataSize-at))
+		length, err := varint.ReadUvarint(r)
+		var k cid.Cid
+		if err == nil {
+			_, k, err = cid.CidFromReader(r)
+		}
+		if err != nil {
+			yield(nil, fmt.Errorf("read %s: %w", s.carPath, err))
+			return
+		}
+		if !yield(k.Hash(), nil) {
+			return
+		}
+		at += int64(varint.UvarintSize(length)) + int64(length)
+	}
 }
 
 // problem returns an error if the source may be unable to serve its blocks. The possible causes are that the index

@@ -23,7 +23,11 @@ type state struct {
 	metadata        []byte   // default metadata for new contexts
 	updated         []byte   // the value last set by UpdateMetadata
 	contents        map[string]*content
+	withdrawn       int // multihashes of the contexts that were removed since the chain was last pruned
 }
+
+// unknownWithdrawn is the value of state.withdrawn if the manifest has none. It is large enough to make pruning due.
+const unknownWithdrawn = 1 << 30
 
 func (s *state) clone() *state {
 	c := *s
@@ -59,6 +63,7 @@ func (s *state) change(p *Publisher, before *state) change {
 	c := change{
 		Time: time.Now().UTC(), Head: s.head, Ads: s.ads,
 		Publisher: p.id.String(), Provider: p.provider.String(), Addrs: s.advertisedAddrs, Metadata: s.updated,
+		Withdrawn: &s.withdrawn,
 	}
 	for _, k := range before.keys() {
 		if s.contents[k] == nil {
@@ -85,6 +90,9 @@ type content struct {
 	Bytes       int64     `json:"bytes"`
 	Since       time.Time `json:"since,omitzero"`
 	Sources     []*source `json:"sources"` // sorted by path
+
+	// Parts is the ID of the list that has the other multihashes of divided content (divided.go). Ads, Entries and Multihashes exclude them.
+	Parts []byte `json:"parts,omitempty"`
 
 	// FormerPath is the path from which superseded content was published, unless it is a part of a list. Such content has no sources.
 	FormerPath string `json:"formerPath,omitempty"`
@@ -140,7 +148,7 @@ type Content struct {
 	// Roots are the roots of the content's CARs, excluding any whose block is missing.
 	Roots []cid.Cid
 	// Ads are the advertisements that carry the entries, oldest first. Later advertisements may have updated the
-	// metadata. For UpdateList, they are grouped by context, and the last one is the newest.
+	// metadata. For content in parts, they are grouped by context, and the last one is the newest.
 	Ads []cid.Cid
 	// Metadata is the current metadata of the context.
 	Metadata []byte

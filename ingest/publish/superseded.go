@@ -9,7 +9,8 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// Superseded is a set of contexts that [Publisher.UpdateList] or [Options.KeepPrevious] has left advertised after replacing them.
+// Superseded is a set of contexts that [Publisher.UpdateList], [Options.KeepPrevious] or [Options.Incremental] has left advertised after
+// replacing them.
 //
 // An indexer may apply a removal before the advertisements that precede it in the chain. These contexts must therefore stay until
 // their replacements are indexed, or lookups would miss multihashes that are still listed.
@@ -65,16 +66,27 @@ func (p *Publisher) RemoveSuperseded(ctx context.Context, s *Superseded) (ad cid
 func (d *draft) supersedeOthers(src *source, keep *content) {
 	for _, old := range d.publishedFrom(src) {
 		if old != keep && old.List == nil && len(old.Sources) == 1 && d.sharesBlock(old, src) {
-			superseded := old.withoutSource(src)
-			superseded.Superseded, superseded.FormerPath = true, src.Path
-			d.set(superseded)
+			for _, c := range append(d.next.parts(old.Parts), old) {
+				d.supersede(c, src.Path)
+			}
 		}
 	}
 }
 
+// supersede marks the context of c as superseded. formerPath is the file or directory that c belonged to, or empty for a part of a list.
+func (d *draft) supersede(c *content, formerPath string) {
+	superseded := *c
+	superseded.Superseded = true
+	if formerPath != "" {
+		superseded.FormerPath = formerPath
+		superseded.Sources, superseded.List, superseded.Parts = nil, nil, nil
+	}
+	d.set(&superseded)
+}
+
 // sharesBlock reports whether src may have one of the multihashes of c.
 func (d *draft) sharesBlock(c *content, src *source) bool {
-	err := d.p.chain.forEachEntry(c.Entries, func(mh multihash.Multihash) error {
+	err := d.p.chain.forEachEntry(d.next.whole(c).Entries, func(mh multihash.Multihash) error {
 		if _, err := src.block(cid.NewCidV1(cid.Raw, mh)); err == nil {
 			return errShared
 		}
