@@ -179,7 +179,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	if p.server.Own, err = publishValues(c); err != nil {
 		return cfg, err
 	}
-	cfg = publish.Config{Topic: c.String(flagTopic), Codec: codecs[c.String(flagCodec)], Logger: p.log}
+	cfg = publish.Config{Topic: c.String(flagTopic), Codec: codecs[c.String(flagCodec)], Prune: true, Logger: p.log}
 	if cfg.Dir, err = dataDir(c); err == nil {
 		cfg.Key, err = loadIdentity(filepath.Join(cfg.Dir, "identity.key"))
 	}

@@ -206,7 +206,7 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 			say.progress(fmt.Sprintf("%s of %s: %s", screen.Bytes(at.Bytes), screen.Bytes(at.TotalBytes), given[at.Path]))
 		}
 	}
-	o.KeepPrevious = true
+	o.Incremental = true
 	if len(paths) > 0 {
 		s.lastAddOrder.Store(&o)
 	}
