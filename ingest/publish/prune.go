@@ -23,13 +23,17 @@ import (
 //
 // Pruning follows a durable commit, and deletes only what that state does not need, so it may be interrupted at any point.
 
-// pruneDivisor amortizes the cost of pruning, which reads all advertisements and live entries. Pruning is due when the withdrawn
-// multihashes exceed that number divided by pruneDivisor.
-const pruneDivisor = 4
+const (
+	// pruneDivisor amortizes the cost of pruning, which reads all advertisements and live entries. Pruning is due when the withdrawn
+	// multihashes exceed that number divided by pruneDivisor.
+	pruneDivisor = 4
+	// minPruned is the number of multihashes that fill about one disk block. Fewer are not worth rewriting the manifest.
+	minPruned = 64
+)
 
 // needsPruning reports whether enough has been withdrawn since the chain was last pruned.
 func (s *state) needsPruning() bool {
-	if s.withdrawn == 0 {
+	if s.withdrawn < minPruned {
 		return false
 	}
 	cost := s.ads

@@ -34,7 +34,7 @@ func removeContext(t *testing.T, p *Publisher, id string) {
 
 func pruningConfig(t *testing.T) Config {
 	cfg := testConfig(t.TempDir())
-	cfg.Prune, cfg.ChunkSize = true, 10
+	cfg.Prune, cfg.ChunkSize = true, 100
 	return cfg
 }
 
@@ -72,17 +72,17 @@ func TestReplacedContentDoesNotFillTheDirectory(t *testing.T) {
 }
 
 func TestPruningKeepsSharedChunks(t *testing.T) {
-	p, all := openUnsynced(t, pruningConfig(t)), pins("pin", 40)
+	p, all := openUnsynced(t, pruningConfig(t)), pins("pin", 400)
 	slices.SortFunc(all, slices.Compare)
 	addContext(t, p, "long", all)
 	addContext(t, p, "twin", all)
-	addContext(t, p, "short", all[:20]) // has the last two chunks of the others
+	addContext(t, p, "short", all[:200]) // has the last two chunks of the others
 	for _, step := range []struct {
 		remove string
 		chunks int
 	}{{"long", 4}, {"twin", 2}, {"short", 0}} {
 		removeContext(t, p, step.remove)
-		if got := storedChunks(t, p); got != step.chunks || len(findable(indexer(t, p))) != 10*step.chunks {
+		if got := storedChunks(t, p); got != step.chunks || len(findable(indexer(t, p))) != 100*step.chunks {
 			t.Errorf("without %s: got %d chunks, want %d", step.remove, got, step.chunks)
 		}
 	}
@@ -111,8 +111,8 @@ func TestPruningIsOptionalAndCoversOldManifests(t *testing.T) {
 	cfg := pruningConfig(t)
 	cfg.Prune = false
 	p := openUnsynced(t, cfg)
-	addContext(t, p, "removed", pins("removed", 30))
-	addContext(t, p, "kept", pins("kept", 10))
+	addContext(t, p, "removed", pins("removed", 300))
+	addContext(t, p, "kept", pins("kept", 100))
 	removeContext(t, p, "removed")
 	if got := storedChunks(t, p); got != 4 {
 		t.Fatalf("got %d chunks by default, want all 4", got)
@@ -124,18 +124,18 @@ func TestPruningIsOptionalAndCoversOldManifests(t *testing.T) {
 
 	cfg.Prune = true
 	p = openUnsynced(t, cfg)
-	addContext(t, p, "kept", pins("kept", 10))
-	if got := storedChunks(t, p); got != 1 || len(findable(indexer(t, p))) != 10 {
+	addContext(t, p, "kept", pins("kept", 100))
+	if got := storedChunks(t, p); got != 1 || len(findable(indexer(t, p))) != 100 {
 		t.Errorf("got %d chunks, want only the live one", got)
 	}
 }
 
 // A damaged chunk hides which other chunks its context needs.
 func TestPruningDeletesNothingIfLiveChunkIsDamaged(t *testing.T) {
-	p, all := openUnsynced(t, pruningConfig(t)), pins("pin", 20)
+	p, all := openUnsynced(t, pruningConfig(t)), pins("pin", 200)
 	slices.SortFunc(all, slices.Compare)
 	addContext(t, p, "long", all)
-	addContext(t, p, "short", all[:10])
+	addContext(t, p, "short", all[:100])
 	must(t, os.WriteFile(p.chain.path(walk(t, p)[0].Entries), []byte("damaged"), 0o644))
 	removeContext(t, p, "short")
 	if got := storedChunks(t, p); got != 2 {
@@ -145,8 +145,8 @@ func TestPruningDeletesNothingIfLiveChunkIsDamaged(t *testing.T) {
 
 func TestInterruptedPruningIsCompleted(t *testing.T) {
 	cfg := pruningConfig(t)
-	p, kept := openUnsynced(t, cfg), pins("kept", 10)
-	addContext(t, p, "removed", pins("removed", 30))
+	p, kept := openUnsynced(t, cfg), pins("kept", 100)
+	addContext(t, p, "removed", pins("removed", 300))
 	addContext(t, p, "kept", kept)
 	s := &snapshots{t: t, from: cfg.Dir}
 	p.step = s.take
