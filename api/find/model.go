@@ -45,6 +45,7 @@ func (r *ProviderResult) Item() selection.Item {
 		Metadata:    r.Metadata,
 		Height:      r.Position.Height,
 		Unreachable: r.Unreachable,
+		Remote:      r.Source != "",
 	}
 }
 

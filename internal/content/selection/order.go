@@ -21,6 +21,8 @@ type Item struct {
 	Height uint64
 	// Unreachable is set if the record's publisher does not respond.
 	Unreachable bool
+	// Remote is set if the record comes from the fallback index.
+	Remote bool
 }
 
 // Record is the constraint for a pointer to a record that Choose can order. R is find.ProviderResult.
@@ -130,6 +132,8 @@ type entry struct {
 type provider struct {
 	entries []*entry
 	tie     uint64 // orders providers of equal rank
+	// covering is the number of leading entries that are local and have a protocol that no earlier entry has.
+	covering int
 }
 
 // Choose returns the records that q selects, in the order that the package comment describes. It also reports what kind
@@ -139,28 +143,34 @@ func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
 		return records, Nothing
 	}
 	providers := group[R, P](records, &q)
-	wanted := 0
+	wanted, local := 0, 0
 	for i := range providers {
 		providers[i].sortEntries(q.Distinct)
 		wanted += len(providers[i].entries)
+		if providers[i].covering > 0 {
+			local++
+		}
 	}
 	if !q.Unranked {
 		slices.SortFunc(providers, func(a, b provider) int {
 			return cmp.Or(cmp.Compare(a.entries[0].rank, b.entries[0].rank), cmp.Compare(a.tie, b.tie))
 		})
 	}
+	isMixed := local > 0 && local < len(providers)
+	if isMixed {
+		slices.SortStableFunc(providers, func(a, b provider) int { return localFirst(a.entries[0], b.entries[0]) })
+	}
 	if q.MaxProviders > 0 {
 		providers = providers[:min(len(providers), q.MaxProviders)]
 	}
 
-	limit := q.Max()
-	chosen := make([]R, 0, min(wanted, limit))
-	for round := 0; len(providers) > 0 && len(chosen) < limit; round++ {
-		for _, p := range providers[:min(len(providers), limit-len(chosen))] {
-			chosen = append(chosen, records[p.entries[round].index])
-		}
-		providers = slices.DeleteFunc(providers, func(p provider) bool { return len(p.entries) == round+1 })
+	chosen := make([]R, 0, min(wanted, q.Max()))
+	if isMixed {
+		var leading []provider
+		leading, providers = splitLocal(providers)
+		chosen = fillInTurns(chosen, records, leading)
 	}
+	chosen = fillInTurns(chosen, records, providers)
 	switch {
 	case len(chosen) < wanted:
 		return chosen, Truncated
@@ -168,6 +178,34 @@ func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
 		return chosen, Unwanted
 	}
 	return chosen, Nothing
+}
+
+// fillInTurns appends one record of each provider per round, up to the capacity of chosen. It overwrites providers.
+func fillInTurns[R any](chosen, records []R, providers []provider) []R {
+	for round := 0; len(providers) > 0 && len(chosen) < cap(chosen); round++ {
+		for _, p := range providers[:min(len(providers), cap(chosen)-len(chosen))] {
+			chosen = append(chosen, records[p.entries[round].index])
+		}
+		providers = slices.DeleteFunc(providers, func(p provider) bool { return len(p.entries) == round+1 })
+	}
+	return chosen
+}
+
+// splitLocal separates the covering entries of the local providers from all other entries. Among those, the providers that have no
+// covering entry come first.
+func splitLocal(providers []provider) (leading, rest []provider) {
+	var further []provider
+	for _, p := range providers {
+		if p.covering == 0 {
+			rest = append(rest, p)
+			continue
+		}
+		leading = append(leading, provider{entries: p.entries[:p.covering]})
+		if p.covering < len(p.entries) {
+			further = append(further, provider{entries: p.entries[p.covering:]})
+		}
+	}
+	return leading, append(rest, further...)
 }
 
 // group filters and ranks the records, and groups them by provider.
@@ -212,10 +250,13 @@ func Tie(seed uint64, id peer.ID) uint64 {
 	return h
 }
 
-// sortEntries sorts a provider's entries. The best entry for each protocol comes first. The remaining entries follow,
-// newest first.
+// sortEntries sorts a provider's entries. The best entry for each protocol comes first, and any local entry is better than a remote one.
+// The remaining entries follow, newest first.
 func (p *provider) sortEntries(distinct bool) {
 	if len(p.entries) == 1 {
+		if !p.entries[0].Remote {
+			p.covering = 1
+		}
 		return
 	}
 	slices.SortFunc(p.entries, newestFirst)
@@ -239,7 +280,7 @@ func (p *provider) sortEntries(distinct bool) {
 	for rest := p.entries; ; rest = rest[1:] {
 		best := -1
 		for i, e := range rest {
-			if e.protocols&^covered != 0 && (best < 0 || e.rank < rest[best].rank) {
+			if e.protocols&^covered != 0 && (best < 0 || e.rank < rest[best].rank && e.Remote == rest[best].Remote) {
 				best = i
 			}
 		}
@@ -248,12 +289,29 @@ func (p *provider) sortEntries(distinct bool) {
 		}
 		e := rest[best]
 		covered |= e.protocols
+		if !e.Remote {
+			p.covering++
+		}
 		copy(rest[1:], rest[:best])
 		rest[0] = e
 	}
 }
 
+func localFirst(a, b *entry) int {
+	switch {
+	case a.Remote == b.Remote:
+		return 0
+	case a.Remote:
+		return 1
+	}
+	return -1
+}
+
+// newestFirst orders the entries of a provider. Remote entries come last, because their age is unknown.
 func newestFirst(a, b *entry) int {
+	if a.Remote != b.Remote {
+		return localFirst(a, b)
+	}
 	if a.Height != b.Height {
 		return cmp.Compare(b.Height, a.Height)
 	}

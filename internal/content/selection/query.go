@@ -7,6 +7,7 @@
 //  2. Providers that a client can most likely use come first (see [Item.Rank]). A seed orders providers of equal rank.
 //  3. The first records of a provider cover all of its protocols, the most useful first. Its remaining records follow,
 //     newest first.
+//  4. As an exception, the local records that cover the protocols of their providers precede all records of a fallback index.
 //
 // The order is the same on every node. A frontend can therefore send its [Query] to each indexer, receive only a prefix
 // from each, and choose again from their union.
@@ -59,7 +60,8 @@ type Query struct {
 
 // Flusher is a response that can be streamed.
 type Flusher interface {
-	// Flush sends the results that have been yielded so far. A Source calls it before it waits for further ones.
+	// Flush sends the results that have been yielded so far. A Source calls it from the goroutine of Select, before it waits for
+	// further ones.
 	Flush()
 }
 
