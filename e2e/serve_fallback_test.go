@@ -83,8 +83,12 @@ func TestServeFallsBack(t *testing.T) {
 		if r := harness.Command(t, "compare", other.Find, first.HTTP, "--manifest", manifest); r.Code != 1 {
 			t.Errorf("compare: got %+v, want a difference", r)
 		}
-		if r := harness.Command(t, "status", key, "--find", first.HTTP); r.Code == 0 || !strings.Contains(r.Stdout, "No provider is known") {
-			t.Errorf("status: got %+v, want that the content is not indexed", r)
+		if r := harness.Command(t, "status", key, "--find", first.HTTP); r.Code != 0 || !strings.Contains(r.Stdout, other.Find) {
+			t.Errorf("status: got %+v, want that clients find the content through the fallback", r)
+		}
+		provider := remote.ID.String()
+		if r := harness.Command(t, "status", provider, "--find", first.HTTP); r.Code == 0 || !strings.Contains(r.Stdout, other.Find) {
+			t.Errorf("status: got %+v, want that only the fallback has the provider", r)
 		}
 		args := harness.PublishArgs(filepath.Join(dir, "publisher"), harness.AnyPort, other.Ingest, first.HTTP, "--wait",
 			"--wait-limit", "2s", manifest)

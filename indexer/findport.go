@@ -33,13 +33,13 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	if ix.cfg.AssignedOnly {
 		return ix.clients.Handler(ix.memberHandler(ctx, h))
 	}
-	return site.WithCORS(ix.clients.Handler(fallback.Handler(h)))
+	return site.WithCORS(ix.clients.Handler(ix.fallback.Handler(h)))
 }
 
 // lookupHandler serves the paths for clients. A standalone indexer serves everything that a frontend does.
 func (ix *Indexer) lookupHandler() http.Handler {
 	standalone := !ix.cfg.AssignedOnly
-	answers := ix.cfg.Denylist.Finder(ix.Finder(), false)
+	answers := ix.cfg.Denylist.Finder(ix.finder, false)
 	h := find.NewHandler(ix.withFallback(answers), find.Config{
 		Standalone: standalone, CachePolicy: ix.cfg.CachePolicy,
 		LineToken: ix.keysToken(), AllowAnonymousLines: ix.clients.Unlimited,
@@ -47,7 +47,7 @@ func (ix *Indexer) lookupHandler() http.Handler {
 	})
 	if standalone {
 		h = site.Handler(site.Config{
-			Finder: ix.withFallback(ix.cfg.Denylist.Finder(ix.Finder(), true)), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
+			Finder: ix.Finder(), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
 			Checks: ix.visitors, AllowPrivate: ix.cfg.AllowPrivate && !ix.cfg.ExplicitPrivateOnly,
 			Overview: ix.overview(), Logger: ix.log, Registerer: ix.registry,
 		}, h)

@@ -119,6 +119,7 @@ type Indexer struct {
 	poolMap     *poolmap.Keeper
 	replica     *replica.Reporter
 	finder      lookup.Finder
+	forClients  find.Finder // finder with the denylist and the fallback
 	intake      *intake.Receiver
 	reader      *reading.Reader
 	status      *chainstatus.Source
@@ -273,12 +274,13 @@ func (ix *Indexer) open() error {
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
-	if ix.cfg.hooks.PolicyOpened != nil {
-		ix.cfg.hooks.PolicyOpened(ix.policy.AllowedFromFallback)
+	if ix.cfg.hooks.Opened != nil {
+		ix.cfg.hooks.Opened(ix.finder, ix.policy.AllowedFromFallback)
 	}
 	if err := ix.openFallback(); err != nil {
 		return err
 	}
+	ix.forClients = ix.withFallback(ix.cfg.Denylist.Finder(ix.finder, true))
 	ix.intake = ix.newIntake()
 	ix.reader = ix.newReader()
 	ix.followOnly = ix.openFollowOnly()
@@ -299,8 +301,9 @@ func (ix *Indexer) open() error {
 // ID returns the indexer's peer ID.
 func (ix *Indexer) ID() peer.ID { return ix.id }
 
-// Finder returns a find.Finder that reads the indexer's store.
-func (ix *Indexer) Finder() find.Finder { return ix.finder }
+// Finder returns a find.Finder that gives the answers that clients get over HTTP: it reads the indexer's store, applies Config.Denylist,
+// and uses Config.Fallback. A result of the fallback has a Source. Providers, Provider and Stats describe only this indexer.
+func (ix *Indexer) Finder() find.Finder { return ix.forClients }
 
 // P2PAddrs returns the addresses of the gossip host, including /p2p/. It returns nil if gossip is disabled.
 func (ix *Indexer) P2PAddrs() []multiaddr.Multiaddr {

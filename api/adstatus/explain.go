@@ -30,7 +30,7 @@ type Report struct {
 	// "none". It is empty if the indexers cannot tell.
 	State string `json:",omitempty"`
 	Finds string `json:",omitempty"`
-	// Found is true if lookups find the queried content.
+	// Found is true if lookups find the queried content, in the index itself or in its fallback.
 	Found bool `json:",omitempty"`
 	// Known is true if indexers have reached the publisher or received an announce from it.
 	Known bool `json:",omitempty"`
@@ -106,8 +106,10 @@ func Explain(ctx context.Context, finder find.Finder, source Source, query strin
 	unknownAd := noPeer != nil && (r.mood == isUnknown || r.mood == isOpen)
 	if noCID == nil && (unknownPeer || unknownAd) {
 		var content Report
-		content.explainContent(ctx, finder, c)
+		fallbackFailed := content.explainContent(ctx, finder, c)
 		switch {
+		case fallbackFailed && unknownAd: // the state of an advertisement does not depend on the fallback
+			r.say("It may also be the CID of content. " + fallbackNotice)
 		case content.mood == isFound, content.mood == isDenied, content.mood == isOpen && r.mood == isUnknown:
 			r = content
 		case unknownPeer && content.mood == isUnknown:
@@ -195,25 +197,42 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	}
 }
 
-// explainContent reports in r whether a CID is indexed. Results of a fallback index do not count.
-func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.Cid) {
+// fallbackNotice tells that only the fallback index has kept a lookup from being conclusive.
+const fallbackNotice = "The fallback index, which may know more, did not respond."
+
+// isFallbackFailure reports whether err says that the fallback index did not respond, and all indexers did.
+func isFallbackFailure(err error) bool {
+	partial, ok := errors.AsType[*find.PartialError](err)
+	return ok && partial.Header() == selection.FallbackBackend
+}
+
+// explainContent reports in r whether clients find a CID. It returns true if that is unknown only because of the fallback index.
+func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.Cid) (fallbackFailed bool) {
 	r.Title = "Content"
-	_, err := find.SourceOf(finder).Select(ctx, c.Hash(), selection.Query{LocalOnly: true}, func(find.ProviderResult) bool {
-		r.Found = true
+	var source string // an index yields its own results first
+	_, err := find.SourceOf(finder).Select(ctx, c.Hash(), selection.Query{}, func(result find.ProviderResult) bool {
+		r.Found, source = true, result.Source
 		return false
 	})
 	var denied *find.DeniedError
 	switch {
+	case r.Found && source != "":
+		r.setOutcome(isFound, "Clients find it through the fallback index. This index returned no result of its own.")
+		r.fact("fallback index", source)
 	case r.Found:
 		r.setOutcome(isFound, "Clients find it.")
 	case errors.As(err, &denied):
 		r.setOutcome(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
+	case isFallbackFailure(err):
+		r.setOutcome(isOpen, "This index has no result of its own. "+fallbackNotice+" Try again in a few seconds.")
+		return true
 	case err != nil:
 		r.setOutcome(isOpen, "An indexer that may have this content did not respond. Try again in a few seconds.")
 	default:
 		r.setOutcome(isUnknown, "No provider is known. Check that the content has been published. "+
 			"An advertisement is normally indexed soon after its announce. To see the cause of a delay, look up the provider's peer ID.")
 	}
+	return false
 }
 
 // formatDueTime formats the time of a scheduled event, which may be overdue.

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -157,6 +158,7 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 		r.setOutcome(isOpen, "Try again in a few seconds.")
 	default:
 		r.setOutcome(isUnknown, "No indexer knows this peer. Announce your publisher to the pool, then check again.")
+		r.addFallbackPeer(ctx, finder, id)
 	}
 	if info != nil && info.LastAdvertisement.Defined() {
 		r.fact("last advertisement", info.LastAdvertisement.String())
@@ -171,6 +173,24 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 			addrs = []string{"none: clients cannot retrieve content unless they find the peer's address elsewhere"}
 		}
 		r.Lists = append(r.Lists, List{"Addresses that clients get", addrs})
+	}
+}
+
+// addFallbackPeer adds what clients learn from the fallback index about a peer that no indexer knows.
+func (r *Report) addFallbackPeer(ctx context.Context, finder find.Finder, id peer.ID) {
+	peers, ok := finder.(selection.PeerSelector)
+	if !ok {
+		return
+	}
+	info, source, err := peers.SelectPeer(ctx, id, selection.Query{})
+	switch {
+	case info != nil && source != "":
+		r.Lines = []string{"Clients find this provider through the fallback index. This index has none of its content. " +
+			"To have that indexed here too, announce its publisher to the pool."}
+		r.fact("fallback index", source)
+		r.mood.Word = "In the fallback"
+	case isFallbackFailure(err):
+		r.say(fallbackNotice)
 	}
 }
 

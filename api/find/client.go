@@ -432,8 +432,11 @@ func (c *Client) Identify(ctx context.Context) error {
 	if c.identified.Load() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
-	defer cancel()
+	if !fetch.IsPatient(ctx) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, identifyTimeout)
+		defer cancel()
+	}
 	resp, err := c.get(ctx, notAForm, "multihash", notAMultihash)
 	if err == nil {
 		return errors.Join(fmt.Errorf("%s: %w", c, ErrNoLookups), resp.Body.Close())

@@ -94,7 +94,10 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 		Top: webui.Top("/"), Script: webui.CopyJS + template.JS(checkJS), CID: exampleCID,
 		Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
 	}
-	p.Forwarding = selection.ForwardingNotice(h.finder)
+	localOnly, _ := selection.ParseLocalOnly(r.URL.Query()) // the page ignores invalid parameters
+	if !localOnly {
+		p.Forwarding = selection.ForwardingNotice(h.finder)
+	}
 	if r.TLS != nil {
 		p.URL = "https://" + r.Host
 	}
@@ -107,7 +110,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	status := http.StatusOK
 	if p.Query != "" {
-		p.Answer, status = h.search(r.Context(), p.Query, p.Size)
+		p.Answer, status = h.search(r.Context(), p.Query, localOnly, p.Size)
 		if p.Answer.CID.Defined() {
 			p.CID = p.Answer.CID.String()
 		}
@@ -128,7 +131,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 
 // search looks up the CID or multihash in query, and returns the outcome and the HTTP status. The index statistics
 // (size) may be nil.
-func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pageAnswer, int) {
+func (h *handler) search(ctx context.Context, query string, localOnly bool, size *pageSize) (*pageAnswer, int) {
 	c, below, err := ParseCID(query)
 	if err == nil && zeroLength(c.Hash()) {
 		err = fmt.Errorf("%q has a zero-length digest", query)
@@ -139,7 +142,7 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 	}
 	a := &pageAnswer{CID: c, Read: strings.ReplaceAll(describe(c), "-", "\u2011"), Below: below}
 	start := time.Now()
-	found := h.answers.Collect(ctx, c.Hash(), selection.Query{})
+	found := h.answers.Collect(ctx, c.Hash(), selection.Query{LocalOnly: localOnly})
 	results := found.Results
 	a.Source = found.Source
 	if found.Omitted == selection.Truncated {
@@ -263,6 +266,7 @@ type pageRow struct {
 	Gateway    string // URL of the content on the provider's gateway, or ""
 	Advertised string // how long ago the provider's newest advertisement was indexed, or ""
 	Checked    bool   // the provider offers a protocol that package blockcheck can check
+	IsLocal    bool   // this index has one of the records itself, and so has a page about the provider
 
 	records int
 	atLeast bool // the provider may have more records than were counted
@@ -288,6 +292,7 @@ func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.T
 			rows = append(rows, newPageRow(r.Provider, advertised[r.Provider.ID]))
 		}
 		rows[n].records++
+		rows[n].IsLocal = rows[n].IsLocal || r.Source == ""
 		rows[n].addProtocols(c, r)
 	}
 	return rows

@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
-	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/features/site"
@@ -64,7 +63,7 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
-	h = fallback.Handler(h)
+	h = f.fallback.Handler(h)
 	h = site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
 	if announces := f.cfg.Announces; announces != nil {
 		h = api.Below("/announce", announces, api.Below("/ingest/announce", announces, h))

@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -366,7 +367,12 @@ func runExplain(c *cli.Context, query string) error {
 	if err := frontend.Identify(c.Context); err != nil {
 		return explainLookupError(c, err)
 	}
-	r, status := adstatus.Explain(c.Context, frontend, adstatus.NewClient(c.String(flagFind), hc), query)
+	server, err := fetch.At(c.String(flagFind), hc, "")
+	if err != nil {
+		return misused("--%s: %v", flagFind, err)
+	}
+	finder := withPeerRouting{Finder: frontend, Selector: frontend, server: server}
+	r, status := adstatus.Explain(c.Context, finder, adstatus.NewClient(c.String(flagFind), hc), query)
 	if c.Bool(flagJSON) || status != http.StatusBadRequest {
 		if err := show(c, r, func(screen.Layout) string { return explanation(r) }); err != nil {
 			return err

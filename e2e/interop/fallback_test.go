@@ -132,7 +132,7 @@ func (r *reference) awaitFound(mh multihash.Multihash) {
 // the freeze, no lookup may fail, and the data directory must stay within the quota.
 //
 // Each pass looks up a different multihash of every advertisement. With SIGNPOST_SOAK=1, the passes cover all multihashes. The test runs
-// alone, because the fallback has a short timeout.
+// alone, because a lookup that the fallback answers late would fail it.
 func TestFullFollowerFindsEverything(t *testing.T) {
 	const quota, publishers, adsEach, perAd = 1 << 20, 4, 32, 1500
 	ref := startReference(t)

@@ -17,8 +17,8 @@ import (
 const streamAfter = 100 * time.Millisecond
 
 // stream sends results as NDJSON while the lookup waits for a slow indexer. Until the lookup ends it sends only one
-// record per provider, to leave room for further providers that the slow indexer may return. The methods watch and stop
-// accept a nil receiver.
+// record per provider, to leave room for further providers that the slow indexer may return. While it waits for a fallback index, further
+// local records may take a quarter of the limit. The methods watch and stop accept a nil receiver.
 type stream[R any, P selection.Record[R]] struct {
 	collector *collector[R, P]
 	w         http.ResponseWriter
@@ -29,14 +29,26 @@ type stream[R any, P selection.Record[R]] struct {
 
 	mu       sync.Mutex // serializes the timer's callback and the end of the lookup
 	stopped  bool
+	flushed  bool
 	lastRead int // number of results that had arrived at the previous tick
 	sentRead int // number of results that had arrived when the stream last sent any
 
 	appendLine func([]byte, *R) ([]byte, bool) // nil until the header is written
-	first      map[peer.ID]selection.Item      // the record that was sent early for each provider
+	providers  map[peer.ID]bool                // the providers that have a record in early
+	early      map[identity]bool               // the records that were sent before the lookup ended
 	sent       int
 	bytes      int
 	full       bool
+}
+
+// identity is equal for two results that describe the same record.
+type identity struct {
+	provider          peer.ID
+	context, metadata string
+}
+
+func identityOf(it selection.Item) identity {
+	return identity{it.Provider.ID, string(it.ContextID), string(it.Metadata)}
 }
 
 // watch starts the timer that triggers streaming, unless it is already running. The caller must hold collector.mu.
@@ -50,8 +62,11 @@ func (s *stream[R, P]) watch() {
 // far.
 func (s *stream[R, P]) tick() { s.send(false) }
 
-// Flush implements selection.Flusher.
-func (s *stream[R, P]) Flush() { s.send(true) }
+// Flush implements selection.Flusher. Identical requests stop waiting for this lookup, so that they can stream their results too.
+func (s *stream[R, P]) Flush() {
+	s.collector.flight.finish(nil)
+	s.send(true)
+}
 
 // send sends the results collected so far. Unless immediately is true, it does so only if the Finder has paused.
 func (s *stream[R, P]) send(immediately bool) {
@@ -66,7 +81,9 @@ func (s *stream[R, P]) send(immediately bool) {
 		s.timer.Reset(streamAfter / 2)
 	}
 	var results []R
-	if (immediately || c.read == s.lastRead) && c.read != s.sentRead && !c.busy {
+	isFirstFlush := immediately && !s.flushed
+	s.flushed = s.flushed || immediately
+	if (isFirstFlush || (immediately || c.read == s.lastRead) && c.read != s.sentRead) && !c.busy {
 		results = slices.Clone(c.results)
 		s.sentRead = c.read
 	}
@@ -84,8 +101,10 @@ func (s *stream[R, P]) send(immediately bool) {
 	var lines []byte
 	for i := range results {
 		it := P(&results[i]).Item()
-		if _, sent := s.first[it.Provider.ID]; !sent {
-			s.first[it.Provider.ID] = it
+		hasRoom := isFirstFlush && !it.Remote && s.sent < s.limit/4
+		if !s.providers[it.Provider.ID] || hasRoom && !s.early[identityOf(it)] {
+			s.providers[it.Provider.ID] = true
+			s.early[identityOf(it)] = true
 			lines = s.add(lines, &results[i])
 		}
 	}
@@ -104,7 +123,8 @@ func (s *stream[R, P]) begin(source string) {
 		return
 	}
 	s.appendLine = s.format.NewEncoder(s.collector.query.Filter)
-	s.first = make(map[peer.ID]selection.Item)
+	s.providers = make(map[peer.ID]bool)
+	s.early = make(map[identity]bool)
 	header := s.w.Header()
 	setNDJSON(header)
 	markSource(header, source)
@@ -163,10 +183,10 @@ func (s *stream[R, P]) finish(found Found[R]) *Answer {
 		seen := make(map[peer.ID]bool)
 		for i := range found.Results {
 			it := P(&found.Results[i]).Item()
-			early, sent := s.first[it.Provider.ID]
+			sent := s.providers[it.Provider.ID]
 			later := sent || seen[it.Provider.ID]
 			seen[it.Provider.ID] = true
-			duplicate := sent && slices.Equal(early.ContextID, it.ContextID) && slices.Equal(early.Metadata, it.Metadata)
+			duplicate := sent && s.early[identityOf(it)]
 			if later == wantSent && !duplicate {
 				lines = s.add(lines, &found.Results[i])
 			}

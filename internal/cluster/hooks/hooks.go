@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
 )
 
 // ShareMetrics passes a daemon's metrics to the process. The daemon calls withdraw when it stops.
@@ -20,8 +21,9 @@ type Indexer struct {
 	// Members returns the find URLs of the pool's other indexers, with which a starting or stopping indexer compares its content. The
 	// default is the list that an assigner has last sent.
 	Members func() map[peer.ID]string
-	// PolicyOpened is called while the indexer opens. Its argument reports whether the current policy allows a provider.
-	PolicyOpened func(allows func(peer.ID) bool)
+	// Opened is called while the indexer opens. finder reads its store without applying the denylist, and allows reports whether the
+	// current policy allows a provider.
+	Opened func(finder find.Finder, allows func(peer.ID) bool)
 	// Follows reports whether the pool follows another index. The pool's policy has the same information, but may reach the indexer after
 	// the first followed content.
 	Follows func() bool

@@ -1,7 +1,6 @@
 package fallback
 
 import (
-	"context"
 	"errors"
 	"sync"
 	"time"
@@ -68,39 +67,14 @@ type call struct {
 	reply reply
 }
 
-// earlyInterval is how often a streamed lookup gets the results of an unfinished call.
-const earlyInterval = 100 * time.Millisecond
-
-// wait returns the final reply. At the deadline, or when ctx ends, it returns an error together with the results so far. For a streamed
-// lookup, it regularly passes all results so far to early.
-func (c *call) wait(ctx context.Context, d demand, early func([]find.ProviderResult)) reply {
-	patience := maxWait
-	if d.isHit && d.stream == nil {
-		patience = mergeWait
+// abandon returns the results so far, with the reason why a lookup waits no longer.
+func (c *call) abandon(cause error) reply {
+	if c.isDone() {
+		return c.load()
 	}
-	ctx, cancel := context.WithDeadlineCause(ctx, c.started.Add(patience), errSlow)
-	defer cancel()
-	for !c.isDone() {
-		if ctx.Err() != nil {
-			r := c.load()
-			r.err = context.Cause(ctx)
-			return r
-		}
-		var tick <-chan time.Time
-		if d.stream != nil {
-			d.stream.Flush()
-			tick = time.After(earlyInterval)
-		}
-		select {
-		case <-c.done:
-		case <-ctx.Done():
-		case <-tick:
-			if r := c.load(); r.bytes <= smallReplyBytes { // the first results of a large reply may be the least useful ones
-				early(r.results)
-			}
-		}
-	}
-	return c.load()
+	r := c.load()
+	r.err = cause
+	return r
 }
 
 func (c *call) isDone() bool {

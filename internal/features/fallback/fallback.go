@@ -4,9 +4,10 @@
 //
 //  1. Without Target.Merge, a local hit never waits for the other index, and is not revealed to it. A denied key never is.
 //  2. Results of the other index pass the local policy, denylist and address filter, and are kept only in memory.
-//  3. A lookup is a miss only if both indexes report a miss, and the other one is known to work (probe.go). It waits for at most maxWait.
-//  4. A lookup is forwarded at most once, so indexes that name each other do not loop (loop.go).
-//  5. Requests contain only the key. Their rate, their duration and the size of their responses are bounded (upstream.go).
+//  3. A lookup is a miss only if both indexes report a miss, and the other one is known to work (probe.go).
+//  4. A lookup waits for a slow index about as long as a client would, and not at all for an unresponsive one (wait.go).
+//  5. A lookup is forwarded at most once, so indexes that name each other do not loop (loop.go).
+//  6. Requests contain only the key. Their rate, their duration and the size of their responses are bounded (upstream.go).
 package fallback
 
 import (
@@ -54,12 +55,15 @@ type Fallback struct {
 	newClient func() *http.Client
 	upstream  atomic.Pointer[upstream] // nil while the fallback is off
 	stats     *stats
+	slots     *slots
 }
 
 // New returns a Fallback that is off.
 func New(cfg Config) *Fallback {
 	cfg.Rate = cmp.Or(cfg.Rate, DefaultRate)
-	return &Fallback{cfg: cfg, newClient: httpclients.Outside, stats: newStats(cfg.Registerer)}
+	return &Fallback{
+		cfg: cfg, newClient: httpclients.Outside, stats: newStats(cfg.Registerer), slots: newSlots(cfg.Rate),
+	}
 }
 
 // Validate checks the values of Target.URL and Config.Rate.
@@ -91,6 +95,29 @@ func (f *Fallback) SetTarget(target Target) error {
 	}
 	f.cfg.Logger.Info("lookups without a local result are sent to another index", "fallback", next.name, "merge", target.Merge)
 	return nil
+}
+
+// Handler prepares the requests for a handler that uses Finder. f may be nil, because an index without a fallback also receives
+// forwarded lookups.
+func (f *Fallback) Handler(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var u *upstream
+		if f != nil {
+			u = f.upstream.Load()
+		}
+		switch {
+		case isForwarded(r):
+			if u != nil {
+				u.loops.inspect(r)
+			}
+			w, r = restrictToLocal(w, r)
+		case u != nil && isProxied(r):
+			var c *claim
+			r, c = f.slots.withClaim(r)
+			defer c.release()
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // IsOn reports whether there is another index.

@@ -171,7 +171,7 @@ type remoteFinder struct {
 func (f *remoteFinder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
-	return f.fallback.selectRemote(ctx, key{id: string(mh)}, demand{f.isHit, q.Stream}, yield)
+	return f.fallback.selectRemote(ctx, key{id: string(mh)}, demand{f.isHit, q}, yield)
 }
 
 // selectRemote yields the results of the other index that the policy allows. The cache holds unfiltered results, so a change of the
@@ -181,7 +181,7 @@ func (f *Fallback) selectRemote(ctx context.Context, k key, d demand, yield func
 	if u == nil {
 		return selection.Nothing, nil
 	}
-	if d.stream != nil {
+	if d.query.Stream != nil {
 		yield = withoutDuplicates(selection.Query{}, yield) // the final reply repeats the early results
 	}
 	stopped := false

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
@@ -66,6 +67,57 @@ func TestEveryRouteFallsBack(t *testing.T) {
 		}
 		if local, remote := ix.fallback.RecentHits(); local+remote > 0 {
 			t.Errorf("got %d recent hits after two idle periods, want 0", local+remote)
+		}
+	})
+}
+
+func TestPagesAgreeWithLookups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newPair(t, Config{})
+		expectPage := func(target string, status int, text string) {
+			t.Helper()
+			if w := ix.do(http.MethodGet, target, nil); w.Code != status || !strings.Contains(w.Body.String(), text) {
+				t.Errorf("%s: got %d, want %d and %q:\n%s", target, w.Code, status, text, w.Body)
+			}
+		}
+		expectPage("/provider/"+cidOf("ours"), 200, "Clients find it.")
+		ix.expectSent(t, 0)
+		expectPage("/provider/"+cidOf("theirs"), 200, "Clients find it through the fallback")
+		expectPage("/provider/"+cidOf("absent"), 404, "No provider is known")
+		expectPage("/provider/"+provider("remote").String(), 404, "Clients find this provider through the fallback")
+		expectPage("/?q="+cidOf("ours"), 200, `href="provider/`+provider("local").String())
+		expectPage("/?fallback=false&q="+cidOf("theirs"), 404, "No provider is known")
+		page := ix.do(http.MethodGet, "/?q="+cidOf("theirs"), nil).Body.String()
+		if strings.Contains(page, `href="provider/`+provider("remote").String()) {
+			t.Errorf("the search page links to the status of a provider that is not indexed:\n%s", page)
+		}
+
+		ix.fallBackTo(t, respond(500, "Content-Type", "text/plain", "broken"))
+		expectPage("/provider/"+cidOf("theirs"), 503, "The fallback index, which may know more, did not respond")
+		expectPage("/provider/"+cid.NewCidV1(cid.DagJSON, hash("ad")).String(), 404, "No indexer has a record of this advertisement")
+	})
+}
+
+func TestFallbackToItselfIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, other := newPair(t, Config{})
+		other.fallBackTo(t, ix.ServeHTTP)
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+		if got := ix.warning() + other.warning(); got != "" {
+			t.Errorf("got the warning %q for indexes that name each other, want none", got)
+		}
+
+		ix.fallBackTo(t, during(time.Hour, delayed(time.Millisecond, ix), other))
+		for _, idle := range []time.Duration{time.Second, 30 * time.Minute} {
+			time.Sleep(idle)
+			if got := ix.warning(); !strings.Contains(got, "leads back to this index") {
+				t.Errorf("got the warning %q after %v, want one about the loop", got, idle)
+			}
+		}
+		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
+		time.Sleep(time.Hour)
+		if got := ix.warning(); got != "" {
+			t.Errorf("got the warning %q after the name has moved, want none", got)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/routing"
 )
@@ -64,7 +66,8 @@ func newIndex(t *testing.T, cfg Config) *index {
 	ix := &index{fallback: New(cfg), records: make(map[string][]find.ProviderResult)}
 	t.Cleanup(ix.fallback.Close)
 	f := ix.fallback.Finder(cfg.Denylist.Finder(ix, true))
-	ix.Handler = Handler(api.Below("/routing/", routing.NewHandler(f, routing.Config{}), find.NewHandler(f, find.Config{Frontend: true})))
+	lookups := api.Below(adstatus.PagePath, adstatus.NewPage(f, noStatus{}), find.NewHandler(f, find.Config{Frontend: true}))
+	ix.Handler = ix.fallback.Handler(api.Below("/routing/", routing.NewHandler(f, routing.Config{}), lookups))
 	return ix
 }
 
@@ -112,6 +115,15 @@ func (ix *index) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, er
 func (ix *index) Providers(context.Context) ([]find.ProviderInfo, error) { return nil, nil }
 func (ix *index) Stats(context.Context) (find.Stats, error)              { return find.Stats{}, nil }
 
+// noStatus knows no publisher and no advertisement.
+type noStatus struct{ adstatus.Prober }
+
+func (noStatus) Publisher(context.Context, peer.ID) (json.RawMessage, error) { return nil, nil }
+
+func (noStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
+	return slices.Repeat([]adstatus.Ad{{State: adstatus.Unknown}}, len(ads)), nil
+}
+
 // inMemory is an http.RoundTripper that calls a handler.
 type inMemory http.HandlerFunc
 
@@ -144,7 +156,9 @@ func (ix *index) fallBackTo(t *testing.T, other http.HandlerFunc) {
 	}
 }
 
-func isProbe(r *http.Request) bool {
+func isProbe(r *http.Request) bool { return asksForJSON(r) || r.URL.Query().Has("x-seed") }
+
+func asksForJSON(r *http.Request) bool {
 	return strings.Contains(r.URL.Path, "/multihash/") && !strings.Contains(r.Header.Get("Accept"), api.MediaNDJSON)
 }
 
@@ -163,6 +177,14 @@ func (ix *index) do(method, target string, body io.Reader) *httptest.ResponseRec
 	r.Header.Set("Cookie", "private")
 	r.Header.Set("X-Forwarded-For", "private")
 	w := httptest.NewRecorder()
+	ix.ServeHTTP(w, r)
+	return w
+}
+
+// get sends a GET request with one header.
+func (ix *index) get(target, header, value string) *httptest.ResponseRecorder {
+	r, w := httptest.NewRequest(http.MethodGet, target, nil), httptest.NewRecorder()
+	r.Header.Set(header, value)
 	ix.ServeHTTP(w, r)
 	return w
 }

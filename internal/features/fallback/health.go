@@ -59,7 +59,7 @@ func (f *Fallback) Failure(now time.Time) string {
 	if u == nil {
 		return ""
 	}
-	if err := cmp.Or(u.prober.failure(), u.failures.current(now)); err != nil {
+	if err := cmp.Or(u.loops.failure(now), u.prober.failure(), u.failures.current(now)); err != nil {
 		return fmt.Sprintf("%s: %v", u.name, err)
 	}
 	return ""

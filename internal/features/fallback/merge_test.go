@@ -1,9 +1,11 @@
 package fallback
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +40,86 @@ func TestMergeAddsProvidersOnEveryRoute(t *testing.T) {
 			expectProviders(t, ix.expect(t, path, 200, "").Body.String(), 1, 1)
 			expectProviders(t, ix.expect(t, path+"?fallback=false", 200, "").Body.String(), 1, 0)
 		}
+	})
+}
+
+func TestMergeNeverDisplacesLocalProviders(t *testing.T) {
+	gateway := []byte{0xa0, 0x12, 0}
+	for name, change := range map[string]func(*find.ProviderResult){
+		"as usable":             func(*find.ProviderResult) {},
+		"unreachable publisher": func(r *find.ProviderResult) { r.Unreachable = true },
+		"private address":       func(r *find.ProviderResult) { r.Provider.Addrs = r.Provider.Addrs[1:] },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ix, other := newMergingPair(t, Config{}, time.Millisecond)
+			own, second := record("local"), record("local")
+			second.ContextID, second.Metadata = []byte("second"), gateway
+			for _, r := range []find.ProviderResult{own, second} {
+				change(&r)
+				ix.add("popular", r)
+			}
+			for n := range 400 {
+				other.add("popular", record(fmt.Sprint(n)))
+			}
+			routes, limited := "/routing/v1/providers/"+cidOf("popular"), "/cid/"+cidOf("popular")+"?limit=3"
+			for _, c := range []struct {
+				target, accept string
+				local, total   int
+			}{
+				{routes, api.MediaNDJSON, 2, 256}, {routes, api.MediaJSON, 1, 100},
+				{limited, api.MediaNDJSON, 2, 3}, {limited, api.MediaJSON, 2, 3},
+			} {
+				for range 10 {
+					body := ix.get(c.target, "Accept", c.accept).Body.String()
+					local, total := strings.Count(body, provider("local").String()), strings.Count(body, `"ID"`)
+					if local != c.local || total != c.total {
+						t.Fatalf("%s: %+v: got %d local records of %d", name, c, local, total)
+					}
+				}
+			}
+			batch := ix.do(http.MethodPost, "/cid?limit=3", strings.NewReader(`{"Cids":["`+cidOf("popular")+`"]}`))
+			expectProviders(t, batch.Body.String(), 2, 0)
+		})
+	}
+}
+
+func TestOneLocalProviderCannotHideTheOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newMergingPair(t, Config{}, time.Millisecond)
+		for n := range 100 {
+			r := record("local")
+			r.ContextID = fmt.Append(nil, n)
+			ix.add("ours", r)
+		}
+		for _, accept := range []string{api.MediaNDJSON, api.MediaJSON} {
+			expectProviders(t, ix.get("/cid/"+cidOf("ours")+"?limit=20", "Accept", accept).Body.String(), 19, 1)
+		}
+	})
+}
+
+func TestConcurrentStreamsHaveAllLocalResultsImmediately(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ix, _ := newMergingPair(t, Config{}, 5*time.Second)
+		const records = 50
+		for n := range records {
+			r := record("local")
+			r.ContextID = fmt.Append(nil, n)
+			ix.add("large", r)
+		}
+		var responses []*httptest.ResponseRecorder
+		var clients sync.WaitGroup
+		for range 3 {
+			r, w := httptest.NewRequest(http.MethodGet, "/cid/"+cidOf("large"), nil), httptest.NewRecorder()
+			r.Header.Set("Accept", api.MediaNDJSON)
+			responses = append(responses, w)
+			clients.Go(func() { ix.ServeHTTP(w, r) })
+		}
+		synctest.Wait()
+		for _, w := range responses {
+			expectProviders(t, w.Body.String(), records, 0)
+		}
+		clients.Wait()
+		expectProviders(t, responses[0].Body.String(), records, 0)
 	})
 }
 
@@ -79,7 +161,7 @@ func TestLocalHitSurvivesTheOtherIndex(t *testing.T) {
 			ix.fallBackTo(t, other)
 			start := time.Now()
 			w := ix.expect(t, "/cid/"+cidOf("ours"), 200, "")
-			if isPartial := w.Header().Get(find.HeaderPartial) != ""; isPartial == (name == "denial") || time.Since(start) > mergeWait {
+			if isPartial := w.Header().Get(find.HeaderPartial) != ""; isPartial == (name == "denial") || time.Since(start) > briefWait {
 				t.Errorf("%s: got the headers %v after %v", name, w.Header(), time.Since(start))
 			}
 			if b := ix.batch(t, "ours"); len(b.MultihashResults) != 1 {

@@ -7,22 +7,31 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	mathrand "math/rand/v2"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
 // A 404 does not show that the other index lacks a key. The URL may be that of an unrelated server, and indexstar responds with 404 to a
 // request for NDJSON while its backend is down. It reports the outage only to a request for JSON, which lookups cannot use, because it
-// waits for the slowest backend. A miss therefore counts only if a recent request for JSON, with a random key, has succeeded.
+// waits for the slowest backend. A miss therefore counts only if a recent request for JSON, with a random key, has succeeded, and
+// the index still finds keys that it has found before (canary.go).
+//
+// A probe also sends the same kind of request as a lookup. If that fails slowly, and no other lookup has had a response since it began,
+// the index is unresponsive. Probes overlap, so that one that hangs does not hide a recovery.
 
 const (
 	// Probes follow each other after probeInterval while there are misses or failures, and otherwise after idleProbeInterval.
@@ -32,12 +41,17 @@ const (
 	probeAfter = 100 * time.Millisecond
 	// verdictLifetime is how long the outcome of a probe applies to misses.
 	verdictLifetime = 5 * time.Second
+	// slowFailure is the time after which a failed lookup counts as a stall. Lookups lose little by waiting for a quicker failure.
+	slowFailure = time.Second
 )
 
 // verdict is the outcome of a probe. It is immutable.
 type verdict struct {
 	err      error
-	at       time.Time     // zero before the first probe
+	stalled  bool   // the probe's lookup has failed slowly
+	answers  uint64 // the value of prober.answers when the probe began
+	started  time.Time
+	at       time.Time     // when the probe ended; zero before the first probe
 	replaced chan struct{} // closed when there is a newer verdict
 }
 
@@ -48,6 +62,8 @@ type prober struct {
 	identifier *find.Client
 	wake       chan struct{}
 	last       atomic.Pointer[verdict]
+	answers    atomic.Uint64 // counts the responses to lookups
+	canaries   canaries
 	// client is for lookups. It has the URL to which base redirects, which saves a round trip, and returns errNotFound for a 404.
 	client atomic.Pointer[find.Client]
 }
@@ -82,27 +98,64 @@ func (p *prober) run(ctx context.Context) {
 		if p.failure() == nil {
 			wait.Or(ctx, idleProbeInterval, p.wake)
 		}
-		err := p.probe(ctx)
-		if err != nil && p.failure() == nil {
-			err = p.probe(ctx) // an isolated error must not affect all keys
-		}
-		close(p.last.Swap(&verdict{err: abridge(err), at: time.Now(), replaced: make(chan struct{})}).replaced)
+		go func() {
+			v := p.probe(ctx)
+			if v.err != nil && p.last.Load().err == nil && time.Since(v.started) < maxWait {
+				v = p.probe(ctx) // an isolated error must not affect all keys
+			}
+			p.publish(v)
+		}()
 		wait.For(ctx, probeInterval)
+	}
+}
+
+// publish makes v the current verdict, unless a later probe has overtaken it.
+func (p *prober) publish(v *verdict) {
+	for old := p.last.Load(); !old.started.After(v.started); old = p.last.Load() {
+		if p.last.CompareAndSwap(old, v) {
+			close(old.replaced)
+			break
+		}
+	}
+	if p.failure() != nil {
+		p.refresh()
 	}
 }
 
 // refresh requests a probe.
 func (p *prober) refresh() { wait.Wake(p.wake) }
 
-// failure returns the error of the last probe.
-func (p *prober) failure() error { return p.last.Load().err }
+// failure returns the reason why misses cannot be trusted, or nil.
+func (p *prober) failure() error { return cmp.Or(p.last.Load().err, p.canaries.failure()) }
 
-// confirmMiss returns nil if a response without results can be trusted.
-func (p *prober) confirmMiss(ctx context.Context) error {
+// isUnresponsive reports whether a lookup would wait in vain.
+func (p *prober) isUnresponsive() bool {
+	last := p.last.Load()
+	return last.stalled && last.answers == p.answers.Load()
+}
+
+// noteHit records the first result of a lookup.
+func (p *prober) noteHit(key string, provider peer.ID) {
+	p.answers.Add(1)
+	p.canaries.add(key, provider)
+}
+
+// noteOutcome records the end of a lookup, and reports whether the other index has answered it.
+func (p *prober) noteOutcome(err error) (answered bool) {
+	_, partial := errors.AsType[*find.PartialError](err)
+	answered = err == nil || errors.Is(err, errNotFound) || isDenial(err) || partial
+	if answered {
+		p.answers.Add(1)
+	}
+	return answered
+}
+
+// confirmMiss returns nil if the response to a request that began at the given time can be trusted, although it has no results.
+func (p *prober) confirmMiss(ctx context.Context, requested time.Time) error {
 	last := p.last.Load()
 	p.refresh()
-	if last.err != nil || time.Since(last.at) < verdictLifetime {
-		return last.err
+	if last.err != nil || requested.Sub(last.at) < verdictLifetime {
+		return p.failure()
 	}
 	select {
 	case <-last.replaced:
@@ -112,17 +165,63 @@ func (p *prober) confirmMiss(ctx context.Context) error {
 	}
 }
 
-func (p *prober) probe(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errSlow)
+func (p *prober) probe(ctx context.Context) *verdict {
+	v := &verdict{started: time.Now(), answers: p.answers.Load(), replaced: make(chan struct{})}
+	checked := make(chan struct{})
+	go func() {
+		defer close(checked)
+		p.canaries.check(func(key string) finding { return p.lookUpCanary(ctx, key) })
+	}()
+
+	limited, cancel := context.WithTimeoutCause(ctx, maxWait, errSlow)
 	defer cancel()
-	identified := make(chan error, 1)
-	go func() { identified <- p.identifier.Identify(ctx) }()
-	err := p.lookUpRandomKey(ctx)
-	return cmp.Or(err, <-identified)
+	mh, _ := multihash.Sum([]byte(rand.Text()), multihash.SHA2_256, -1) // SHA-256 is always available
+	var identifyErr, jsonErr, stallErr error
+	var requests sync.WaitGroup
+	requests.Go(func() { identifyErr = p.identifier.Identify(fetch.Patient(limited)) })
+	requests.Go(func() { jsonErr = p.lookUpAsJSON(limited, mh) })
+	_, err := p.lookUp(limited, mh)
+	if !p.noteOutcome(err) && time.Since(v.started) >= slowFailure {
+		v.stalled, stallErr = true, err
+	}
+	requests.Wait()
+	v.err = abridge(cmp.Or(jsonErr, stallErr, identifyErr))
+
+	// Lost canaries take two rounds of requests that are as fast as any miss. Hits may be much slower, and must not delay the verdict.
+	if v.err == nil {
+		wait.Or(ctx, time.Since(v.started)+briefWait, checked)
+	}
+	v.at = time.Now()
+	return v
 }
 
-func (p *prober) lookUpRandomKey(ctx context.Context) error {
-	mh, _ := multihash.Sum([]byte(rand.Text()), multihash.SHA2_256, -1) // SHA-256 is always available
+// lookUp sends the same kind of request as a lookup, and reports whether the response has a result. The seed makes the URL unique, so that
+// no cache can answer.
+func (p *prober) lookUp(ctx context.Context, mh multihash.Multihash) (hit bool, err error) {
+	q := selection.Query{LocalOnly: true, Seed: mathrand.Uint64() | 1}
+	_, err = p.client.Load().Select(ctx, mh, q, func(find.ProviderResult) bool {
+		hit = true
+		return false
+	})
+	return hit, err
+}
+
+func (p *prober) lookUpCanary(ctx context.Context, key string) finding {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
+	defer cancel()
+	hit, err := p.lookUp(ctx, multihash.Multihash(key))
+	p.noteOutcome(err)
+	switch {
+	case hit:
+		return found
+	case err == nil || errors.Is(err, errNotFound) || isDenial(err):
+		return missing
+	}
+	return inconclusive
+}
+
+// lookUpAsJSON returns an error unless the other index can answer a request for JSON. It also updates the URL for lookups.
+func (p *prober) lookUpAsJSON(ctx context.Context, mh multihash.Multihash) error {
 	path := "/multihash/" + mh.B58String()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base.String()+path+"?"+localOnly, nil)
 	if err != nil {

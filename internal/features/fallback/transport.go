@@ -27,7 +27,8 @@ const (
 
 // transport marks requests as forwarded, limits the size of responses, and records when the other index asks for a pause.
 type transport struct {
-	next http.RoundTripper
+	next     http.RoundTripper
+	loopMark string // the value of loopHeader
 
 	mu       sync.Mutex
 	resumeAt time.Time
@@ -42,7 +43,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	r = r.Clone(r.Context())
-	r.Header.Set(loopHeader, loopToken)
+	r.Header.Set(loopHeader, t.loopMark)
 	r.Header.Del(find.HeaderPosition) // positions are not needed, and the header would split the cache of a CDN
 	resp, err := t.next.RoundTrip(r)
 	if err != nil {

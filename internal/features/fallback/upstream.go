@@ -25,14 +25,12 @@ import (
 )
 
 const (
-	// maxWait is how long a lookup or a batch waits for the other index.
-	maxWait = 1500 * time.Millisecond
-	// mergeWait replaces maxWait for a local hit whose response is not streamed.
-	mergeWait = 300 * time.Millisecond
-	// maxQueueTime is how long a request may wait to be sent. It leaves the other index a second to respond within maxWait.
+	// maxQueueTime is how long a request may wait for the rate limit.
 	maxQueueTime = 400 * time.Millisecond
 	// requestTimeout exceeds maxWait, so that a late response is in the cache when the client retries.
-	requestTimeout = 5 * time.Second
+	requestTimeout = 15 * time.Second
+	// trialRate is the number of requests per second to an unresponsive index. No lookup waits for them, but a response ends that state.
+	trialRate = 2
 	// The rate and requestTimeout limit the requests in progress. maxConcurrent applies only if the rate is very high.
 	maxConcurrent = 1 << 14
 	// burstSeconds is the size of a burst, in seconds of the rate limit. At DefaultRate, it admits a full batch.
@@ -40,7 +38,6 @@ const (
 )
 
 var (
-	errSlow        = fmt.Errorf("no response within %v", maxWait)
 	errRateLimited = errors.New("there are more lookups without a local result than --fallback-rate allows")
 	errBusy        = fmt.Errorf("%d earlier requests are still waiting for a response", maxConcurrent)
 )
@@ -53,7 +50,9 @@ type upstream struct {
 
 	prober    *prober
 	transport *transport
+	loops     *loopDetector
 	limiter   *rate.Limiter
+	trials    *rate.Limiter
 	turns     *fair.Queue   // admits one request at a time to wait for limiter
 	reserved  float64       // the tokens of limiter that only misses may use
 	running   atomic.Int64  // the requests in progress
@@ -74,11 +73,14 @@ func newUpstream(target Target, hc *http.Client, cfg Config, counters *stats) (*
 	}
 	public := url.URL{Scheme: base.Scheme, Host: base.Host, Path: base.Path}
 	burst := burstSeconds * min(cfg.Rate, maxConcurrent)
+	loops := newLoopDetector()
 	u := &upstream{
 		target:       target,
 		name:         public.String(),
 		allowPrivate: cfg.AllowPrivate,
-		transport:    &transport{next: hc.Transport},
+		transport:    &transport{next: hc.Transport, loopMark: loops.mark()},
+		loops:        loops,
+		trials:       rate.NewLimiter(trialRate, 1),
 		turns:        fair.NewQueue(1, max(1, int(float64(cfg.Rate)*maxQueueTime.Seconds()))),
 		reserved:     float64(burst),
 		large:        make(chan struct{}, maxLargeReplies),
@@ -106,38 +108,46 @@ func newUpstream(target Target, hc *http.Client, cfg Config, counters *stats) (*
 	return u, nil
 }
 
-// demand says how a lookup needs the other index.
-type demand struct {
-	// isHit is true if the local index has results, so that the lookup can do without the other one.
-	isHit  bool
-	stream selection.Flusher // may be nil
-}
-
 // get returns the reply for a key within maxWait. If the lookup is streamed, it calls early with results that arrive before that.
 func (u *upstream) get(ctx context.Context, k key, d demand, early func([]find.ProviderResult)) reply {
 	if ctx.Err() != nil {
 		return reply{err: ctx.Err()}
 	}
-	shared, isNew := u.cache.join(k, func() bool { return !d.isHit || u.takeSpareToken() })
+	var refusal error
+	shared, isNew := u.cache.join(k, func() bool {
+		refusal = u.admit(d)
+		return refusal == nil
+	})
 	if shared == nil {
 		u.stats.failures.Inc()
-		return reply{err: errRateLimited}
+		return reply{err: refusal}
 	}
 	if isNew {
 		client := fair.Client(ctx)
 		go func() { u.cache.finish(k, u.request(client, k, d.isHit, shared.store)) }()
 	}
-	r := shared.wait(ctx, d, early)
-	if errors.Is(ctx.Err(), context.Canceled) {
-		return r // a client that disconnects says nothing about the other index
+	r := u.await(ctx, shared, d, early)
+	if ctx.Err() != nil {
+		return r // a caller that gives up says nothing about the other index
 	}
-	if !d.isHit {
+	if !d.isHit && (r.err == nil || len(r.results) == 0) {
 		u.failures.record(r.err)
 	}
 	if r.err != nil {
 		u.stats.failures.Inc()
 	}
 	return r
+}
+
+// admit returns the reason why a lookup may not start a request, or nil.
+func (u *upstream) admit(d demand) error {
+	switch {
+	case u.prober.isUnresponsive() && !u.trials.Allow():
+		return errUnresponsive
+	case d.isHit && !u.takeSpareToken():
+		return errRateLimited
+	}
+	return nil
 }
 
 // takeSpareToken admits a request if that leaves a whole burst to the misses.
@@ -158,6 +168,7 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 		return reply{err: err}
 	}
 	u.stats.requests.Inc()
+	started := time.Now()
 	defer time.AfterFunc(probeAfter, u.prober.refresh).Stop()
 	ctx, cancel := context.WithTimeoutCause(u.ctx, requestTimeout, errSlow)
 	defer cancel()
@@ -165,10 +176,16 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 	b := replyBuilder{large: u.large}
 	defer b.release()
 	omitted, err := u.send(ctx, k, func(received find.ProviderResult) bool {
+		if len(b.results) == 0 && !k.isPeer {
+			u.prober.noteHit(k.id, received.Provider.ID)
+		}
 		more := b.add(ctx, u.adopt(received))
 		progress(b.reply)
 		return more
 	})
+	if !k.isPeer {
+		u.prober.noteOutcome(err)
+	}
 	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
 		const maxReason = 256
 		reason := api.PlainText(fmt.Sprintf("the fallback index %s reports: %v", u.name, denied), maxReason)
@@ -183,7 +200,7 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 	case tooLong:
 		r.err = api.ErrTooLarge
 	case len(r.results) == 0 && (r.err == nil || errors.Is(r.err, errNotFound)):
-		r.err = u.prober.confirmMiss(ctx)
+		r.err = u.prober.confirmMiss(ctx, started)
 	}
 	if r.err != nil {
 		u.prober.refresh()

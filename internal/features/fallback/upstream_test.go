@@ -36,7 +36,7 @@ func fullBatch() []any {
 	return names
 }
 
-func TestFailureIsUnavailableWithinTwoSeconds(t *testing.T) {
+func TestFailureIsUnavailableBeforeClientsGiveUp(t *testing.T) {
 	for name, broken := range map[string]http.HandlerFunc{
 		"hung":             delayed(time.Hour, nil),
 		"error":            respond(500, "Content-Type", "text/plain", "broken"),
@@ -54,7 +54,7 @@ func TestFailureIsUnavailableWithinTwoSeconds(t *testing.T) {
 				for _, path := range lookupPaths("theirs") {
 					start := time.Now()
 					ix.expect(t, path, 503, "")
-					if took := time.Since(start); took >= 2*time.Second {
+					if took := time.Since(start); took >= kuboTimeout {
 						t.Errorf("%s took %v", path, took)
 					}
 				}
@@ -77,7 +77,7 @@ func TestFailureIsUnavailableWithinTwoSeconds(t *testing.T) {
 func TestLateResponseServesTheRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ix, other := newPair(t, Config{})
-		ix.fallBackTo(t, delayed(3*time.Second, other))
+		ix.fallBackTo(t, delayed(12*time.Second, other))
 		ix.expect(t, "/cid/"+cidOf("theirs"), 503, "")
 		time.Sleep(5 * time.Second)
 		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
@@ -176,7 +176,7 @@ func TestOutageThatLooksLikeAMiss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ix, other := newPair(t, Config{})
 		outage := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if isProbe(r) {
+			if asksForJSON(r) {
 				w.WriteHeader(http.StatusGatewayTimeout)
 			} else {
 				http.NotFound(w, r)

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
@@ -59,8 +60,9 @@ type Node struct {
 
 	indexer  indexerRole
 	caughtUp chan struct{} // see CaughtUp
-	// allows is the policy of the indexer that was opened last.
+	// allows and finder belong to the indexer that was opened last. finder leaves the denylist to the frontend.
 	allows atomic.Pointer[func(peer.ID) bool]
+	finder atomic.Pointer[find.Finder]
 
 	// Frontend is nil if the machine has none. It is set just before Run calls its argument.
 	Frontend *frontend.Frontend
@@ -96,7 +98,7 @@ func Open(cfg Config) (*Node, error) {
 		n.indexer.hooks = hooks.Indexer{
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
 			Members:          n.otherIndexers,
-			PolicyOpened:     func(allows func(peer.ID) bool) { n.allows.Store(&allows) },
+			Opened:           n.indexerOpened,
 			Follows:          func() bool { return len(n.Follows()) > 0 },
 			ComponentFailure: role.recentFailure,
 		}
@@ -131,6 +133,11 @@ func Open(cfg Config) (*Node, error) {
 	return n, nil
 }
 
+func (n *Node) indexerOpened(finder find.Finder, allows func(peer.ID) bool) {
+	n.finder.Store(&finder)
+	n.allows.Store(&allows)
+}
+
 // hasContent reports whether the machine's indexer has any publisher. In case of doubt, it reports true.
 func (n *Node) hasContent(ctx context.Context) bool {
 	ix := n.Indexer()
@@ -152,7 +159,7 @@ func (n *Node) configureFrontend(f *frontend.Config) {
 		return urls
 	}
 	if first := n.Indexer(); first != nil {
-		f.Local = &frontend.LocalIndexer{Finder: first.Finder(), URL: func() string {
+		f.Local = &frontend.LocalIndexer{Finder: *n.finder.Load(), URL: func() string {
 			if n.Indexer() != first {
 				return "" // the frontend queries a reopened indexer like any other member
 			}
