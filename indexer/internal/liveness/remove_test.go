@@ -207,6 +207,7 @@ func TestDepartedPublisherIsPurgedAfterItsLastPoll(t *testing.T) {
 func TestMemberInheritsOnlyPlausibleSilence(t *testing.T) {
 	t.Parallel()
 	w, dead := openMember(t, hourly)
+	w.tracker.Reached(dead, nil)
 	w.pass(2 * time.Hour)
 	w.tracker.Inherit(dead, 100*time.Hour)
 	if w.tracker.IsInactive(dead) {

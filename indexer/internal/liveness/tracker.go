@@ -133,6 +133,9 @@ type publisherEntry struct {
 	pollStart   time.Time     // start of the poll in progress; zero if there is none
 	notBefore   time.Time     // no action is started before this time
 
+	// neverReached is true if st.Contact is only the time at which the publisher was assigned to this indexer.
+	neverReached bool
+
 	// leftover is true if an older release has removed the publisher's content, but has kept its progress or role. The removal must be
 	// completed before the publisher can be indexed again. If the publisher responds first, it waits for that in store.PhaseReturning.
 	leftover bool
@@ -234,6 +237,7 @@ func (t *Tracker) recordFailure(id peer.ID, e *publisherEntry, now time.Time) {
 // recordContact records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
 func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 	e.pollStart, e.failures = time.Time{}, 0
+	e.neverReached = false
 	e.announcedAddrs = nil
 	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent, e.unconfirmed = now, 0, 0
@@ -299,6 +303,7 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 	before := e.st.Phase
 	e.st.Phase, e.st.Contact, e.st.Silent = store.PhaseActive, now, silent
 	e.unconfirmed, e.leftover, e.notBefore = 0, false, time.Time{}
+	e.neverReached = silent == 0
 	if silent > 0 {
 		e.st.Contact, e.st.Tried = now.Add(-silent), now
 	}
@@ -320,7 +325,7 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 // before it copies that member's content, so that hidden content does not return to lookups.
 //
 // The last contacts of two members with a dead publisher are at most one polling interval apart. Any further silence at the other member
-// is that member's own fault, and is not inherited.
+// is that member's own fault, and is not inherited. An indexer that has never reached the publisher inherits all of it.
 func (t *Tracker) Inherit(id peer.ID, silent time.Duration) {
 	t.mu.Lock()
 	raised := t.raiseSilence(id, silent)
@@ -339,7 +344,9 @@ func (t *Tracker) raiseSilence(id peer.ID, silent time.Duration) bool {
 		return false
 	}
 	c := t.cfg.withOverrides(e.st)
-	silent = min(silent, t.now().Sub(e.st.Contact)+c.Interval)
+	if !e.neverReached {
+		silent = min(silent, t.now().Sub(e.st.Contact)+c.Interval)
+	}
 	if silent <= e.st.Silent {
 		return false
 	}
