@@ -1,14 +1,13 @@
 package main
 
 import (
-	"math"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/dustin/go-humanize"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/hostmemory"
 	"github.com/signpost-index/signpost/indexer"
 )
 
@@ -30,7 +29,7 @@ type memoryBudget struct {
 
 // fitMemory reduces the default budgets in cfg if the memory is too small for them. It warns if the result still does not fit.
 func (s *service) fitMemory(cfg *indexer.Config) {
-	available := availableMemory()
+	available := hostmemory.Available()
 	fixed := runtimeMemoryBytes + pageIndexBytes(cfg.DataDir) + 2*cfg.Denylist.MemoryBytes()
 	shrunk := shrinkDefaults(available-available/spareMemoryDivisor-fixed,
 		memoryBudget{&cfg.StoreMemory, minStoreMemory, s.settings.IsChosen(flagStoreMemory)},
@@ -67,18 +66,6 @@ func shrinkDefaults(bytes int64, budgets ...memoryBudget) (shrunk bool) {
 		}
 	}
 	return true
-}
-
-// availableMemory returns the memory of the machine, or the limit of the process's control group if that is lower. If neither is known, the
-// result exceeds any budget.
-func availableMemory() int64 {
-	available := uint64(math.MaxInt64)
-	for _, source := range []memlimit.Provider{memlimit.FromSystem, memlimit.FromCgroup} {
-		if bytes, err := source(); err == nil && bytes > 0 {
-			available = min(available, bytes)
-		}
-	}
-	return int64(available)
 }
 
 // pageIndexBytes estimates the memory that the store in a data directory needs in addition to its budget.
