@@ -1,9 +1,13 @@
 package main
 
 import (
+	"cmp"
+	"context"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -25,10 +29,57 @@ func findLocalIndex(c *cli.Context) error {
 	if conn, err := net.DialTimeout("tcp", text.Host(defaultAssignerAdmin), time.Second); err == nil {
 		return conn.Close()
 	}
-	daemons, _ := localDaemons(c.Context) // if none is found, the command's own error asks for --data
-	daemons = slices.DeleteFunc(daemons, func(d daemon) bool { return d.Role != "serve" })
-	if len(daemons) != 1 || daemons[0].dataDir == "" {
-		return nil
+	dir := localIndexDir(c.Context)
+	if dir == "" {
+		return nil // the command's own error asks for --data
 	}
-	return c.Set(flagData, daemons[0].dataDir)
+	return c.Set(flagData, dir)
+}
+
+// localIndexDir returns the data directory of signpost serve, if that runs exactly once on this machine. Otherwise it returns "".
+func localIndexDir(ctx context.Context) string {
+	daemons, _ := localDaemons(ctx) // an error leaves the list empty
+	daemons = slices.DeleteFunc(daemons, func(d daemon) bool { return d.Role != "serve" })
+	if len(daemons) != 1 {
+		return ""
+	}
+	return daemons[0].dataDir
+}
+
+// plainHTTPRefusal is the response of Go's HTTPS servers to a plain request.
+const plainHTTPRefusal = "Client sent an HTTP request to an HTTPS server"
+
+// suggestData adds a remedy to the error of a command that may have failed for lack of --data. Without that flag, a command knows neither
+// the ports of signpost serve, nor the credentials for its pool port. It matches the error's text, because not all commands wrap errors.
+func suggestData(c *cli.Context, err error) error {
+	if err == nil || err.Error() == "" || memberOf(c) != nil {
+		return err
+	}
+	said, at := err.Error(), c.String(flagAdmin)
+	isDefault := !c.IsSet(flagAdmin) && !c.IsSet(flagFind) && !c.IsSet(flagTo)
+	if c.Command.Name == "health" && c.Args().Present() {
+		at, isDefault = c.Args().First(), false
+	}
+	needsTLS := strings.Contains(said, plainHTTPRefusal)
+	var remedy string
+	switch {
+	case strings.Contains(said, "--"+flagData):
+		return err
+	case needsTLS && isDefault:
+		remedy = "for signpost serve, add --data " + cmp.Or(localIndexDir(c.Context), "DIR")
+	case needsTLS && at != "":
+		remedy = "for signpost serve, give --data DIR and --admin HOST:PORT, and for another daemon, an https URL"
+	case needsTLS:
+		remedy = "give an https URL or, for signpost serve on this machine, --data DIR instead"
+	case isDefault && strings.Contains(said, syscall.ECONNREFUSED.Error()):
+		remedy = "for signpost serve on another port, add --data DIR"
+	case at != "" && (strings.Contains(said, "tls: ") || !strings.Contains(at, "://")):
+		remedy = "for the pool port of signpost serve, add --data DIR"
+	default:
+		return err
+	}
+	if strings.HasSuffix(said, ".") {
+		return fmt.Errorf("%w %s", err, strings.ToUpper(remedy[:1])+remedy[1:])
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
 }

@@ -172,6 +172,9 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 				}
 				c.App.Metadata[metaSetup] = clientSetup(c, chosen)
 			}
+			if asksMember || cmd.Name == "find" || cmd.Name == "announce" { // their --data names a member too
+				return suggestData(c, action(c))
+			}
 			return action(c)
 		}
 	}

@@ -77,8 +77,8 @@ type statusReport struct {
 func runStatus(c *cli.Context) error {
 	if c.String(flagState) != "" {
 		if c.String(flagAdmin) == "" || c.Args().Present() || c.Bool(flagWatch) || c.String(flagPublisher) != "" {
-			return misused("--%s needs --%s, and cannot be combined with an argument, --%s or --%s",
-				flagState, flagAdmin, flagWatch, flagPublisher)
+			return misused("--%s needs --%s or --%s, and cannot be combined with an argument, --%s or --%s",
+				flagState, flagAdmin, flagData, flagWatch, flagPublisher)
 		}
 		return clientAction("indexer or assigner", newStatesClient, runStates)(c)
 	}
@@ -89,7 +89,7 @@ func runStatus(c *cli.Context) error {
 		return err
 	}
 	if c.Bool(flagWatch) && c.String(flagAdmin) == "" {
-		return misused("--%s needs --%s", flagWatch, flagAdmin)
+		return misused("--%s needs --%s or --%s", flagWatch, flagAdmin, flagData)
 	}
 	from, err := openStatus(c)
 	if err != nil {
