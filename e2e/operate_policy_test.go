@@ -59,3 +59,25 @@ func awaitLookupStatus(t *testing.T, base, name string, want int) {
 		return nil
 	})
 }
+
+func TestPolicyShowListsDeniedAndAllowedPublishers(t *testing.T) {
+	t.Parallel()
+	s := harness.StartServed(t, harness.WorkDir(t), "m")
+	id := harness.FloodPeer(t, "named").String()
+	allShow := func(texts ...string) {
+		t.Helper()
+		for _, line := range []string{"policy show", "policy show --admin " + s.Pool, "pool list"} {
+			s.AwaitOutput(t, line, texts...)
+		}
+	}
+	s.AwaitActive(t, 1)
+	s.Expect(t, "pool deny "+id, 0)
+	allShow("denied     publisher " + id)
+	s.AwaitOutput(t, "policy show", id+"  not as a publisher")
+	s.AwaitOutput(t, "policy show --json", `"Admission":{"Except":["`+id)
+
+	s.Expect(t, "pool deny all", 0)
+	s.Expect(t, "pool allow "+id, 0)
+	allShow("denied     all publishers", "allowed    publisher "+id)
+	s.AwaitOutput(t, "policy show", id+"  yes", "not as a publisher")
+}

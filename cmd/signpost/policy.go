@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 const flagReset = "reset"
@@ -79,36 +81,73 @@ func runPolicyShow(c *cli.Context) error {
 			return err
 		}
 		page := assigner.IntentsPage{Blocked: shared.Blocked(), Deleted: shared.Deleted(), Delegations: shared.Delegations()}
+		page.Intents.Policy.Deny, page.Intents.Policy.Except = shared.Admission()
+		page.Settings = memberSettings(c)
 		return showPolicy(c, own, page, unnamedMember(c) == nil)
 	})(c)
 }
 
+// memberSettings returns the settings of the pool of the member in --data. It returns nil if there is no such member, or no assigner
+// responds, because the rules that an indexer has stored are useful without them.
+func memberSettings(c *cli.Context) map[string]string {
+	member := memberOf(c)
+	if member == nil {
+		return nil
+	}
+	client, err := assigner.NewClient(member.called.URL(membership.Pool), poolClient(c), "")
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(c.Context, surveyTimeout)
+	defer cancel()
+	page, err := client.Intents(ctx)
+	if err != nil {
+		fmt.Fprintf(c.App.ErrWriter, "no assigner responds, so --%s and --%s are not shown\n", flagFollowOnly, flagDenylist)
+	}
+	return page.Settings
+}
+
+// admission is the rule that pool deny and pool allow set.
+type admission struct {
+	Deny   bool      `json:",omitzero"`
+	Except []peer.ID `json:",omitempty"`
+}
+
+func (a admission) denies(publisher peer.ID) bool {
+	return a.Deny != slices.Contains(a.Except, publisher)
+}
+
+// shownPolicy is what policy show prints with --json.
+type shownPolicy struct {
+	admin.Policy
+	Admission admission `json:",omitzero"`
+}
+
 func showPolicy(c *cli.Context, own admin.Policy, page assigner.IntentsPage, namesIndexer bool) error {
-	effective := poolpolicy.Combine(own, page.Blocked, page.Delegations)
+	effective := shownPolicy{poolpolicy.Combine(own, page.Blocked, page.Delegations), admission(page.Intents.Policy)}
 	answer := effective
 	if namesIndexer {
-		answer = own
+		answer = shownPolicy{Policy: own}
 	}
 	return show(c, answer, func(s screen.Layout) string {
 		return policyText(s, effective) + providerRuleLines(page) + otherRuleLines(page)
 	})
 }
 
-func policyText(s screen.Layout, p admin.Policy) string {
+func policyText(s screen.Layout, p shownPolicy) string {
 	word := map[bool]string{true: "yes", false: "no"}
-	rows := [][]any{{"everybody", word[p.Allow], word[p.Publish]}}
-	var named []peer.ID
-	named = append(append(named, p.AllowExcept...), p.PublishExcept...)
+	row := func(who any, id peer.ID) []any {
+		allow := p.Allow != slices.Contains(p.AllowExcept, id)
+		if allow && p.Admission.denies(id) {
+			return []any{who, "not as a publisher", word[false]}
+		}
+		return []any{who, word[allow], word[p.Publish != slices.Contains(p.PublishExcept, id)]}
+	}
+	rows := [][]any{row("everybody", "")}
+	named := slices.Concat(p.AllowExcept, p.PublishExcept, p.Admission.Except)
 	slices.Sort(named)
 	for _, id := range slices.Compact(named) {
-		allow, publish := p.Allow, p.Publish
-		if slices.Contains(p.AllowExcept, id) {
-			allow = !allow
-		}
-		if slices.Contains(p.PublishExcept, id) {
-			publish = !publish
-		}
-		rows = append(rows, []any{id, word[allow], word[publish]})
+		rows = append(rows, row(id, id))
 	}
 	text := s.Table([]string{"who", "taken", "may publish for others"}, rows)
 	for _, l := range p.Publishers {

@@ -118,7 +118,7 @@ func TestPoolListShowsMembersAndIntents(t *testing.T) {
 		{"(not read yet)", "http://b:3", "unknown", "connection refused"},
 		{"added", "admin=http://c:3"},
 		{"draining", idA + ", 1 hour ago by root: disk  is dying"},
-		{"replicas", idB + " has 3"}, {"assigned", idB + " to " + idA}, {"policy", "refused"}, {"policy", "except " + idB}, {"rebalance", "off"},
+		{"replicas", idB + " has 3"}, {"assigned", idB + " to " + idA}, {"denied", "all publishers"}, {"allowed", idB}, {"rebalance", "off"},
 		{"waiting", "it is drained, by alice; confirm with signpost pool confirm k3jf7a --admin http://"}, {"no --intents file"},
 		{"warning", "pool-file-stale"}, {"line 1: ingst"}, {"do: correct it"}, {"fe-1:3000: 2 of 3 are down"},
 		{"health", "2 critical, 1 warning"}, {"a:3: input/output error"},

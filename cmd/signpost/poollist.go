@@ -291,12 +291,7 @@ func intentLines(p assigner.IntentsPage, now time.Time) string {
 	for _, w := range in.Pins {
 		t.Line("assigned   %s to %s", w.Publisher, strings.Join(text.All(w.Indexers), ", "))
 	}
-	if in.Policy.Deny {
-		t.Line("policy     publishers are refused")
-	}
-	for _, id := range in.Policy.Except {
-		t.Line("policy     except %s", id)
-	}
+	t.WriteString(admissionLines(p))
 	t.WriteString(providerRuleLines(p))
 	if in.NoRebalance {
 		t.Line("rebalance  off")

@@ -187,8 +187,8 @@ func settingLines(settings, origins map[string]string) string {
 	return t.String()
 }
 
-// otherRuleLines formats the rules of a pool that are not set with signpost policy.
-func otherRuleLines(page assigner.IntentsPage) string {
+// admissionLines formats the publishers that pool deny and pool allow have named.
+func admissionLines(page assigner.IntentsPage) string {
 	var t screen.Text
 	exception := "denied     publisher %s, by pool deny"
 	if page.Intents.Policy.Deny {
@@ -198,6 +198,13 @@ func otherRuleLines(page assigner.IntentsPage) string {
 	for _, id := range page.Intents.Policy.Except {
 		t.Line(exception, id)
 	}
+	return t.String()
+}
+
+// otherRuleLines formats the rules of a pool that are not set with signpost policy.
+func otherRuleLines(page assigner.IntentsPage) string {
+	var t screen.Text
+	t.WriteString(admissionLines(page))
 	if only := cmp.Or(page.Settings[flagFollowOnly], none); only != none {
 		t.Line("followed   only %s, by --%s", only, flagFollowOnly)
 	}

@@ -166,6 +166,11 @@ func (p *Policy) Named() []peer.ID {
 	return slices.AppendSeq(named, maps.Keys(p.stopped))
 }
 
+// Admission returns whether publishers are denied by default, and the exceptions to that default in sorted order.
+func (p *Policy) Admission() (deny bool, except []peer.ID) {
+	return p.denyByDefault, slices.Sorted(maps.Keys(p.except))
+}
+
 // Blocked returns the blocked providers in sorted order.
 func (p *Policy) Blocked() []peer.ID { return slices.Sorted(maps.Keys(p.blocks)) }
 
