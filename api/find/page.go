@@ -98,7 +98,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	if !localOnly {
 		p.Forwarding = selection.ForwardingNotice(h.finder)
 	}
-	if r.TLS != nil {
+	if r.TLS != nil || r.Header.Get("X-Forwarded-Proto") == "https" {
 		p.URL = "https://" + r.Host
 	}
 	if p.Complete {
