@@ -36,6 +36,7 @@ func TestAlertsIgnoreBrokenPublisherInPool(t *testing.T) {
 		})
 	}, map[string]string{"indexer": "publisher-gap"})
 	f.fires(t, p.Dir, map[string][]string{"SignpostPublisherGap": nil})
+	normalState{metrics: o.daemons, health: []string{p.Admin}, says: "publisher-gap"}.staysQuiet(t, p.Dir)
 
 	const survives = "the pool would survive the loss of any one indexer\n"
 	if r := harness.Command(t, "health", p.Admin); r.Code != 0 || !strings.HasPrefix(r.Stdout, "ok; "+survives) {

@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"os/exec"
@@ -189,6 +190,31 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 		"SignpostBackendDown": {"frontend"}, "SignpostPoolNodeSilent": {"assigner"}, "SignpostLookupsPartial": {"frontend"},
 		"SignpostLookupsUndecided": {"frontend"}, "SignpostDown": {first.Name}, "SignpostNoQuorum": nil, "SignpostLookupsFail": nil,
 	})
+
+	// Kubo uses only Delegated Routing, so its lookups alone must cause the same alerts.
+	isOfFindAPI := func(series string, _ float64) bool { return strings.HasPrefix(series, "signpost_find_") }
+	askAsKubo := func() {
+		for key, want := range map[cid.Cid]int{harness.Raw(mhs[0]): http.StatusServiceUnavailable, harness.Raw(stay[0]): http.StatusOK} {
+			harness.Eventually(t, fmt.Sprint("Delegated Routing returns ", want), func() error {
+				a, err := harness.Get(fe.HTTP+"/routing/v1/providers/"+key.String(), harness.AsJSON)
+				if err == nil && a.Status != want {
+					err = fmt.Errorf("status %d", a.Status)
+				}
+				return err
+			})
+		}
+	}
+	askAsKubo() // this creates the series
+	earlier := scrape(t, o.daemons)
+	askAsKubo()
+	f = fault{before: maps.Clone(f.before), after: scrape(t, o.daemons), elapsed: f.elapsed}
+	for series, v := range earlier {
+		if strings.HasPrefix(series, "signpost_routing_answers_total{") {
+			f.before[series] = v
+		}
+	}
+	maps.DeleteFunc(f.after, isOfFindAPI)
+	f.fires(t, p.Dir, map[string][]string{"SignpostLookupsPartial": {"frontend"}, "SignpostLookupsUndecided": {"frontend"}})
 
 	others := slices.DeleteFunc(slices.Clone(p.Indexers), func(ix *harness.Indexer) bool { return ix == first })
 	f = o.after(others[0].Kill, map[string]string{"frontend": "no-quorum"})

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -76,6 +77,13 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 		}
 		return errors.Join(errs...)
 	})
+
+	// The main panels must show the lookups of Kubo, which does not use the find API.
+	for _, q := range queries {
+		if q.title == "Lookups" || q.title == "Lookup latency" {
+			prometheus.await(t, "("+strings.ReplaceAll(q.expr, "signpost_find_request_seconds", "absent")+") > 0")
+		}
+	}
 
 	fires := func(alert string, at *harness.Served) {
 		t.Helper()

@@ -155,6 +155,12 @@ func (f fault) values(series string) string {
 	return strings.Join(parts, " ")
 }
 
+// inputSeries is a series with its samples in promtool's notation.
+type inputSeries struct {
+	Series string `json:"series"`
+	Values string `json:"values"`
+}
+
 // firing is an expected alert with its labels and annotations.
 type firing struct {
 	Labels      map[string]string `json:"exp_labels"`
@@ -169,21 +175,17 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 	if f.elapsed > firesWithin-time.Minute {
 		t.Fatalf("the fault was seen after %s only", f.elapsed)
 	}
-	type input struct {
-		Series string `json:"series"`
-		Values string `json:"values"`
-	}
 	type check struct {
 		At     string   `json:"eval_time"`
 		Alert  string   `json:"alertname"`
 		Alerts []firing `json:"exp_alerts"`
 	}
-	var series []input
+	var series []inputSeries
 	names := maps.Clone(f.before)
 	maps.Copy(names, f.after)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if v := names[name]; v-v == 0 { // neither infinite nor NaN
-			series = append(series, input{name, f.values(name)})
+			series = append(series, inputSeries{name, f.values(name)})
 		}
 	}
 	var checks []check
@@ -207,11 +209,37 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 		}
 		checks = append(checks, c)
 	}
+	if err := testRules(t, dir, map[string]any{"input_series": series, "alert_rule_test": checks}); err != nil {
+		t.Error(err)
+	}
+}
+
+// checkNoAlert returns an error if an alert would fire in a lasting state, in which the gauges keep their values, and the counters keep
+// growing as they did between two scrapes.
+func checkNoAlert(t *testing.T, dir string, before, after scrapes) error {
+	var series []inputSeries
+	for name, v := range after {
+		var growth float64
+		if strings.Contains(name, "_total{") {
+			growth = max(v-before[name], 0)
+		}
+		if v-v == 0 { // neither infinite nor NaN
+			series = append(series, inputSeries{name, fmt.Sprintf("%f+%fx%d", v, growth, samplesWell)})
+		}
+	}
+	check := map[string]any{"expr": "ALERTS", "eval_time": faultAfter.String(), "exp_samples": []any{}}
+	return testRules(t, dir, map[string]any{"input_series": series, "promql_expr_test": []any{check}})
+}
+
+// testRules runs one of promtool's test groups against the alerting rules.
+func testRules(t *testing.T, dir string, group map[string]any) error {
+	t.Helper()
+	group["interval"] = scrapeEvery.String()
 	// promtool expects a YAML file, and accepts JSON because it is a subset of YAML.
 	b, err := json.MarshalIndent(map[string]any{
 		"rule_files":          []string{alertsFile(t)},
 		"evaluation_interval": "30s",
-		"tests":               []any{map[string]any{"interval": scrapeEvery.String(), "input_series": series, "alert_rule_test": checks}},
+		"tests":               []any{group},
 	}, "", " ")
 	if err != nil {
 		t.Fatal(err)
@@ -221,6 +249,7 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command(promtool(t), "test", "rules", file).CombinedOutput(); err != nil {
-		t.Errorf("promtool test rules %s: %v\n%s", file, err, bytes.TrimSpace(out[:min(len(out), 8<<10)]))
+		return fmt.Errorf("promtool test rules %s: %w\n%s", file, err, bytes.TrimSpace(out[:min(len(out), 8<<10)]))
 	}
+	return nil
 }

@@ -390,7 +390,9 @@ func (h *handler) recordOutcome(r *http.Request, outcome string, err error) {
 
 // markPartial counts a partial response, lists the missing backends in its header, and disables caching.
 func (h *handler) markPartial(w http.ResponseWriter, partial *PartialError) {
-	h.metrics.partial.Inc()
+	if answer.PartialOutcome(partial.Header()) == "partial" {
+		h.metrics.partial.Inc()
+	}
 	answer.MarkPartial(w.Header(), partial.Header())
 }
 

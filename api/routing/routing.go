@@ -119,7 +119,7 @@ func (h *handler) initMetrics(reg prometheus.Registerer) {
 	h.answer = factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "signpost_routing_answers_total",
 		Help: "Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503), " +
-			"fallback-failed (503) or failed.",
+			"fallback-partial, fallback-failed (503), failed (500) or canceled (by the client).",
 	}, []string{"outcome"})
 	h.took = factory.NewHistogram(prometheus.HistogramOpts{
 		Name:    "signpost_routing_request_seconds",
@@ -256,7 +256,7 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, q *query, a *answ
 		h.fail(w, r, a.Err)
 		return
 	case partial != nil:
-		outcome = "partial"
+		outcome = answer.PartialOutcome(partial.Header())
 		answer.MarkPartial(header, partial.Header())
 	case a.Count == 0:
 		outcome = "empty"
@@ -278,10 +278,13 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	h.recordOutcome(r, answer.Refuse(w, err, h.cache), err)
 }
 
-// recordOutcome counts the outcome of a request. It logs failures, unless the client canceled the request.
+// recordOutcome counts the outcome of a request. It logs failures. A client disconnect is not a failure.
 func (h *handler) recordOutcome(r *http.Request, outcome string, err error) {
+	if outcome == "failed" && (r.Context().Err() != nil || errors.Is(err, context.Canceled)) {
+		outcome = "canceled"
+	}
 	h.answer.WithLabelValues(outcome).Inc()
-	if outcome == "failed" && r.Context().Err() == nil {
+	if outcome == "failed" {
 		h.log.Error("find for delegated routing failed", "path", r.URL.Path, "err", err)
 	}
 }

@@ -18,11 +18,11 @@ groups:
     interval: 30s
     rules:
       # Conditions that the daemons report. signpost health URL shows the details.
-      # The first two stay silent while an assigner reports that other indexers have room.
+      # The first two stay silent while other indexers have room, or a fallback has the rest.
       # If this Prometheus also scrapes other pools or standalone indexers, add a label that
       # identifies the pool to "on (code)".
       - alert: SignpostDiskFilling
-        expr: signpost_health_condition{code="disk-filling"} == 1 unless on (code) signpost_assigner_room_elsewhere == 1
+        expr: signpost_health_condition{code="disk-filling"} == 1 unless (signpost_health_condition{severity="info"} unless on (code) signpost_assigner_room_elsewhere) unless on (code) signpost_assigner_room_elsewhere == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -430,8 +430,9 @@ groups:
           doc: doc/reference/health.md#assigners-both-active
           summary: "two assigners are active at the same time"
           remedy: "restore the connection from the standby to the primary"
+      # A healthy pool can have single replicas: by configuration, or if it is full as planned.
       - alert: SignpostWouldNotSurvive
-        expr: signpost_assigner_survives_indexer_loss == 0
+        expr: signpost_assigner_survives_indexer_loss == 0 and ignoring (severity) signpost_assigner_problems > 0
         for: 4m
         labels: {severity: warning}
         annotations:
@@ -448,27 +449,36 @@ groups:
           doc: doc/manual/troubleshooting.md#a-daemon-does-not-start
           summary: "Prometheus cannot scrape a daemon"
           remedy: "restart it; its log says why it stopped"
-      # Failures that clients see.
+      # Failures that clients see, in the find API or in Delegated Routing. The first two need an
+      # unresponsive indexer, because an overload or a size limit increases the same counters.
       - alert: SignpostLookupsUndecided
-        expr: increase(signpost_find_undecided_total[5m]) > 0
+        expr: >-
+          (increase(signpost_find_undecided_total[5m]) > 0
+          or sum without (outcome) (increase(signpost_routing_answers_total{outcome="undecided"}[5m])) > 0)
+          and ignoring (code, severity) signpost_health_condition{code="backend-down"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           code: backend-down
           doc: doc/reference/health.md#backend-down
           summary: "lookups return 503, because indexers that may have the content did not respond"
-          remedy: "restart these indexers, or remove them from the pool"
+          remedy: "restart the indexers that are down; remove one only if it is permanently gone; for their names, run signpost health"
       - alert: SignpostLookupsPartial
-        expr: increase(signpost_find_partial_total[5m]) > 0
+        expr: >-
+          (increase(signpost_find_partial_total[5m]) > 0
+          or sum without (outcome) (increase(signpost_routing_answers_total{outcome="partial"}[5m])) > 0)
+          and ignoring (code, severity) signpost_health_condition{code="backend-down"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           code: backend-down
           doc: doc/reference/health.md#backend-down
           summary: "lookups return partial results, because some indexers did not respond"
-          remedy: "restart these indexers, or remove them from the pool"
+          remedy: "restart the indexers that are down; remove one only if it is permanently gone; for their names, run signpost health"
       - alert: SignpostLookupsFail
-        expr: increase(signpost_find_failed_total[5m]) > 0
+        expr: >-
+          increase(signpost_find_failed_total[5m]) > 0
+          or sum without (outcome) (increase(signpost_routing_answers_total{outcome="failed"}[5m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -56,6 +56,15 @@ func MarkPartial(header http.Header, missing string) {
 	header.Set("Access-Control-Expose-Headers", HeaderPartial+", Retry-After")
 }
 
+// PartialOutcome returns the outcome of a response that has results, but lacks those of the named backends. It is "fallback-partial" if
+// only the fallback index is missing, which is normal for a distant one, and otherwise "partial".
+func PartialOutcome(missing string) string {
+	if missing == selection.FallbackBackend {
+		return "fallback-partial"
+	}
+	return "partial"
+}
+
 // markSource sets HeaderSource, unless source is empty.
 func markSource(header http.Header, source string) {
 	if source != "" {

@@ -200,7 +200,7 @@ func (s *stream[R, P]) finish(found Found[R]) *Answer {
 	}
 	if partial, ok := errors.AsType[isPartial](found.Err); ok {
 		header.Set(http.TrailerPrefix+HeaderPartial, partial.Header())
-		note(s.r, "partial", found.Err)
+		note(s.r, PartialOutcome(partial.Header()), found.Err)
 	}
 	return &Answer{Streamed: true, Count: s.sent, Err: found.Err}
 }

@@ -69,8 +69,8 @@ func (c *Counters) add(name string, m *dto.Metric) {
 		c.partial += value
 	case "signpost_routing_answers_total":
 		c.requests += value
-		switch label { // ignore the label "failed", which includes clients that disconnected
-		case "undecided":
+		switch label {
+		case "undecided", "failed":
 			c.failed += value
 		case "partial":
 			c.partial += value
