@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 const (
@@ -45,7 +46,8 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	anonymous := !h.hasLineToken(r)
-	if anonymous && (!h.allowsAnonymousLines() || isProxied(r)) {
+	// A proxy may limit or filter lookups, which it cannot do on a multiplexed connection.
+	if anonymous && (!h.allowsAnonymousLines() || httpheader.IsProxied(r.Header)) {
 		api.Error(w, http.StatusUnauthorized,
 			"a multiplexed connection to this server requires the pool's index secret: start the frontend with --index-secret FILE")
 		return
@@ -97,14 +99,6 @@ func (h *handler) hasLineToken(r *http.Request) bool {
 
 func (h *handler) allowsAnonymousLines() bool {
 	return h.cfg.AllowAnonymousLines != nil && h.cfg.AllowAnonymousLines()
-}
-
-// isProxied reports whether r has passed through an HTTP proxy. The proxy may limit or filter lookups, which it cannot
-// do on a multiplexed connection.
-func isProxied(r *http.Request) bool {
-	return slices.ContainsFunc([]string{"Forwarded", "Via", "X-Forwarded-For", "X-Real-Ip"}, func(name string) bool {
-		return len(r.Header[name]) > 0
-	})
 }
 
 // servedLine is the server's end of a multiplexed connection.

@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // DefaultRate is the default of Config.Rate.
@@ -111,7 +112,7 @@ func (f *Fallback) Handler(next http.Handler) http.Handler {
 				u.loops.inspect(r)
 			}
 			w, r = restrictToLocal(w, r)
-		case u != nil && isProxied(r):
+		case u != nil && httpheader.IsProxied(r.Header):
 			var c *claim
 			r, c = f.slots.withClaim(r)
 			defer c.release()

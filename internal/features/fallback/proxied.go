@@ -12,7 +12,7 @@ import (
 
 // A load balancer has a fixed number of connections to each machine, 600 in the manual's configuration, and queues further requests. If a
 // slow index could occupy all of them, local hits would wait in that queue. A request that has come through a proxy therefore needs a slot
-// to wait beyond briefWait. At DefaultRate, the slots and the brief waits together take fewer than 600 connections.
+// to wait beyond pollInterval. At DefaultRate, the slots and those short waits together take about 400 connections.
 
 const (
 	// The number of slots, in percent of the rate. Local hits can use the fewest, and a client that holds fewer than fewSlots the most.
@@ -35,10 +35,6 @@ type slots struct {
 
 func newSlots(rate int) *slots {
 	return &slots{rate: min(max(rate, DefaultRate), maxConcurrent), byClient: make(map[netip.Addr]int)}
-}
-
-func isProxied(r *http.Request) bool {
-	return len(r.Header["X-Forwarded-For"])+len(r.Header["Forwarded"])+len(r.Header["Via"]) > 0
 }
 
 // claim is the right of one request to take a slot. All keys of a batch share it.

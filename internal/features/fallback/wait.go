@@ -21,7 +21,7 @@ const (
 	// maxResultWait replaces maxWait once a response that is not streamed has results. indexstar keeps a stream open for its slowest
 	// backend, but would send JSON after this time.
 	maxResultWait = 5 * time.Second
-	// briefWait replaces maxWait for a local hit whose response is not streamed, and for a lookup that gets no slot.
+	// briefWait replaces maxWait for a local hit whose response is not streamed.
 	briefWait = 300 * time.Millisecond
 	// pollInterval is how often a waiting lookup checks the progress of its call.
 	pollInterval = 100 * time.Millisecond
@@ -78,7 +78,7 @@ func (u *upstream) await(ctx context.Context, c *call, d demand, early func([]fi
 		switch {
 		case u.prober.isUnresponsive():
 			return c.abandon(errUnresponsive)
-		case age >= briefWait && !takeSlot(ctx, d.isHit):
+		case !takeSlot(ctx, d.isHit):
 			return c.abandon(errNoSlot)
 		case stream == nil && paused && age >= maxResultWait && slices.ContainsFunc(r.results, isWanted):
 			return c.abandon(errUnfinished)
