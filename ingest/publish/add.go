@@ -67,6 +67,9 @@ type Options struct {
 	Metadata []byte
 	Profile  string
 	Hidden   bool
+	// RefuseEmptied makes a path fail if it, or a directory in it, is empty now and was published with content. RefuseUnreadable makes it
+	// fail if a file or directory of the published version cannot be read. The published version then stays.
+	RefuseEmptied, RefuseUnreadable bool `json:"-"`
 	// KeepPrevious keeps the blocks findable that a path's new content shares with its previous one. The previous content then stays
 	// advertised until the caller passes the result of [Publisher.Superseded] to [Publisher.RemoveSuperseded]. Its other blocks are no
 	// longer served.

@@ -122,6 +122,9 @@ func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, pro
 			if add.content == nil {
 				continue
 			}
+			if err := d.repair(ctx, add.content, add.work, add.meter); err != nil {
+				return err
+			}
 			if add.Added, err = d.advertise(ctx, add.content, add.work, o, add.meter); err != nil {
 				return err
 			}
@@ -147,7 +150,8 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 		if src.List { // publishing the file itself would withdraw everything that it lists
 			return errors.New("it is published as a list of CIDs: update the list with --cids, or remove it before you publish the file")
 		}
-		if src.Path == abs && src.Index != "" && src.problem() == nil && !slices.ContainsFunc(c.Sources, (*source).vanished) {
+		isSameCAR := src.Path == abs && src.Index != "" && src.problem() == nil
+		if isSameCAR && !slices.ContainsFunc(c.Sources, (*source).vanished) && p.isIntact(c, src) {
 			add.Added = published.whole(c).added(src, true)
 			return nil
 		}
@@ -157,7 +161,13 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 	}
 	ctx, cancel := context.WithCancel(ctx) // stops the sorter
 	defer cancel()
-	add.content, err = p.read(ctx, probe, add.work, o, add.meter)
+	b, err := p.read(ctx, probe, add.work, o, add.meter)
+	if err == nil {
+		err = p.checkGaps(ctx, published, b, add.meter.gaps, o)
+	}
+	if err == nil {
+		add.content = b
+	}
 	return err
 }
 

@@ -67,7 +67,7 @@ func (c chain) forEachEntry(heads []cid.Cid, fn func(multihash.Multihash) error)
 		for k.Defined() {
 			block, err := c.block(k)
 			if err != nil {
-				return fmt.Errorf("read %s: %w; restore the file, or remove the content and publish it again", c.path(k), err)
+				return fmt.Errorf("%s is damaged or missing: %w", c.path(k), err)
 			}
 			chunk, err := schema.DecodeEntryChunk(k, block)
 			if err != nil {
@@ -82,6 +82,11 @@ func (c chain) forEachEntry(heads []cid.Cid, fn func(multihash.Multihash) error)
 		}
 	}
 	return nil
+}
+
+// checkEntries returns an error if a chunk of the linked lists that start at heads cannot be read.
+func (c chain) checkEntries(heads []cid.Cid) error {
+	return c.forEachEntry(heads, func(multihash.Multihash) error { return nil })
 }
 
 // write writes a block, unless an intact copy exists, and returns its CID. The block becomes durable in draft.commit.

@@ -14,6 +14,8 @@ type meter struct {
 	last time.Time
 
 	skipped, unreadable int // reported in Added.Skipped and Added.Unreadable
+
+	gaps gaps
 }
 
 const meterInterval = 100 * time.Millisecond

@@ -86,6 +86,9 @@ func (p *Publisher) NamedIn(dir string, lists ...string) (names []string, err er
 					break
 				}
 			}
+			if errors.Is(err, ErrNotPublished) && name != "" {
+				err = x.explainNotPublished(p.chain, dir, name)
+			}
 			if err != nil {
 				return nil, fmt.Errorf("%q: %w", name, err)
 			}

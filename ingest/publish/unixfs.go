@@ -57,6 +57,7 @@ type importer struct {
 	meter        *meter
 
 	left, cars int // numbers of hidden files skipped, and of CARs imported as plain files
+	files      int // number of files and symbolic links imported
 }
 
 // unreadable marks an error from reading an input file, as opposed to an error from writing the CAR.
@@ -108,6 +109,7 @@ func (im *importer) file(ctx context.Context, path string) (format.Node, error) 
 	if err != nil {
 		return nil, fmt.Errorf("import %s: %w", path, err)
 	}
+	im.files++
 	return root, nil
 }
 
@@ -135,6 +137,7 @@ func (im *importer) symlink(ctx context.Context, path string) (format.Node, erro
 	if err != nil {
 		return nil, fmt.Errorf("import %s: %w", path, err)
 	}
+	im.files++
 	node := merkledag.NodeWithData(data)
 	if err := node.SetCidBuilder(cidBuilder); err != nil {
 		return nil, err
@@ -151,6 +154,8 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 	if err != nil {
 		return nil, err
 	}
+	found := &im.meter.gaps
+	filesBefore, emptyBefore := im.files, len(found.empty)
 	for _, e := range entries {
 		if !im.hidden && e.Name()[0] == '.' {
 			im.left++
@@ -167,6 +172,7 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 			im.meter.note("%s is skipped: %v", filepath.Join(path, e.Name()), cause)
 			if !errors.Is(cause, fs.ErrNotExist) { // a file that was deleted during the import is not a failure
 				im.meter.unreadable++
+				found.unreadable = append(found.unreadable, filepath.Join(path, e.Name()))
 			}
 			continue
 		}
@@ -179,6 +185,9 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 		if err := dir.AddChild(ctx, e.Name(), child); err != nil {
 			return nil, fmt.Errorf("import %s: add %q: %w", path, e.Name(), err)
 		}
+	}
+	if im.files == filesBefore {
+		found.empty = append(found.empty[:emptyBefore], path)
 	}
 	node, err := dir.GetNode()
 	if err != nil {
