@@ -74,11 +74,13 @@ func publishCommand() *cli.Command {
 			stringFlag(flagFind, defaultFindURL,
 				"`URL` of a frontend or indexer at which to check that everything is indexed, or none; separate several with commas"),
 			settings.ListFlag(flagPublisherAddr,
-				"`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: guessed from --listen)"),
+				"`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: as in the previous run, "+
+					"or else auto, a guess from --listen)"),
 			settings.ListFlag(flagProviderAddr,
-				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
+				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: as in the previous run, "+
+					"or else auto, the same as --publisher-addr)"),
 			stringFlag(flagCIDs, "", "`FILE` that lists CIDs to advertise for the node at --provider-addr, or - for standard input"),
-			boolFlag(flagAllowEmpty, "accept an empty list from --cids, which withdraws the previous list"),
+			boolFlag(flagAllowEmpty, "accept an empty list, file or directory in place of published content, which withdraws that content"),
 			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, "+
 				"or metadata as base64:... (default: ipfs-gateway-http, or for --cids what --provider-addr implies)"),
 			stringFlag(flagUpdateMetadata, "", "change the advertised protocols of all published content to `NAMES` (same format "+
@@ -86,7 +88,8 @@ func publishCommand() *cli.Command {
 			settings.NameListFlag(flagRemove, "`PATH`, context ID (base64) or root CID of content to remove from the index; repeatable"),
 			boolFlag(flagList, "list the published content, and whether each index in --find has indexed it"),
 			boolFlag(flagWait, "exit once the pool has indexed everything"),
-			durationFlag(flagWaitLimit, 0, "fail if not everything is indexed after this `DURATION`; 0 for no limit"),
+			durationFlag(flagWaitLimit, 0, "fail if not everything is indexed after this `DURATION`; 0 for no limit. "+
+				"Without this flag, --wait fails if the index makes no progress"),
 			boolFlag(flagHidden, "include files whose names begin with a dot"),
 			stringFlag(flagCIDProfile, publish.ProfileKubo,
 				"`PROFILE` that determines the CIDs of files and directories: "+publish.ProfileKubo+
@@ -146,6 +149,9 @@ func runPublish(s *service) error {
 	if p.server.Own.List {
 		return p.server.List(c.Context)
 	}
+	if err := p.server.Recall(c.Context, cfg.Dir); err != nil {
+		return err
+	}
 	if err := p.listen(cfg); err != nil {
 		return err
 	}
@@ -177,6 +183,14 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 		return cfg, misused("PATH: %v", err)
 	}
 	if p.server.Own, err = publishValues(c); err != nil {
+		return cfg, err
+	}
+	if !p.settings.IsChosen(flagCIDProfile) {
+		p.server.Own.Profile = "" // a published path keeps its profile
+	}
+	p.server.Own.NoHidden = p.settings.IsChosen(flagHidden) && !c.Bool(flagHidden)
+	p.server.Own.NoLimit = p.settings.IsChosen(flagWaitLimit) && c.Duration(flagWaitLimit) == 0
+	if err := checkPublisherDir(c); err != nil {
 		return cfg, err
 	}
 	cfg = publish.Config{Topic: c.String(flagTopic), Codec: codecs[c.String(flagCodec)], Prune: true, Logger: p.log}
@@ -259,6 +273,8 @@ func publishValues(c *cli.Context) (o publisher.Order, err error) {
 		Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
 		Find:    c.String(flagFind), List: c.Bool(flagList), Wait: c.Bool(flagWait), Limit: c.Duration(flagWaitLimit),
 		JSON: c.Bool(flagJSON),
+		// A list is checked before it is forwarded, and the running publisher of an earlier release would reject the field.
+		AllowEmpty: c.Bool(flagAllowEmpty) && c.Args().Present(),
 	}
 	errs := [9]error{dataGiven(c)}
 	if name := c.String(flagCodec); codecs[name] == 0 {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"net"
+	"slices"
+	"strings"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -14,8 +16,14 @@ import (
 )
 
 func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
+	if isAutoAddr(c, flag) {
+		return nil, nil
+	}
 	var out []multiaddr.Multiaddr
 	for _, text := range settings.ListOf(c, flag) {
+		if text == publisher.AutoAddr {
+			return nil, misused("--%s %s cannot be combined with another --%[1]s", flag, text)
+		}
 		a, err := publisher.ParseAddr(text)
 		if err != nil {
 			return nil, misused("--%s %q: %v; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
@@ -27,6 +35,10 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 		out = append(out, a)
 	}
 	return out, nil
+}
+
+func isAutoAddr(c *cli.Context, flag string) bool {
+	return slices.Equal(settings.ListOf(c, flag), []string{publisher.AutoAddr})
 }
 
 // ownAddrFlag is like addrFlag for addresses of the given peer. It removes a trailing /p2p component that names this
@@ -49,11 +61,16 @@ func ownAddrFlag(c *cli.Context, flag string, own peer.ID) ([]multiaddr.Multiadd
 	return addrs, err
 }
 
-// publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr. The
-// default is the listener's address on the network interface that is used to send announces.
+// publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr in this or an earlier run.
+// The default is the listener's address on the network interface that is used to send announces.
 func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
 	if len(p.server.Addrs) > 0 {
 		return p.server.Addrs, nil
+	}
+	isPortChosen := p.c.IsSet(flagListen) && !strings.HasSuffix(p.c.String(flagListen), ":0")
+	p.server.Guess = &publisher.Guess{
+		Temporary: p.server.Own.Wait && !isPortChosen,
+		Unrouted:  ln.Addr().(*net.TCPAddr).IP.IsUnspecified() && (!p.c.IsSet(flagAnnounce) || len(p.server.Own.Announce) == 0),
 	}
 	guess, err := publisher.ParseAddr(urlAt(ln, localIPFacing(p.server.Own.Announce)))
 	return []multiaddr.Multiaddr{guess}, err
@@ -70,5 +87,6 @@ func (p *publishing) readAddrFlags(key crypto.PrivKey) error {
 	}
 	provider, err := ownAddrFlag(p.c, flagProviderAddr, id)
 	p.server.Own.Addrs = text.All(provider)
+	p.server.AutoAddrs, p.server.Own.AutoAddrs = isAutoAddr(p.c, flagPublisherAddr), isAutoAddr(p.c, flagProviderAddr)
 	return err
 }

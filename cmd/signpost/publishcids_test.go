@@ -161,8 +161,11 @@ func TestCIDListNeedsProviderAddr(t *testing.T) {
 	if said, err := publishAlone(t, data, "$A", "--cids", "-", "--provider-addr", kuboAddr); err != nil || strings.Contains(said, warning) {
 		t.Fatalf("got error %v, want success without a warning:\n%s", err, said)
 	}
-	if said, err := publishAlone(t, data, ""); err != nil || !strings.Contains(said, warning) {
-		t.Errorf("restart without --provider-addr: got error %v, want a warning:\n%s", err, said)
+	if said, err := publishAlone(t, data, "$B", "--cids", "-"); err != nil || strings.Contains(said, "addresses") {
+		t.Errorf("restart without --provider-addr: got error %v, want success with the same address:\n%s", err, said)
+	}
+	if said, err := publishAlone(t, data, "", "--provider-addr", "auto"); err != nil || !strings.Contains(said, warning) {
+		t.Errorf("restart with --provider-addr auto: got error %v, want a warning:\n%s", err, said)
 	}
 }
 

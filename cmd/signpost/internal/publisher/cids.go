@@ -237,7 +237,7 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 		}
 		say.event("note", map[string]any{"path": list.Name, "note": note, "added": update.New, "dropped": update.Dropped}, "%s", note)
 	}
-	o.awaited[string(update.ContextID)] = true
+	o.expect(update.ContextID, update.Unchanged)
 	say.added(list.Name, update.Added, time.Since(start))
 	return nil
 }
@@ -268,17 +268,6 @@ func isHTTPAddr(addr string) bool {
 	return slices.ContainsFunc(multiaddr.StringCast(addr).Protocols(), func(p multiaddr.Protocol) bool {
 		return p.Code == multiaddr.P_HTTP || p.Code == multiaddr.P_HTTPS
 	})
-}
-
-// providerAddrs returns the values of --provider-addr that apply to o, or nil if neither o nor the serving process has any.
-func (s *Server) providerAddrs(o Order) []string {
-	if len(o.Addrs) == 0 {
-		o = s.Own
-	}
-	if o.defaultAddrs {
-		return nil
-	}
-	return o.Addrs
 }
 
 // isCIDList reports whether c is only advertised here, and another node serves it.

@@ -21,7 +21,7 @@ import (
 // storetheindex sets a provider's LastAdvertisement before it fetches that advertisement's entries. This file finds out when it is done.
 
 const (
-	// secondsPerKey is how long the same multihash is looked up. A CDN that ignores the query may keep its 404.
+	// secondsPerKey is how long the same multihash is looked up. The index may deny some of them.
 	secondsPerKey = 10
 	// maxLookupBytes limits the response to such a lookup.
 	maxLookupBytes = 16 << 20

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
-	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -40,11 +39,37 @@ type Order struct {
 	// CIDs is the list that --cids names, or nil.
 	CIDs *CIDList `json:",omitempty"`
 
-	stays        bool // this is the serving process's own order, and the process keeps serving afterwards
-	defaultAddrs bool // Addrs are the publisher's own addresses, because --provider-addr is not set
+	AllowEmpty bool `json:",omitempty"`
+	AutoAddrs  bool `json:",omitempty"` // --provider-addr is AutoAddr
+	NoHidden   bool `json:",omitempty"` // --hidden=false is given explicitly
+	NoLimit    bool `json:",omitempty"` // --wait-limit 0 is given explicitly
+
+	isOwn bool // this is the serving process's own order
+	stays bool // isOwn, and the process keeps serving afterwards
 
 	// awaited collects the context IDs of the content that lookups must find before the order is reported as indexed.
 	awaited map[string]bool
+	// unchanged holds those of awaited for which the order has created no advertisement.
+	unchanged map[string]bool
+}
+
+// absolute resolves a path that the user has given.
+func (o Order) absolute(path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
+	}
+	return filepath.Join(o.Dir, path)
+}
+
+// expect records content that lookups must find.
+func (o Order) expect(contextID []byte, unchanged bool) {
+	id := string(contextID)
+	if !unchanged {
+		delete(o.unchanged, id)
+	} else if !o.awaited[id] { // another path of this order may just have published the same content
+		o.unchanged[id] = true
+	}
+	o.awaited[id] = true
 }
 
 // execute executes the work that one run of signpost publish has requested. A path that fails does not prevent the
@@ -60,19 +85,23 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	if o.Wait || o.stays {
 		s.waiting.Add(1)
 		defer s.waiting.Add(-1)
-		for _, w := range watches {
-			w.warnIfIndexIsAhead(ctx, s.Publisher)
-		}
 	}
-	o.awaited = make(map[string]bool)
+	before := s.surveyIndexes(ctx, watches)
+	o.awaited, o.unchanged = make(map[string]bool), make(map[string]bool)
 	if o.Wait && len(o.Add)+len(o.Remove) == 0 && o.CIDs == nil {
 		for _, c := range s.Publisher.Contents() {
-			o.awaited[string(c.ContextID)] = true
+			o.expect(c.ContextID, true)
 		}
 	}
-	failed, err := s.change(ctx, o, say)
+	failed, err := s.change(ctx, o, before.abandoned, say)
+	if err == nil && len(before.abandoned) == 0 {
+		err = s.restoreMissing(ctx, before.current, o.unchanged, say)
+	}
 	if err != nil {
 		return err
+	}
+	if o.isOwn || len(o.Addrs)+len(o.awaited) > 0 {
+		s.warnOfUnusableAddrs(ctx, o, say)
 	}
 	head, err := s.Publisher.Head(ctx)
 	switch {
@@ -118,24 +147,22 @@ func (s *Server) await(ctx context.Context, o Order, watches []*IndexWatch, head
 	return s.finishUpdates(ctx, o, watches, say)
 }
 
-// change applies the requested changes in this order, each as one batch: addresses, removals, metadata, the list of
-// CIDs, paths. The first error lists the paths and files that were skipped. The second error aborts the whole request.
-func (s *Server) change(ctx context.Context, o Order, say *Reporter) (failed, err error) {
+// change applies the requested changes in this order, each as one batch: addresses, the override of abandoned advertisements,
+// removals, metadata, the list of CIDs, paths. The first error lists the paths and files that were skipped. The second error aborts the
+// whole request.
+func (s *Server) change(ctx context.Context, o Order, abandoned []cid.Cid, say *Reporter) (failed, err error) {
 	if o.CIDs != nil && s.providerAddrs(o) == nil {
 		return nil, settings.Misused("--%s requires --%s, the address of the node that serves the CIDs, "+
 			"such as /ip4/203.0.113.7/tcp/4001; nothing was changed", cliflag.CIDs, cliflag.ProviderAddr)
 	}
-	if len(o.Addrs) > 0 {
-		var addrs []multiaddr.Multiaddr
-		for _, a := range o.Addrs {
-			addrs = append(addrs, multiaddr.StringCast(a))
-		}
-		warnOfUnusableAddrs(addrs, say)
-		if ad, err := s.Publisher.SetAddrs(ctx, addrs); err != nil {
-			return nil, err
-		} else if ad.Defined() {
-			say.event("addresses", map[string]any{"ad": ad.String()}, "addresses changed (ad %s)", ad)
-		}
+	if err := checkReplacements(o); err != nil {
+		return nil, err
+	}
+	if err := s.setAddrs(ctx, o, say); err != nil {
+		return nil, err
+	}
+	if err := s.overrideAbandoned(ctx, abandoned, say); err != nil {
+		return nil, err
 	}
 	if len(o.Remove) > 0 {
 		if err := s.remove(ctx, o, say); err != nil {
@@ -164,6 +191,7 @@ func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
 	if err != nil {
 		return fmt.Errorf("%w; nothing is removed", err)
 	}
+	before := s.Publisher.Contents()
 	removals, err := s.Publisher.RemoveAll(ctx, names)
 	if err != nil {
 		return err
@@ -183,7 +211,27 @@ func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
 		say.event("removed", map[string]any{"what": what, "ad": "", "kept": r.KeptBy},
 			"%s is no longer listed, but the same content stays published from %s", what, text.Some(others, maxNamed, ", "))
 	}
+	s.noteStillServed(ctx, before, say)
 	return nil
+}
+
+// noteStillServed tells the user about content that has been withdrawn since before, but whose root is also a block of other content.
+func (s *Server) noteStillServed(ctx context.Context, before []publish.Content, say *Reporter) {
+	remaining := make(map[string]bool)
+	for _, c := range s.Publisher.Contents() {
+		remaining[string(c.ContextID)] = true
+	}
+	for _, c := range before {
+		if remaining[string(c.ContextID)] || len(c.Roots) == 0 {
+			continue
+		}
+		if _, err := s.Publisher.ReadBlock(ctx, c.Roots[0]); err != nil {
+			continue
+		}
+		if _, err := s.Publisher.Named(c.Roots[0].String()); errors.Is(err, publish.ErrNotPublished) {
+			say.note("the content of %s is still public: %v", contentName(c), errors.Unwrap(err))
+		}
+	}
 }
 
 // add publishes the paths in o.Add. The first error lists the paths and files that were skipped. The second error
@@ -192,10 +240,7 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 	paths := make([]string, len(o.Add))
 	given := make(map[string]string) // maps each absolute path to the path as the user typed it
 	for n, path := range o.Add {
-		paths[n] = path
-		if !filepath.IsAbs(path) {
-			paths[n] = filepath.Join(o.Dir, path)
-		}
+		paths[n] = o.absolute(path)
 		given[paths[n]] = path
 	}
 	progress := func(at publish.Progress) {
@@ -207,12 +252,13 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 		}
 	}
 	o.Incremental = true
+	o.RefuseEmptied, o.RefuseUnreadable = !o.AllowEmpty, true
 	if len(paths) > 0 {
 		s.lastAddOrder.Store(&o)
 	}
 	var bad []string
 	var onlyErr error // the error of the only path, if there is just one
-	err = s.Publisher.AddAll(ctx, paths, o.Options, progress, func(r publish.AddResult) {
+	report := func(r publish.AddResult) {
 		say.progress("")
 		path := given[r.Path]
 		switch {
@@ -222,13 +268,19 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 			bad = append(bad, path)
 			say.event("failed", map[string]any{"path": path, "error": r.Err.Error()}, "%v", r.Err)
 		default:
-			o.awaited[string(r.Added.ContextID)] = true
+			o.expect(r.Added.ContextID, r.Added.Unchanged)
 			say.added(path, r.Added, r.Elapsed)
 		}
 		if n := r.Added.Unreadable; n > 0 {
 			failed = errors.Join(failed, fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(n, "file"), path))
 		}
-	})
+	}
+	groups, err := s.groupByOptions(o, paths)
+	for _, group := range groups {
+		if err == nil {
+			err = s.Publisher.AddAll(ctx, group.paths, group.options, progress, report)
+		}
+	}
 	say.progress("")
 	err = cmp.Or(err, onlyErr)
 	if err != nil {
@@ -271,8 +323,15 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 	}
 	indexed := make([][]string, len(contents))
 	ads := make([]cid.Cid, len(contents))
+	damage := s.Publisher.Damage(ctx)
 	for n, c := range contents {
 		ads[n], indexed[n] = c.Ads[len(c.Ads)-1], []string{}
+		if err := damage[string(c.ContextID)]; err != nil {
+			contents[n].Problems = append(c.Problems, damageText(err))
+		}
+	}
+	if err := s.checkChain(ctx); err != nil {
+		say.trouble(err)
 	}
 	for _, w := range watches {
 		_, known, err := w.fetchStatus(ctx, s.Publisher.ProviderID(), head, ads)

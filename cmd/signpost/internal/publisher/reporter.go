@@ -29,11 +29,14 @@ func (t *Reporter) trouble(err error) {
 	t.event("trouble", map[string]any{"error": err.Error()}, "%s", failure.Text(err))
 }
 
-// progress shows a status line that the next call replaces. An empty text clears it.
-func (t *Reporter) progress(text string) {
-	if t.json == nil {
-		screen.Progress(t.err, settings.HideSecrets(text))
-	}
+func (t *Reporter) note(format string, args ...any) {
+	note := settings.HideSecrets(fmt.Sprintf(format, args...))
+	t.event("note", map[string]any{"note": note}, "%s", note)
+}
+
+// progress shows a status line that the next call replaces. An empty text clears it. It reports whether the output can show such a line.
+func (t *Reporter) progress(text string) bool {
+	return t.json == nil && screen.Progress(t.err, settings.HideSecrets(text))
 }
 
 func (t *Reporter) event(name string, fields map[string]any, format string, args ...any) {

@@ -7,6 +7,7 @@ package publisher
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"os"
@@ -30,6 +31,8 @@ type Server struct {
 	Publisher *publish.Publisher
 	Own       Order                 // the order of this process's command line
 	Addrs     []multiaddr.Multiaddr // where the chain is served
+	AutoAddrs bool                  // --publisher-addr is AutoAddr
+	Guess     *Guess                // nil unless Addrs are derived from the listener
 	HTTP      *http.Client
 	Reporter  *Reporter
 	Gossip    *gossip.Node // nil if gossip is disabled
@@ -38,6 +41,7 @@ type Server struct {
 	// LocalReceivers are the URLs at which to look for an index if --announce is not set. The first is the one in Own.Announce.
 	LocalReceivers []string
 
+	memory        memory
 	lastAddOrder  atomic.Pointer[Order]       // the latest order with paths or a list of CIDs
 	newestEntries atomic.Pointer[lastEntries] // caches the result of lastEntriesOf
 	waiting       atomic.Int32                // the number of running orders that wait until their head is indexed
@@ -50,10 +54,8 @@ func (s *Server) Prepare() {
 	if s.Gossip != nil {
 		s.Own.Announce = append(s.Own.Announce, toGossip)
 	}
-	s.Own.stays = !s.Own.Wait
-	if len(s.Own.Addrs) == 0 {
-		s.Own.Addrs = text.All(s.Addrs)
-		s.Own.defaultAddrs = true
+	s.Own.isOwn, s.Own.stays = true, !s.Own.Wait
+	if s.providerAddrs(s.Own) == nil {
 		for _, a := range s.Addrs {
 			if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil {
 				s.Reporter.event("trouble", map[string]any{"error": "path in the provider's address"},
@@ -78,8 +80,15 @@ func (s *Server) Work(ctx context.Context) error {
 	if err := s.execute(ctx, s.Own, s.Reporter); err != nil {
 		return err
 	}
+	if err := s.checkChain(ctx); err != nil {
+		s.Reporter.trouble(err)
+	}
+	damage := s.Publisher.Damage(ctx)
 	for _, c := range s.Publisher.Contents() {
-		if isCIDList(c) && s.Own.defaultAddrs {
+		if err := damage[string(c.ContextID)]; err != nil {
+			s.Reporter.trouble(fmt.Errorf("%s: %s", contentName(c), damageText(err)))
+		}
+		if isCIDList(c) && s.providerAddrs(Order{}) == nil {
 			s.Reporter.event("trouble", map[string]any{"error": "no provider address for a list of CIDs"},
 				"clients cannot fetch the CIDs listed in %s, because this publisher is now advertised as their address; "+
 					"restart it with --%s, or withdraw the list with --%s", contentName(c), cliflag.ProviderAddr, cliflag.Remove)
@@ -101,6 +110,11 @@ func (s *Server) Work(ctx context.Context) error {
 	}
 	s.Reporter.event("waiting", nil, "serving until interrupted (Ctrl-C)")
 	return nil
+}
+
+// damageText explains an error from publish.Publisher.Damage.
+func damageText(err error) string {
+	return fmt.Sprintf("new indexes cannot fetch its entries, because %v; publish it again to repair them", err)
 }
 
 // checkSettings returns an error if another run of the command asks for settings that this process does not have.

@@ -82,6 +82,9 @@ func (s *Server) finishUpdates(ctx context.Context, o Order, watches []*IndexWat
 		if err == nil {
 			break
 		}
+		if len(o.Remove) > 0 && len(o.awaited) == 0 {
+			return nil // the parts are those of an earlier order, and this one is complete
+		}
 		if time.Since(start) > laggingLimit || !wait.For(ctx, wait.Backoff(attempt, watchInterval, longPollFor)) {
 			return fmt.Errorf("CIDs that were dropped are still advertised: %w; "+
 				"a running publisher or the next run withdraws them", err)

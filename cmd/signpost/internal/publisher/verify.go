@@ -11,6 +11,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -34,6 +35,8 @@ var (
 	errMissing = errors.New("lookups do not return it; the index has refused its advertisement, " +
 		"or the operator has deleted or blocked the provider")
 	errInconclusive = errors.New("the lookup is inconclusive")
+	errNoUsableAddr = errors.New("lookups return no usable address, because a public index omits loopback and private ones; " +
+		"set --" + cliflag.ProviderAddr + " to an address that clients can reach")
 )
 
 // sample returns the multihashes that stand for some content: its roots or, if it has none, some of its newest entries.
@@ -67,7 +70,18 @@ func sample(ctx context.Context, pub *publish.Publisher, c publish.Content) (key
 
 // lookUp looks up a sample of each content, and returns why it is not found, by context ID. Content that is found has no entry.
 func (w *IndexWatch) lookUp(ctx context.Context, pub *publish.Publisher, contents []publish.Content) map[string]error {
-	causes := make(map[string]error)
+	causes, servesLookups := w.tryLookUp(ctx, pub, contents)
+	if !servesLookups {
+		w.say.note("%s serves no lookups, so it is not checked that clients find the content", w.Client)
+	}
+	return causes
+}
+
+// tryLookUp is like lookUp, but leaves it to the caller to report a server that has only the status, such as an assigner.
+func (w *IndexWatch) tryLookUp(
+	ctx context.Context, pub *publish.Publisher, contents []publish.Content,
+) (causes map[string]error, servesLookups bool) {
+	causes = make(map[string]error)
 	contexts := make(map[string][]string) // by multihash
 	var keys []multihash.Multihash
 	for _, c := range contents {
@@ -89,10 +103,8 @@ func (w *IndexWatch) lookUp(ctx context.Context, pub *publish.Publisher, content
 		if err == nil { // after a failure, such as a rate limit, send no further requests
 			batch, err = w.Client.SelectBatch(ctx, some, query)
 		}
-		if errors.Is(err, find.ErrNoLookups) { // an assigner, for example, reports only the status
-			note := fmt.Sprintf("%s serves no lookups, so it is not checked that clients find the content", w.Client)
-			w.say.event("note", map[string]any{"note": note}, "%s", note)
-			return nil
+		if errors.Is(err, find.ErrNoLookups) {
+			return nil, false
 		}
 		for _, key := range some {
 			if cause := whyNotFound(key, query, batch, err); cause != nil {
@@ -102,10 +114,11 @@ func (w *IndexWatch) lookUp(ctx context.Context, pub *publish.Publisher, content
 			}
 		}
 	}
-	return causes
+	return causes, true
 }
 
-// whyNotFound interprets the result of a batch for one key. It returns nil if the key has a record of the query's provider.
+// whyNotFound interprets the result of a batch for one key. It returns nil if the key has a record of the query's provider, with an
+// address that clients can use.
 func whyNotFound(key multihash.Multihash, query selection.Query, batch find.Batch, err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: %s", errInconclusive, text.Cause(err.Error()))
@@ -113,8 +126,13 @@ func whyNotFound(key multihash.Multihash, query selection.Query, batch find.Batc
 	isKey := func(other multihash.Multihash) bool { return string(other) == string(key) }
 	isOwn := func(r find.ProviderResult) bool { return r.Provider.ID == query.Provider } // a server may ignore the query
 	for _, r := range batch.Results {
-		if isKey(r.Multihash) && slices.ContainsFunc(r.ProviderResults, isOwn) {
+		n := slices.IndexFunc(r.ProviderResults, isOwn)
+		switch {
+		case n < 0 || !isKey(r.Multihash):
+		case slices.ContainsFunc(r.ProviderResults[n].Provider.Addrs, isComplete):
 			return nil
+		default:
+			return errNoUsableAddr
 		}
 	}
 	for _, d := range batch.Denied {

@@ -13,12 +13,11 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
@@ -53,6 +52,10 @@ type IndexWatch struct {
 	ads   *adstatus.Pool
 	say   *Reporter
 	heard bool // the index has answered at least once
+
+	awaited  map[string]bool    // the context IDs of the content that the index must store
+	patience *patience          // nil if only the context ends a wait
+	info     *find.ProviderInfo // the index's latest record of the provider, or nil
 }
 
 // NewIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
@@ -61,6 +64,7 @@ func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexW
 		return nil, nil
 	}
 	for url := range strings.SplitSeq(urls, ",") {
+		hc := uncached(hc)
 		client, err := find.NewClient(strings.TrimSpace(url), hc)
 		if err != nil {
 			return nil, settings.Misused("--%s: %v", cliflag.Find, err)
@@ -89,6 +93,10 @@ func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch
 	var errs []error
 	for _, w := range watches {
 		start, id := time.Now(), s.Publisher.ProviderID()
+		w.awaited = o.awaited
+		if o.Wait && o.Limit == 0 && !o.NoLimit {
+			w.patience = new(patience)
+		}
 		err := w.AwaitHead(ctx, id, head, func(ctx context.Context) error { return s.diagnose(ctx, o.Announce, head) })
 		if err == nil {
 			err = w.awaitFound(ctx, s.Publisher, o.awaited)
@@ -126,26 +134,9 @@ func (w *IndexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// warnIfIndexIsAhead warns if the index has an advertisement that the publisher does not have, for example because the
-// publisher was restored from a backup. It must be called before any change is published. Afterwards, the index would
-// report the publisher's new head as its last advertisement.
-func (w *IndexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
-	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
-	defer cancel()
-	info, _ := w.provider(ctx, pub.ProviderID())
-	if info == nil || !info.LastAdvertisement.Defined() {
-		return
-	}
-	last := info.LastAdvertisement
-	if _, err := pub.Block(ctx, last); errors.Is(err, ipnisync.ErrNotFound) {
-		w.say.event("behind", map[string]any{"last": last.String()}, "the pool has newer advertisements of this publisher, up to %s, "+
-			"for example because a backup was restored: publish their content again, so that clients can fetch it", last)
-	}
-}
-
 // AwaitHead blocks until the head and all advertisements before it are indexed. If that takes longer than
 // firstProbeDelay, it periodically calls diagnose to find a problem with the publisher. It returns an error if the
-// index stops responding or ctx is done.
+// index stops responding, refuses the head or exhausts w.patience, or if ctx is done.
 //
 // Between checks, it waits in a long poll. It checks at intervals instead if a long poll has failed or returned
 // early, and while the index does not respond.
@@ -155,10 +146,12 @@ func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.C
 	longPolls := true
 	start := time.Now()
 	var askedUncached time.Time
+	var probed error // the result of the latest probe
+	noted, nextNote := "", longPollFor
 	for ctx.Err() == nil {
 		began := time.Now()
 		done, answers, err := w.checkHead(ctx, provider, head)
-		if errors.As(err, new(*find.DeniedError)) {
+		if errors.As(err, new(*find.DeniedError)) || errors.Is(err, errRefused) {
 			return err
 		}
 		if !done && !longPolls && began.Sub(askedUncached) >= longPollFor {
@@ -173,18 +166,26 @@ func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.C
 			return fmt.Errorf("cannot determine whether it is indexed: %w", err)
 		}
 		if !done && time.Now().After(ask) {
-			if cause := diagnose(ctx); cause != nil && ctx.Err() == nil {
-				err, w.Status = cause, cause.Error()
+			if probed = diagnose(ctx); probed != nil && ctx.Err() == nil {
+				err, w.Status = probed, probed.Error()
 			}
 			ask = time.Now().Add(probeInterval)
 		}
-		w.say.progress("not indexed yet: " + w.Status)
-		if !done && err != nil && ctx.Err() == nil && err.Error() != shown {
-			shown = err.Error()
-			w.say.event("trouble", map[string]any{"error": shown}, "not indexed yet: %s", shown)
-		}
 		if done {
 			return nil
+		}
+		onScreen := w.say.progress("not indexed yet: " + w.Status)
+		switch waited := time.Since(start); {
+		case ctx.Err() != nil:
+		case err != nil && err.Error() != shown:
+			shown, noted = err.Error(), w.Status
+			w.say.event("trouble", map[string]any{"error": shown}, "not indexed yet: %s", shown)
+		case !onScreen && w.Status != noted && waited >= nextNote: // a log gets ever fewer lines
+			noted, nextNote = w.Status, waited+waited/2
+			w.say.note("waiting for %s: %s", w.Client, noted)
+		}
+		if err := w.checkPatience(err, probed); err != nil {
+			return err
 		}
 		if answers && longPolls {
 			longPolls = w.longPoll(ctx, head)
@@ -194,6 +195,25 @@ func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.C
 		wait.For(ctx, interval-time.Since(began))
 	}
 	return ctx.Err()
+}
+
+// checkPatience returns an error if the wait should end. checked and probed are the errors of the latest check and the latest probe.
+func (w *IndexWatch) checkPatience(checked, probed error) error {
+	if w.patience == nil {
+		return nil
+	}
+	position, cause := "", w.Status
+	blocked := errors.Is(checked, errFrozen) && !w.info.FrozenAtTime.IsZero() // otherwise it is fetching what it has skipped
+	if w.info != nil {
+		position = fmt.Sprint(w.info.LastAdvertisement, w.info.Lag)
+	}
+	if errors.As(probed, new(unreachableError)) && (w.info == nil || w.info.LastError != "") {
+		blocked, cause = true, probed.Error()
+	}
+	if err := w.patience.check(time.Now(), position, blocked); err != nil {
+		return fmt.Errorf("not indexed at %s: %s; %w", w.Client, cause, err)
+	}
+	return nil
 }
 
 // longPoll waits up to longPollFor until the index reports the head as findable or refused. It returns true if the
@@ -247,20 +267,32 @@ func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 		}
 		return false, false, err
 	}
-	w.heard = true
-	switch {
-	case info == nil:
+	w.heard, w.info = true, info
+	if info == nil {
 		return false, true, nil
-	case len(ads) == 0: // the index does not report on advertisements
-	case ads[0].Complete: // the head is indexed, even if the index knows a newer one
+	}
+	var status adstatus.Ad // stays zero if the index does not report on advertisements
+	if len(ads) > 0 {
+		status = ads[0]
+	}
+	skips := !info.FrozenAtTime.IsZero() && info.FrozenAt != info.LastAdvertisement && w.hasReached(ctx, info, head)
+	switch {
+	case status.Complete: // the head is indexed, even if the index knows a newer one
 		return true, true, nil
-	case ads[0].Frozen:
-		w.Status = "the publisher's indexer ingests no new content because it is full or frozen: another indexer must take over"
-		return false, true, errors.New(w.Status)
+	case skips && w.awaitsNothingAfter(ctx, info.FrozenAt): // a frozen index still applies removals, metadata and addresses
+		return true, true, nil
+	case skips || status.Frozen:
+		w.Status = errFrozen.Error()
+		return false, true, errFrozen
+	case status.Skipped:
+		return false, true, fmt.Errorf("%s %w: %s", w.Client, errRefused, api.PlainText(status.SkipReason, 0))
 	}
 	w.Status = "the index has not caught up with the newest advertisement"
 	if info.Lag > 0 {
 		w.Status = text.Count(info.Lag, "ad") + " left"
+	}
+	if status.State == adstatus.Pending && status.Reason != "" {
+		w.Status = api.PlainText(status.Reason, 0)
 	}
 	if info.LastError != "" {
 		w.Status += fmt.Sprintf(", last error: %q", info.LastError)
@@ -269,6 +301,37 @@ func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 		}
 	}
 	return false, true, err
+}
+
+var (
+	errFrozen  = errors.New("the publisher's indexer ingests no new content because it is full or frozen: another indexer must take over")
+	errRefused = errors.New("has refused the newest advertisement")
+)
+
+// hasReached reports whether the index's last advertisement is head, or one that a concurrent order has appended after it.
+func (w *IndexWatch) hasReached(ctx context.Context, info *find.ProviderInfo, head cid.Cid) bool {
+	if info.LastAdvertisement == head || w.own == nil {
+		return info.LastAdvertisement == head
+	}
+	newer, _, _ := w.own.adsAfter(ctx, head)
+	return newer[info.LastAdvertisement]
+}
+
+// awaitsNothingAfter reports whether the entries of all awaited content were advertised up to the given advertisement.
+func (w *IndexWatch) awaitsNothingAfter(ctx context.Context, ad cid.Cid) bool {
+	if w.own == nil {
+		return false
+	}
+	if len(w.awaited) == 0 {
+		return true
+	}
+	newer, _, err := w.own.adsAfter(ctx, ad)
+	for _, c := range w.own.Publisher.Contents() {
+		if w.awaited[string(c.ContextID)] && slices.ContainsFunc(c.Ads, func(id cid.Cid) bool { return newer[id] }) {
+			return false
+		}
+	}
+	return err == nil
 }
 
 // errNoAdStatus is the error for an index that reports the status of providers, but not of individual advertisements.
@@ -287,7 +350,8 @@ func (w *IndexWatch) fetchStatus(
 	}
 	// A matching head is not enough if the indexer is frozen: it advances to newer advertisements without storing their
 	// content.
-	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) && !w.isFetching(ctx, head) {
+	last := info.LastAdvertisement
+	if (info.FrozenAtTime.IsZero() || info.FrozenAt == last) && w.hasReached(ctx, info, head) && !w.isFetching(ctx, last) {
 		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
 	}
 	for some := range slices.Chunk(ads, maxAdsPerRequest) {
