@@ -1,8 +1,8 @@
 // Package secretfile creates and reads files that hold secrets, and keeps them private.
 //
 // A secret file may be readable by its group as well as its owner, because that is how files in /etc and Kubernetes
-// secrets are usually shared with services. Any other permission is removed, and a warning is logged. The warning goes
-// to the default logger because it must not be lost if the caller discards its own log.
+// secrets are usually shared with services. Any other permission is removed. A warning is logged if users outside the group
+// could read or write the file. It goes to the default logger because it must not be lost if the caller discards its own log.
 package secretfile
 
 import (
@@ -25,6 +25,8 @@ const (
 
 	createMode    = 0o600
 	forbiddenMode = 0o037
+	othersRead    = 0o004
+	othersWrite   = 0o002
 )
 
 // Protect makes a file private. If it cannot change the mode, as on a read-only mount, it logs the command to run.
@@ -44,14 +46,22 @@ func restrict(file string) error {
 	if !mode.IsRegular() || mode&forbiddenMode == 0 {
 		return nil
 	}
-	if err := os.Chmod(file, mode.Perm()&^forbiddenMode); err != nil {
+	err = os.Chmod(file, mode.Perm()&^forbiddenMode)
+	switch {
+	case mode&othersRead != 0 && err != nil:
 		return fmt.Errorf("%s: other users can read it; run: chmod 600 %s", file, file)
+	case mode&othersRead != 0:
+		slog.Warn("a secret file was readable by other users until now; replace the secret if someone else may have read it", "file", file)
+	case mode&othersWrite != 0 && err != nil:
+		return fmt.Errorf("%s: other users can change it; run: chmod 600 %s", file, file)
+	case mode&othersWrite != 0:
+		slog.Warn("a secret file was writable by other users until now; check that it is unchanged", "file", file)
 	}
-	slog.Warn("a secret file was readable by other users until now; replace the secret if someone else may have read it", "file", file)
+	// The remaining permissions expose nothing, so they may stay. Kubernetes gives mode 660 to the files of a volume with fsGroup.
 	return nil
 }
 
-// Read makes a file private and returns its content. Unlike [Protect], it fails if it cannot change the mode.
+// Read makes a file private and returns its content. Unlike [Protect], it fails if other users keep their access.
 func Read(file string) ([]byte, error) {
 	if err := restrict(file); err != nil {
 		return nil, err
