@@ -16,8 +16,6 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
-
-	"github.com/signpost-index/signpost/internal/base/durable"
 )
 
 const (
@@ -82,9 +80,9 @@ func (d *directory) Put(ctx context.Context, r io.ReadSeeker, name func(sum stri
 		to = name(hex.EncodeToString(hash.Sum(nil)))
 	}
 	if to != "" {
-		if err = tmp.Chmod(d.fileMode); err == nil || durable.IsUnsupported(err) {
-			err = tmp.Sync()
-		}
+		// Network shares refuse chmod with various errors. The file was created private, and Sync reports a failing disk.
+		_ = tmp.Chmod(d.fileMode)
+		err = tmp.Sync()
 	}
 	if err = errors.Join(err, tmp.Close()); err == nil && to != "" {
 		err = d.rename(tmp.Name(), to)

@@ -63,7 +63,7 @@ func SyncDir(dir string) error {
 	return errors.Join(err, d.Close())
 }
 
-// IsUnsupported reports whether a link or a chmod has failed only because the file system does not offer it.
+// IsUnsupported reports whether a link has failed only because the file system does not offer it.
 func IsUnsupported(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EXDEV)
 }
