@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -16,8 +18,8 @@ func newTokenCommand() *cli.Command {
 			"secret, because it gives full control of the pool.",
 		Action: func(c *cli.Context) error {
 			path, err := userinput.ExpandHome(c.Args().First())
-			if err != nil {
-				return misused("%v", err)
+			if err = cmp.Or(err, userinput.CheckLocalPath(path)); err != nil {
+				return misused("FILE: %v", err)
 			}
 			if err := membership.CreateToken(path); err != nil {
 				return err

@@ -33,7 +33,8 @@ func (p Place) String() string {
 
 // Parse parses the URL of a place, which is a plain path, file:///path or
 // s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. It rejects a URL that contains a user name or password. In that case
-// the error does not quote the URL, because errors end up in logs.
+// the error does not quote the URL, because errors end up in logs. It also rejects a path in the notation of a remote
+// location, such as HOST:PATH.
 //
 // The endpoint defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, the shared AWS configuration file, and finally Amazon S3.
 func Parse(text string) (Place, error) {
@@ -66,6 +67,9 @@ func Parse(text string) (Place, error) {
 }
 
 func dirPlace(path string) (Place, error) {
+	if err := userinput.CheckLocalBackup(path); err != nil {
+		return Place{}, fmt.Errorf("%w; write a bucket as s3://BUCKET/PREFIX", err)
+	}
 	expanded, err := userinput.ExpandHome(path)
 	if err != nil {
 		return Place{}, err

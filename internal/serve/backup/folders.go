@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -22,7 +21,7 @@ const (
 // folderURL returns the URL of a folder within a directory or bucket.
 func folderURL(url, name string) string {
 	if !strings.Contains(url, "://") {
-		return filepath.Join(url, name)
+		return strings.TrimSuffix(url, "/") + "/" + name // filepath.Join would drop a leading ./, which marks a path as local
 	}
 	base, query, hasQuery := strings.Cut(url, "?")
 	url = strings.TrimSuffix(base, "/") + "/" + name

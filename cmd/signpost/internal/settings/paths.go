@@ -26,7 +26,7 @@ var secretLengths = map[string]int{
 const minKeyLength = 32
 
 // ExpandPaths expands a leading ~ in the value of every flag whose usage has the placeholder FILE, DIR or PATH. It refuses a secret
-// that is given in place of its file.
+// that is given in place of its file, and a remote location.
 func ExpandPaths(c *cli.Context) error {
 	for _, f := range c.Command.Flags {
 		if pathPlaceholder.MatchString(f.(cli.DocGenerationFlag).GetUsage()) {
@@ -54,6 +54,9 @@ func expandFlag(c *cli.Context, f cli.Flag) error {
 	// Role.Resolve has a more specific error for a join token.
 	if length, ok := secretLengths[name]; ok && !joinToken.MatchString(c.String(name)) && secretfile.IsMisplaced(c.String(name), length) {
 		return secretfile.ErrMisplaced
+	}
+	if err := userinput.CheckLocalPath(c.String(name)); err != nil && !joinToken.MatchString(c.String(name)) {
+		return err
 	}
 	path, err := userinput.ExpandHome(c.String(name))
 	if err != nil || path == c.String(name) {
