@@ -17,8 +17,9 @@
 //  1. A snapshot exists exactly when its manifest does. The manifest is written last, and atomically. An
 //     interrupted Take leaves only unreferenced files, which the next Take removes if TakeConfig.Keep is set.
 //  2. Snapshots are incremental. A file that the place already has is not copied again. A file whose path, size and
-//     modification time all match the previous snapshot is not even read. Tables are immutable, so the cost of a
-//     snapshot is proportional to what was written since the previous one.
+//     modification time all match the previous snapshot is not even read. Tables are immutable, so a snapshot copies
+//     only what was written since the previous one. It also reads back a bounded share of the files that it reuses, and
+//     copies damaged ones again; see verify.go.
 //  3. Restore verifies the size and checksum of every file against the manifest. The store directory gets its final
 //     name only when it is complete and durable. An interrupted Restore leaves a temporary directory that nodes
 //     ignore, and the next Restore continues there. It verifies the data that it keeps.

@@ -68,13 +68,13 @@ func (d *download) complete(ctx context.Context, p *place) error {
 	}
 	d.size = 0
 	d.hash.Reset()
-	return fmt.Errorf("%w: file %s does not match the manifest", ErrDamaged, d.want.SHA256)
+	return fmt.Errorf("%w: file %s does not match the manifest", ErrDamaged, path.Join(filesDir, d.want.SHA256))
 }
 
 func (d *download) appendRest(ctx context.Context, p *place) error {
 	r, err := objects.GetFrom(ctx, p.Files, path.Join(filesDir, d.want.SHA256), d.size)
 	if isAbsent(err) {
-		return fmt.Errorf("%w: file %s is missing: %w", ErrDamaged, d.want.SHA256, err)
+		return fmt.Errorf("%w: file %s is missing: %w", ErrDamaged, path.Join(filesDir, d.want.SHA256), err)
 	}
 	if err != nil {
 		return err

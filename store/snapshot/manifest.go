@@ -92,6 +92,8 @@ type File struct {
 	Bytes   int64
 	SHA256  string    // hex-encoded
 	Changed time.Time // modification time of the original
+	// Verified is when the stored file was last written or read back. It is zero if that is not known.
+	Verified time.Time `json:",omitzero"`
 }
 
 // emptySum is the SHA-256 of an empty file. Empty files, such as Pebble's marker files, are listed in the manifest but

@@ -62,9 +62,9 @@ func openPlace(ctx context.Context, url string, cfg objects.Config, patience tim
 	return p, nil
 }
 
-// list returns a map from the base names of the files in folder to their sizes. It ignores subfolders.
-func (p *place) list(ctx context.Context, folder string) (map[string]int64, error) {
-	sizes := make(map[string]int64)
+// list returns a map from the base names of the files in folder to their details. It ignores subfolders.
+func (p *place) list(ctx context.Context, folder string) (map[string]objects.Info, error) {
+	files := make(map[string]objects.Info)
 	var listed int
 	err := p.retry(ctx, func() error {
 		listed = 0
@@ -74,7 +74,7 @@ func (p *place) list(ctx context.Context, folder string) (map[string]int64, erro
 				return err
 			}
 			if dir, name := path.Split(info.Name); dir == folder+"/" {
-				sizes[name] = info.SizeBytes
+				files[name] = info
 			}
 		}
 		return ctx.Err()
@@ -82,7 +82,7 @@ func (p *place) list(ctx context.Context, folder string) (map[string]int64, erro
 	if listed > maxObjects {
 		return nil, fmt.Errorf("more than %d files in %s", maxObjects, folder)
 	}
-	return sizes, err
+	return files, err
 }
 
 // remove calls Remove, retrying transient errors.

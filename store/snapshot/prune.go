@@ -6,12 +6,16 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store/objects"
 )
+
+// leaseCheckInterval is how often pruning checks its lease. The next holder of the lease may reuse a file that is about to be removed.
+const leaseCheckInterval = 5 * time.Second
 
 // markUploaded records that Signpost stores the file with the given checksum. A name does not prove that, because other
 // programs also name files by their checksums. The marker is written before the file and removed after it.
@@ -32,7 +36,7 @@ func PruneFrom(ctx context.Context, cfg TakeConfig, complete backupfile.Complete
 	if t.ids, err = listIDs(ctx, p); err != nil {
 		return 0, err
 	}
-	if t.storedSizes, err = p.list(ctx, filesDir); err != nil {
+	if t.stored, err = p.list(ctx, filesDir); err != nil {
 		return 0, err
 	}
 	err = t.prune(ctx)
@@ -62,7 +66,7 @@ func (t *taker) prune(ctx context.Context) error {
 		if err := t.markUploaded(ctx, sum); err != nil {
 			return err
 		}
-		marked[sum] = 0
+		marked[sum] = objects.Info{}
 	}
 	for _, id := range slices.Backward(expired) {
 		if err := t.place.remove(ctx, manifestName(id)); err != nil {
@@ -75,11 +79,18 @@ func (t *taker) prune(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
+	leaseChecked := time.Now()
 	for sum := range marked {
 		if needed[sum] || !isSum(sum) {
 			continue
 		}
-		_, stored := t.storedSizes[sum]
+		if time.Since(leaseChecked) > leaseCheckInterval {
+			if err := t.cfg.Held(ctx); err != nil {
+				return errors.Join(g.Wait(), err)
+			}
+			leaseChecked = time.Now()
+		}
+		_, stored := t.stored[sum]
 		if stored {
 			t.taken.RemovedFile++
 		}

@@ -32,7 +32,7 @@ type TakeConfig struct {
 	Private map[string]string
 	// Keep is the number of snapshots to retain, including the new one. Zero retains all.
 	Keep int
-	// RateBytes limits copying, in bytes per second. Zero means no limit.
+	// RateBytes limits copying and verification, in bytes per second. Zero means no limit.
 	RateBytes int64
 	// Held is an optional function that checks the caller's lease on the checkpoint. It must return an error once the
 	// lease is lost. Take then discards the snapshot.
@@ -52,23 +52,33 @@ type Taken struct {
 
 // taker holds the state of one Take.
 type taker struct {
-	cfg         TakeConfig
-	remote      backupfile.Sources // empty for a local checkpoint
-	place       *place
-	ids         []string        // IDs of the existing snapshots, oldest first
-	known       map[string]File // files of the newest readable snapshot, by path
-	mu          sync.Mutex
-	storedSizes map[string]int64 // sizes of the files in the backup location, by name
-	taken       Taken
+	cfg              TakeConfig
+	remote           backupfile.Sources // empty for a local checkpoint
+	place            *place
+	minVerifiedBytes int64
+	ids              []string        // IDs of the existing snapshots, oldest first
+	known            map[string]File // files of the newest readable snapshot, by path
+	hasLostFiles     bool            // one of those is missing at the backup location, or has the wrong size
+
+	mu       sync.Mutex
+	stored   map[string]objects.Info // the files in the backup location, by name
+	verified map[string]time.Time    // File.Verified, by checksum
+	copied   map[string]bool         // checksums of the files that this Take has written
+	taken    Taken
 }
 
-// Take stores a checkpoint as a new snapshot, copying only the files that the backup location does not have, and then
-// prunes old snapshots. After an error there is no new snapshot, unless only the pruning failed. A retry reuses the
-// files that were already copied.
+// Take stores a checkpoint as a new snapshot, copying only the files that the backup location lacks or that prove
+// to be damaged, and then prunes old snapshots. After an error there is no new snapshot, unless only the pruning failed.
+// A retry reuses the files that were already copied.
 func Take(ctx context.Context, cfg TakeConfig) (Taken, error) { return TakeFrom(ctx, cfg, nil) }
 
 // TakeFrom is like Take, but reads the given files instead of cfg.Checkpoint, if there are any. It is internal to Signpost, and may change.
 func TakeFrom(ctx context.Context, cfg TakeConfig, remote backupfile.Sources) (Taken, error) {
+	return takeVerifying(ctx, cfg, remote, minVerifiedBytes)
+}
+
+// takeVerifying implements TakeFrom. It verifies at least minBytes of the files that it reuses.
+func takeVerifying(ctx context.Context, cfg TakeConfig, remote backupfile.Sources, minBytes int64) (Taken, error) {
 	start := time.Now()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if cfg.Held == nil {
@@ -79,7 +89,9 @@ func TakeFrom(ctx context.Context, cfg TakeConfig, remote backupfile.Sources) (T
 		return Taken{}, fmt.Errorf("take snapshot: %w", err)
 	}
 	defer p.Close()
-	t := &taker{cfg: cfg, remote: remote, place: p}
+	t := &taker{
+		cfg: cfg, remote: remote, place: p, minVerifiedBytes: minBytes, verified: make(map[string]time.Time), copied: make(map[string]bool),
+	}
 	if err := t.take(ctx); err != nil {
 		return t.taken, fmt.Errorf("take snapshot: %w", err)
 	}
@@ -97,8 +109,15 @@ func (t *taker) take(ctx context.Context) (err error) {
 	if err := t.loadLastManifest(ctx); err != nil {
 		return err
 	}
-	if t.storedSizes, err = t.place.list(ctx, filesDir); err != nil {
+	if t.stored, err = t.place.list(ctx, filesDir); err != nil {
 		return err
+	}
+	for _, f := range t.known {
+		t.verified[f.SHA256] = f.Verified
+		t.hasLostFiles = t.hasLostFiles || f.Bytes > 0 && !t.isStored(f.SHA256, f.Bytes)
+	}
+	if t.hasLostFiles {
+		t.cfg.Logger.Warn("files of the previous snapshot are missing or have the wrong size; verifying all files that are reused")
 	}
 	m := t.cfg.Head
 	m.Version, m.ID = manifestVersion, nextID(m.Time, t.ids)
@@ -162,9 +181,33 @@ func (t *taker) copyAll(ctx context.Context) ([]File, error) {
 		return nil, err
 	}
 	files := make([]File, len(sources))
+	if err := t.copyMissing(ctx, sources, files); err != nil {
+		return nil, err
+	}
+	damaged, err := t.verifyReused(ctx, files)
+	if err != nil {
+		return nil, err
+	}
+	for _, sum := range damaged {
+		t.stored[sum] = objects.Info{} // the file exists, but matches no source
+	}
+	if err := t.copyMissing(ctx, sources, files); err != nil {
+		return nil, err
+	}
+	for n, f := range files {
+		files[n].Verified = t.verified[f.SHA256]
+	}
+	return files, nil
+}
+
+// copyMissing copies each source and sets its entry in files, unless that entry already refers to a stored file.
+func (t *taker) copyMissing(ctx context.Context, sources []backupfile.Source, files []File) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
 	for n, source := range sources {
+		if t.isStored(files[n].SHA256, source.Bytes) {
+			continue
+		}
 		g.Go(func() (err error) {
 			if err := ctx.Err(); err != nil {
 				return err
@@ -175,7 +218,7 @@ func (t *taker) copyAll(ctx context.Context) ([]File, error) {
 			return nil
 		})
 	}
-	return files, g.Wait()
+	return g.Wait()
 }
 
 func (t *taker) copyOne(ctx context.Context, source backupfile.Source) (File, error) {
@@ -209,8 +252,9 @@ func (t *taker) copyOne(ctx context.Context, source backupfile.Source) (File, er
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.storedSizes[f.SHA256] = f.Bytes
 	if copied {
+		t.stored[f.SHA256] = objects.Info{SizeBytes: f.Bytes}
+		t.copied[f.SHA256], t.verified[f.SHA256] = true, time.Now().UTC()
 		t.taken.CopiedFiles++
 		t.taken.CopiedBytes += f.Bytes
 	}
@@ -221,6 +265,6 @@ func (t *taker) copyOne(ctx context.Context, source backupfile.Source) (File, er
 func (t *taker) isStored(sum string, sizeBytes int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n, ok := t.storedSizes[sum]
-	return ok && n == sizeBytes
+	info, ok := t.stored[sum]
+	return ok && info.SizeBytes == sizeBytes
 }
