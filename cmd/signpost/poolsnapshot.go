@@ -24,7 +24,7 @@ func poolSnapshotCommand() *cli.Command {
 			"files. If a machine fails, it backs up the others and exits with an error. Back up the index\n" +
 			"secret separately, or add --with-keys. doc/manual/recovery.md describes the restore.",
 		Flags:  append([]cli.Flag{memberFlag()}, snapshotFlags("add the index secret to the snapshots, unencrypted")...),
-		Action: runPoolSnapshot,
+		Action: endingOnHangup(runPoolSnapshot),
 	}
 }
 
@@ -33,9 +33,6 @@ func runPoolSnapshot(c *cli.Context) error {
 	cfg, err := backupConfig(c, func(point admin.Checkpoint) (map[string]string, error) { return secretFiles(c, dir, point) })
 	if err != nil {
 		return err
-	}
-	if cfg.URL == "" {
-		return misused("DEST is empty: give a directory or a bucket")
 	}
 	client, err := memberClient(c)
 	if err != nil {
@@ -58,7 +55,7 @@ func runPoolSnapshot(c *cli.Context) error {
 		rows = append(rows, []any{r.Machine, r.Snapshot, screen.Bytes(r.Bytes), screen.Bytes(r.CopiedBytes)})
 	}
 	head := []string{"machine", "snapshot", "size", "copied"}
-	return errors.Join(err, show(c, out, func(s screen.Layout) string { return s.Table(head, rows) }))
+	return errors.Join(err, show(c, out, func(s screen.Layout) string { return s.Table(head, rows) + describeDestination(c) }))
 }
 
 // listPoolSnapshots lists the snapshots in the folders of a pool's backup, oldest first.

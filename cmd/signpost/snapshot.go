@@ -7,9 +7,11 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -24,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/objects"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
@@ -41,7 +44,21 @@ func snapshotCommand() *cli.Command {
 			"which the command copies only new files. A snapshot does not include identity.key or the index\n"+
 			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
 			"buckets. To back up all machines of a pool, use signpost pool snapshot.",
-		askIndexer(runSnapshot), snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
+		endingOnHangup(askIndexer(runSnapshot)), snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
+}
+
+// endingOnHangup lets a backup release its checkpoints when its terminal or SSH connection is lost. SIGHUP interrupts it, except under
+// nohup, and a closed output does not kill it.
+func endingOnHangup(action cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		signal.Ignore(syscall.SIGPIPE)
+		if !signal.Ignored(syscall.SIGHUP) {
+			ctx, stop := signal.NotifyContext(c.Context, syscall.SIGHUP)
+			defer stop()
+			c.Context = ctx
+		}
+		return action(c)
+	}
 }
 
 // snapshotFlags returns the flags that snapshot and pool snapshot share.
@@ -81,6 +98,12 @@ func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) s
 // backupConfig parses the flags of snapshotFlags. keys is used only with --with-keys.
 func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string, error)) (cfg backup.Config, err error) {
 	cfg.URL, cfg.Keep = c.Args().First(), c.Int(flagKeep)
+	if cfg.URL == "" {
+		return cfg, misused("DEST is empty: give a directory or a bucket")
+	}
+	if _, err := objects.Parse(cfg.URL); err != nil {
+		return cfg, misused("DEST: %v", err)
+	}
 	if cfg.Keep < 0 {
 		return cfg, misused("--%s %d: give a number of snapshots, or 0 for all", flagKeep, cfg.Keep)
 	}
@@ -137,6 +160,17 @@ func readSecret(file string) ([]byte, error) {
 	return loadSecret(file)
 }
 
+// describeDestination returns a line that says where a backup is. It points out a directory on the file system of --data, which is also
+// what results from a share that is not mounted.
+func describeDestination(c *cli.Context) string {
+	place, _ := objects.Parse(c.Args().First()) // backupConfig has validated it
+	var dest, data syscall.Stat_t
+	if syscall.Stat(place.Dir, &dest) == nil && syscall.Stat(c.String(flagData), &data) == nil && dest.Dev == data.Dev {
+		return fmt.Sprintf("the backup is in %s, on the same file system as this machine's index\n", place)
+	}
+	return fmt.Sprintf("the backup is in %s\n", place)
+}
+
 func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	m := taken.Manifest
 	r := resultOf(m, taken.CopiedFiles, taken.CopiedBytes, taken.Elapsed)
@@ -147,6 +181,7 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	fmt.Fprintf(c.App.ErrWriter, "the snapshot has %d files (%s); copied %s in %d files, which took %s; "+
 		"%d older snapshots were removed\n",
 		r.Files, screen.Bytes(r.Bytes), screen.Bytes(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
+	fmt.Fprint(c.App.ErrWriter, describeDestination(c))
 	if m.Private() {
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot contains the indexer's private key and the index secret, unencrypted: "+
 			"anyone who can read it can impersonate the indexer")
@@ -219,6 +254,11 @@ func runRestore(c *cli.Context) error {
 		return misused("%v; give the pool's --%s file: every indexer of the pool has it", err, flagIndexSecret)
 	case errors.Is(err, store.ErrOtherSecret):
 		return fmt.Errorf("--%s: %w; give the file of the pool to which this indexer belonged", flagIndexSecret, err)
+	case errors.Is(err, snapshot.ErrDamaged) && done.Manifest.ID != "":
+		return fmt.Errorf("%w; try another --%s. If the indexer still runs, delete the damaged file from the backup and take a new "+
+			"snapshot, which copies it again and verifies all others", err, flagSnapshot)
+	case errors.Is(err, snapshot.ErrDamaged):
+		return fmt.Errorf("%w; try another --%s, or take a new snapshot if the indexer still runs", err, flagSnapshot)
 	case err != nil:
 		return err
 	}

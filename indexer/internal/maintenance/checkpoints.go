@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -27,6 +28,9 @@ const (
 	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
 	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute
+	// exclusiveDivisor determines the part of the lease during which no other client can have a checkpoint. Clients are told to renew
+	// within that part. A killed client thus delays the next one only briefly, while one that is merely cut off keeps its checkpoint.
+	exclusiveDivisor = 10
 )
 
 // CheckpointConfig holds the settings and components that a CheckpointManager uses.
@@ -44,9 +48,10 @@ type CheckpointManager struct {
 	dir   string
 	Lease time.Duration // must not be changed after the first call of a method
 
-	mu    sync.Mutex  // held while a checkpoint is made or removed
-	lent  string      // ID of the current checkpoint, or ""
-	timer *time.Timer // fires when the lease expires
+	mu      sync.Mutex  // held while a checkpoint is made or removed
+	lent    string      // ID of the current checkpoint, or ""
+	timer   *time.Timer // fires when the lease expires
+	renewed time.Time   // when the lease was last granted or renewed
 }
 
 // OpenCheckpoints returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
@@ -59,21 +64,28 @@ func OpenCheckpoints(cfg CheckpointConfig) *CheckpointManager {
 }
 
 // BeginSnapshot implements admin.Snapshotter.
-func (c *CheckpointManager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
+func (c *CheckpointManager) BeginSnapshot(ctx context.Context) (admin.Checkpoint, error) {
 	free := c.mu.TryLock()
 	if free {
 		defer c.mu.Unlock()
 	}
-	if !free || c.lent != "" {
+	exclusive := c.Lease / exclusiveDivisor
+	if !free || c.lent != "" && time.Since(c.renewed) < exclusive {
 		return admin.Checkpoint{}, fmt.Errorf(
-			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, c.Lease)
+			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, exclusive)
+	}
+	if c.lent != "" {
+		c.cfg.Log.Warn("snapshot checkpoint replaced, because its lease was not renewed", "checkpoint", c.lent)
+		if err := c.end(); err != nil {
+			return admin.Checkpoint{}, err
+		}
 	}
 	start, id := time.Now(), rand.Text()
 	point, err := c.make(id)
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil { // a client that has left cannot release the checkpoint
 		return point, errors.Join(err, c.removeAll())
 	}
-	c.lent = id
+	c.lent, c.renewed, point.LeaseSeconds = id, time.Now(), exclusive.Seconds()
 	c.timer = time.AfterFunc(c.Lease, func() {
 		if err := c.EndSnapshot(context.Background(), id); !errors.Is(err, admin.ErrNotFound) {
 			c.cfg.Log.Warn("snapshot checkpoint removed, "+
@@ -93,7 +105,7 @@ func (c *CheckpointManager) make(id string) (admin.Checkpoint, error) {
 		return admin.Checkpoint{}, err
 	}
 	point := admin.Checkpoint{
-		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.cfg.DataDir, LeaseSeconds: c.Lease.Seconds(), Time: time.Now().UTC(),
+		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.cfg.DataDir, Time: time.Now().UTC(),
 		Node: c.cfg.Self, Format: store.FormatNumber, Secret: store.SecretID(c.cfg.StoreSecret),
 		Postings: stats.Postings, Records: stats.Records,
 	}
@@ -153,6 +165,7 @@ func (c *CheckpointManager) RenewSnapshot(_ context.Context, id string) error {
 		return errNoCheckpoint
 	}
 	c.timer.Reset(c.Lease)
+	c.renewed = time.Now()
 	return nil
 }
 
