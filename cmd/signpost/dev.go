@@ -148,6 +148,7 @@ func (p *devPool) runFrontend(ctx context.Context) error {
 	if err := p.openDemo(c.String(flagDemo)); err != nil {
 		return err
 	}
+	p.startup.end()
 	// On a terminal, the URLs from printURLs are enough, so print the ready line only for other programs or with
 	// --json.
 	if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) {

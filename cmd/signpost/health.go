@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,9 +23,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/base/text"
-	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -247,6 +244,7 @@ type daemon struct {
 
 	listeners []string // host:port
 	dataDir   string   // empty if it is not known
+	joins     bool     // it is signpost serve, or has --join
 }
 
 // askLocal concurrently fetches the health of all daemons on this machine.
@@ -279,6 +277,10 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 		d.fetchPoolHealth(ctx, member)
 		return
 	}
+	if d.isWaitingToJoin() {
+		d.Error = startingPrefix + waitingToJoin
+		return
+	}
 	if d.Role == "serve" {
 		d.Error = "its data directory is not known or not readable: run this command with --" + flagData + " DIR as the daemon's user"
 		return
@@ -308,6 +310,9 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 		case a.err == nil:
 			d.URL, d.Report, d.Note, d.Error = a.url, a.Report, "", ""
 			return
+		case startingMessage(a.err) != "":
+			d.URL, d.Error = a.url, startingMessage(a.err)
+			return
 		case a.plain:
 			d.URL, d.Note, d.Error = a.url, "ok: it answers lookups; for a full report, start it with --"+flagMetrics, ""
 		case refused && strings.Contains(status.Body, admin.ErrUnauthorized.Error()): // a 401 from the admin API, not from the relay
@@ -329,32 +334,6 @@ func (d *daemon) fetchPoolHealth(ctx context.Context, member *membership.Client)
 	if err != nil {
 		d.Error = err.Error()
 	}
-}
-
-// dataDirOf returns the data directory that a daemon's arguments or environment name, or "".
-func dataDirOf(ctx context.Context, p *process.Process, args []string) (dir string) {
-	environment, _ := p.EnvironWithContext(ctx) // empty for another user's process
-	for _, variable := range environment {
-		if value, ok := strings.CutPrefix(variable, settings.Env(flagData)[0]+"="); ok {
-			dir = value
-		}
-	}
-	for i, arg := range args {
-		switch name, value, joined := strings.Cut(arg, "="); {
-		case name != "--"+flagData && name != "-"+flagData:
-		case joined:
-			dir = value
-		case i+1 < len(args):
-			dir = args[i+1]
-		}
-	}
-	if expanded, err := userinput.ExpandHome(dir); err == nil { // the daemon has expanded it too
-		dir = expanded
-	}
-	if cwd, err := p.CwdWithContext(ctx); err == nil && dir != "" && !filepath.IsAbs(dir) {
-		return filepath.Join(cwd, dir)
-	}
-	return dir
 }
 
 // checkReachable requests the given path from the daemon at the base URL u, and returns an error if the request fails.
@@ -387,7 +366,9 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 		if n < 0 || args[n] == "publish" || inOtherNetwork(p.Pid) {
 			continue
 		}
-		d := daemon{Role: args[n], PID: int(p.Pid), dataDir: dataDirOf(ctx, p, args)}
+		flags := flagsOf(ctx, p, args[n], args)
+		d := daemon{Role: args[n], PID: int(p.Pid), dataDir: flags.path(flagData)}
+		d.joins = d.Role == "serve" || flags.value(flagJoin) != ""
 		sockets, _ := p.ConnectionsWithContext(ctx) // empty for another user's process
 		for _, s := range sockets {
 			if s.Status == "LISTEN" {

@@ -35,6 +35,11 @@ func runMemberHealth(c *cli.Context, hc *http.Client, member *memberAccess) erro
 	case status != http.StatusServiceUnavailable:
 		return cli.Exit(fmt.Errorf("ask %s for the pool's health: %w", member.called.Address, err), exitUnknown)
 	}
+	if !member.named && member.PublicURL != "" {
+		if starting := startingMessage(checkReachable(ctx, hc, member.PublicURL, "/health")); starting != "" {
+			return cli.Exit(starting, exitUnknown)
+		}
+	}
 	const unknown = "the pool's health is not known"
 	if own, err := health.Ask(ctx, hc, member.called.URL(membership.Admin), ""); err == nil && !c.Bool(flagJSON) {
 		problems := problemsOf([]daemon{{Report: own}})

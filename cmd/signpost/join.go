@@ -148,7 +148,10 @@ func (s *service) join(cfg membership.Config) (_ *membership.Member, err error) 
 			return nil, fmt.Errorf("--%s: %w; choose another port", flagListenPool, err)
 		}
 		s.closeAfter(cfg.Listener)
+		s.warnIfLoopback(flagListenPool, cfg.Listener.Addr())
 	}
+	cfg.Waiting = s.startup.noteWaitingToJoin
+	defer s.startup.isJoining.Store(false)
 	defer time.AfterFunc(joinPatience, s.notifySystemd).Stop()
 	member, err := membership.Open(c.Context, cfg)
 	if err != nil {

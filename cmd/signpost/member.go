@@ -91,7 +91,7 @@ func usePublicPort(c *cli.Context, flag string) error {
 	if dir == "" || c.IsSet(flag) {
 		return nil
 	}
-	client, err := membership.NewClient(dir)
+	client, err := openMember(c, dir)
 	switch {
 	case err == nil && client.PublicURL != "":
 		c.App.Metadata[metaMember] = &memberAccess{Client: client, called: client.Local}
@@ -99,7 +99,7 @@ func usePublicPort(c *cli.Context, flag string) error {
 	case isFromEnvironment(c, flagData):
 		return nil // the variable is meant for another command
 	case err != nil:
-		return misused("--%s %s: %v", flagData, dir, err)
+		return err
 	}
 	return misused("--%s %s: this daemon is not signpost serve; give --%s URL", flagData, dir, flag)
 }
@@ -114,11 +114,11 @@ func useMember(c *cli.Context) error {
 	if dir == "" || strings.HasPrefix(at, "http://") {
 		return nil
 	}
-	client, err := membership.NewClient(dir)
+	client, err := openMember(c, dir)
 	if errors.Is(err, membership.ErrNoMember) && isFromEnvironment(c, flagData) {
 		return nil // the variable is meant for a separate daemon
 	} else if err != nil {
-		return misused("--%s %s: %v", flagData, dir, err)
+		return err
 	}
 	machine := client.Local
 	if at != "" {
@@ -157,11 +157,7 @@ func memberClient(c *cli.Context) (*membership.Client, error) {
 	if dir == "" {
 		return nil, misused("--%s is required: give the data directory of signpost serve on this machine", flagData)
 	}
-	client, err := membership.NewClient(dir)
-	if err != nil {
-		return nil, misused("--%s %s: %v", flagData, dir, err)
-	}
-	return client, nil
+	return openMember(c, dir)
 }
 
 func rotateTokenCommand() *cli.Command {

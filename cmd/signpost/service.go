@@ -53,6 +53,7 @@ type service struct {
 	hangups       chan os.Signal
 	// caughtUp delays the ready line of a pool's machine until it is closed. It is nil for the other daemons.
 	caughtUp <-chan struct{}
+	startup  startup
 }
 
 // asService returns the action of a daemon's command. The given function runs the daemon, and must block until the
@@ -104,9 +105,11 @@ func (s *service) listen(flag string) net.Listener {
 		return nil
 	}
 	s.closeAfter(ln)
+	s.warnIfLoopback(flag, ln.Addr())
 	if s.c.Command.Name == "publish" { // Kubo fetches content over HTTP/2 only
 		return s.tls.ListenHTTP2(ln)
 	}
+	ln = s.withStandIn(flag, ln.(*net.TCPListener))
 	return s.tls.Listen(ln, flag == flagListenAdmin) // only the admin listener uses client certificates
 }
 
@@ -178,13 +181,16 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := withDelayedCancel(s.c.Context, max(s.c.Duration(flagDrainFor), s.shutdownDelay))
 	defer stop()
 	if s.caughtUp == nil {
+		s.startup.end()
 		ready.print(s.c)
 		return s.run(ctx, live)
 	}
+	s.startup.end(flagListenMirror) // a member of a pool can run without its indexer, which serves the mirror
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 		case <-s.caughtUp:
+			s.startup.end()
 			s.notifySystemd()
 			ready.print(s.c)
 		}

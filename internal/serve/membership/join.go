@@ -52,11 +52,14 @@ func (m *Member) join(ctx context.Context) error {
 
 		final, err := m.explainWait(replies, time.Since(start))
 		if final {
-			return err
+			return m.blameLoopback(ctx, err)
 		}
 		if err != nil && err.Error() != logged {
 			logged = err.Error()
-			m.cfg.Log.Warn("cannot join the pool yet; retrying", "err", err)
+			if m.cfg.Waiting != nil {
+				m.cfg.Waiting()
+			}
+			m.cfg.Log.Warn("cannot join the pool yet; retrying", "err", m.blameLoopback(ctx, err))
 		}
 		if !wait.For(ctx, joinRetry) {
 			return cmp.Or(err, ctx.Err())
@@ -99,7 +102,7 @@ func (m *Member) explainWait(replies []reply, waited time.Duration) (final bool,
 		return false, fmt.Errorf("cannot reach %s: %w; it may have the index, so a new pool starts only when every machine in --join runs",
 			unreached[0].address, unreached[0].err)
 	case len(unreached) > 0:
-		return expired, fmt.Errorf("cannot reach %s: %w; check that the machine runs, and that its pool port is open",
+		return expired, fmt.Errorf("cannot reach %s: %w; check that the machine runs, and that its pool port is open and not on loopback",
 			unreached[0].address, unreached[0].err)
 	case len(waiting) > 0 && waited > 2*contactWait:
 		return expired && !m.mayFound.Load(), fmt.Errorf("%s has not joined a pool either; see its log", waiting[0].address)
@@ -125,7 +128,7 @@ func (m *Member) joinThrough(ctx context.Context, through string, welcome respon
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("join %s: %w", through, err)
+		return m.blameLoopback(ctx, fmt.Errorf("join %s: %w", through, err))
 	}
 	m.setAddress(m.firstAddress)
 	_, errs := fetch.All(m.Directory().others(m.id), maxExchanges, func(other Machine) (struct{}, error) {

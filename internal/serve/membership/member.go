@@ -49,7 +49,9 @@ type Config struct {
 	Settings          map[string]json.RawMessage // the settings that this machine gives to the pool
 	// LostAfter is how long no machine must have reached an assigner before another takes its role.
 	LostAfter time.Duration
-	Log       *slog.Logger
+	// Waiting is called by Open whenever it logs why it cannot join yet. It may be nil.
+	Waiting func()
+	Log     *slog.Logger
 }
 
 // Member is this machine's membership of a pool. It is safe for concurrent use.

@@ -140,7 +140,7 @@ func (m *Member) confirmAddress(ctx context.Context, witnesses []string) (addres
 		}
 		err = cmp.Or(err, fmt.Errorf("no member reaches %s: %w", address, errs[0]))
 	}
-	return "", err
+	return "", m.blameLoopback(ctx, err)
 }
 
 // callBack checks that the sender of a request listens at the address that it has given. A new machine may be the first that can

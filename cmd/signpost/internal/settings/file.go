@@ -134,6 +134,9 @@ func (f *File) spansLines(n *yaml.Node) bool {
 // Has reports whether the file has a section for role.
 func (f *File) Has(role string) bool { return f.sections[role] != nil }
 
+// Text returns the unparsed value of a flag in the section of a role, or "". The items of a list are separated by commas.
+func (f *File) Text(role, flag string) string { return strings.Join(f.sections[role][flag].texts, ",") }
+
 func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", f.path, line) }
 
 func (f *File) readSections(root *yaml.Node) (errs []error) {
