@@ -44,7 +44,8 @@ func snapshotCommand() *cli.Command {
 			"which the command copies only new files. A snapshot does not include identity.key or the index\n"+
 			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
 			"buckets. To back up all machines of a pool, use signpost pool snapshot.",
-		endingOnHangup(askIndexer(runSnapshot)), snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
+		endingOnHangup(askIndexer(runSnapshot)),
+		snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
 }
 
 // endingOnHangup lets a backup release its checkpoints when its terminal or SSH connection is lost. SIGHUP interrupts it, except under

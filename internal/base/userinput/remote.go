@@ -17,7 +17,8 @@ var mistypedRemote = regexp.MustCompile(`^(?:[^/@]+@[^/]+|(?i:s3|gs|b2|s?ftp|ssh
 // CheckLocalPath returns an error if a path that Signpost may create has the notation of a remote location: HOST:PATH, as for scp, NFS,
 // restic and rclone, a URL, or a Windows share. A path that exists is accepted, because it may have the data of a daemon.
 func CheckLocalPath(path string) error {
-	if _, err := os.Lstat(path); err != nil && looksRemote(path) {
+	withoutPunctuation := strings.ReplaceAll(path, ": ", " ") // as in "Talks: 2026"
+	if _, err := os.Lstat(path); err != nil && looksRemote(withoutPunctuation) {
 		return errRemote
 	}
 	return nil

@@ -18,7 +18,7 @@ func TestRemoteLocationsAreNotLocalPaths(t *testing.T) {
 			"me@nas:/pool", "nas:pool", "nas:", "[2001:db8::1]:/pool", "s3:/bucket/pool", "s3://bucket", "b2:bucket:x", ":sftp:pool", "file:/x",
 			`C:\pool`, `\\nas\share`, `\nasshare`, "//nas.example.org/share",
 		}},
-		{true, false, []string{"old:data", "me@nas/pool", "me@nas", "s3//bucket/pool", "-"}},
+		{true, false, []string{"old:data", "Talks: 2026", "me@nas/pool", "me@nas", "s3//bucket/pool", "-"}},
 		{true, true, []string{"pool", "./nas:pool", "./me@nas", "/mnt/nas:/pool", "daily/12:00", "/" + t.TempDir(), "@snapshots", "a//b"}},
 	} {
 		for _, path := range tc.paths {

@@ -15,7 +15,8 @@ func (m *Member) blameLoopback(ctx context.Context, err error) error {
 		return err
 	}
 	bound := addrPortOf(m.cfg.Listener.Addr())
-	behindTunnel := m.cfg.Advertise != "" && (bound.Addr() == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || bound.Addr() == netip.IPv6Loopback())
+	isLocalhost := bound.Addr() == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || bound.Addr() == netip.IPv6Loopback()
+	behindTunnel := isLocalhost && m.cfg.Advertise != ""
 	if !bound.Addr().IsLoopback() || behindTunnel || !m.hasRemotePeer(ctx) {
 		return err
 	}
