@@ -203,6 +203,7 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, o Option
 	divided := !unchanged && o.Incremental && d.shouldDivide(b, src)
 	if !unchanged {
 		b.Sources = nil
+		b.Forked = slices.ContainsFunc(d.publishedFrom(src), func(c *content) bool { return c.Forked })
 		m.stage(StageEntries)
 	}
 	var removed cid.Cid

@@ -48,6 +48,7 @@ func (p *Publisher) Readvertise(ctx context.Context, contextIDs [][]byte) error 
 		for _, c := range append(parts, others...) { // a root comes after the parts of its directory
 			again := *c
 			again.Ads = nil
+			again.Forked = c.Blocks > 0 // another node serves a list, so an unknown context may be valid
 			if err := errors.Join(d.put(&again), ctx.Err()); err != nil {
 				return err
 			}

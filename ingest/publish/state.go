@@ -94,6 +94,9 @@ type content struct {
 	// Parts is the ID of the list that has the other multihashes of divided content (divided.go). Ads, Entries and Multihashes exclude them.
 	Parts []byte `json:"parts,omitempty"`
 
+	// Forked is set if indexes may have a version of this content that only an abandoned branch of the chain knows (abandoned.go).
+	Forked bool `json:"forked,omitempty"`
+
 	// FormerPath is the path from which superseded content was published, unless it is a part of a list. Such content has no sources.
 	FormerPath string `json:"formerPath,omitempty"`
 

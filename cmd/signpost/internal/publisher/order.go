@@ -100,6 +100,7 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	if err != nil {
 		return err
 	}
+	s.supersedeAbandoned(ctx, o, watches, say)
 	if o.isOwn || len(o.Addrs)+len(o.awaited) > 0 {
 		s.warnOfUnusableAddrs(ctx, o, say)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/base/text"
 )
@@ -67,6 +68,23 @@ func (s *Server) overrideAbandoned(ctx context.Context, abandoned []cid.Cid, say
 		all := slices.Concat(r.Abandoned, text.All(abandoned))
 		r.Abandoned = all[max(len(all)-maxAbandoned, 0):]
 	})
+}
+
+// supersedeAbandoned schedules the withdrawal of the versions of o's paths that only abandoned advertisements have published.
+func (s *Server) supersedeAbandoned(ctx context.Context, o Order, watches []*IndexWatch, say *Reporter) {
+	var paths []string
+	for _, path := range o.Add {
+		paths = append(paths, o.absolute(path))
+	}
+	var indexes []*find.Client
+	for _, w := range watches {
+		indexes = append(indexes, w.Client)
+	}
+	ctx, cancel := context.WithTimeout(ctx, laggingLimit)
+	defer cancel()
+	if err := s.Publisher.SupersedeAbandoned(ctx, paths, indexes); err != nil {
+		say.note("%v; the next run tries again", err)
+	}
 }
 
 // restoreMissing advertises again those of the contents with the given context IDs that one of the indexes does not return.
