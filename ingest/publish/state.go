@@ -91,7 +91,8 @@ type content struct {
 	Since       time.Time `json:"since,omitzero"`
 	Sources     []*source `json:"sources"` // sorted by path
 
-	// Parts is the ID of the list that has the other multihashes of divided content (divided.go). Ads, Entries and Multihashes exclude them.
+	// Parts is the ID of the list that has the other multihashes of divided content (divided.go). Ads, Entries and Multihashes exclude
+	// them.
 	Parts []byte `json:"parts,omitempty"`
 
 	// Forked is set if indexes may have a version of this content that only an abandoned branch of the chain knows (abandoned.go).
