@@ -20,7 +20,7 @@ import (
 // more likely an accident, such as a disk that is not mounted, than a wish to withdraw that content.
 type gaps struct {
 	unreadable []string // files and directories that could not be read
-	empty      []string // the outermost directories that have no file at any depth
+	empty      []string // the outermost directories that have no non-empty file at any depth
 }
 
 // checkGaps returns an error if o forbids that the newly read content b replaces the previous version of its path.
@@ -81,7 +81,7 @@ func (t tree) resolve(ctx context.Context, path string) (format.Node, error) {
 	return node, err
 }
 
-// mayHaveFileIn reports whether path is a directory with a file at some depth, or cannot be read.
+// mayHaveFileIn reports whether path is a directory with a non-empty file at some depth, or cannot be read.
 func (t tree) mayHaveFileIn(ctx context.Context, path string) bool {
 	node, err := t.resolve(ctx, path)
 	if err != nil {
@@ -94,10 +94,10 @@ func (t tree) mayHaveFileIn(ctx context.Context, path string) bool {
 	return dir.ForEachLink(ctx, func(link *format.Link) error { return t.checkEmpty(ctx, link.Cid) }) != nil
 }
 
-// checkEmpty returns an error unless k is a directory that has no file at any depth.
+// checkEmpty returns an error unless k is an empty file, or a directory that has no other files at any depth.
 func (t tree) checkEmpty(ctx context.Context, k cid.Cid) error {
 	node, err := t.dag.Get(ctx, k)
-	if err != nil {
+	if err != nil || len(node.RawData()) == 0 {
 		return err
 	}
 	dir, err := uio.NewDirectoryFromNode(t.dag, node)

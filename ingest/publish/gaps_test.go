@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -31,6 +32,9 @@ func TestMissingInputKeepsThePublishedVersion(t *testing.T) {
 		{"only directories", "", remove("a", "disk/b", "disk/deep/c"), "site is empty"},
 		{"empty subdirectory", "", remove("disk/b", "disk/deep"), "site/disk is empty"},
 		{"empty nested subdirectory", "", remove("disk/deep/c"), "site/disk/deep is empty"},
+		{"only a marker", "", func(dir string) error {
+			return errors.Join(remove("a", "disk")(dir), os.WriteFile(filepath.Join(dir, "NOT_MOUNTED"), nil, 0o644))
+		}, "site is empty"},
 		{"truncated file", "a", func(dir string) error { return os.Truncate(filepath.Join(dir, "a"), 0) }, "site/a is empty"},
 		{"unreadable file", "", lock("disk/b"), "site/disk/b cannot be read"},
 		{"unreadable subdirectory", "", lock("disk"), "site/disk cannot be read"},
@@ -43,7 +47,7 @@ func TestMissingInputKeepsThePublishedVersion(t *testing.T) {
 			if strings.Contains(c.name, "unreadable") && os.Geteuid() == 0 {
 				t.Skip("root can read every file")
 			}
-			files := map[string]string{"site/a": "a", "site/.keep": "", "site/disk/b": "b", "site/disk/deep/c": "c"}
+			files := map[string]string{"site/a": "a", "site/.keep": "", "site/blank/file": "", "site/disk/b": "b", "site/disk/deep/c": "c"}
 			dir := filepath.Join(write(t, files), "site")
 			t.Cleanup(func() { _ = os.Chmod(filepath.Join(dir, "disk"), 0o755) })
 			must(t, os.Mkdir(filepath.Join(dir, "always empty"), 0o755))

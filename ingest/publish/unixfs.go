@@ -57,7 +57,7 @@ type importer struct {
 	meter        *meter
 
 	left, cars int // numbers of hidden files skipped, and of CARs imported as plain files
-	files      int // number of files and symbolic links imported
+	files      int // number of symbolic links and non-empty files imported
 }
 
 // unreadable marks an error from reading an input file, as opposed to an error from writing the CAR.
@@ -109,7 +109,9 @@ func (im *importer) file(ctx context.Context, path string) (format.Node, error) 
 	if err != nil {
 		return nil, fmt.Errorf("import %s: %w", path, err)
 	}
-	im.files++
+	if len(root.RawData()) > 0 { // an empty file may only mark a mount point
+		im.files++
+	}
 	return root, nil
 }
 

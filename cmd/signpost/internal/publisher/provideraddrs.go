@@ -58,6 +58,9 @@ func (s *Server) setAddrs(ctx context.Context, o Order, say *Reporter) error {
 		say.recalled(cliflag.ProviderAddr, chosen)
 	case chosen != nil:
 	case !isGiven && s.Guess != nil && s.Guess.isWorseThan(advertised):
+		if kept := text.All(advertised); !slices.Equal(kept, text.All(s.Addrs)) {
+			say.note("the provider's address stays %s; --%s changes it", strings.Join(kept, " "), cliflag.ProviderAddr)
+		}
 		return nil
 	default:
 		chosen = text.All(s.Addrs)

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"path"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 	"unicode"
 
@@ -27,7 +27,7 @@ import (
 type uncachedTransport struct {
 	base    http.RoundTripper
 	seed    uint64
-	refused atomic.Bool // the server does not accept such spellings
+	refused sync.Map // the routes that do not accept such spellings, such as /multihash/ of an old indexstar
 }
 
 // uncached returns a copy of hc that uses an uncachedTransport, or nil if hc is nil.
@@ -47,7 +47,8 @@ func uncached(hc *http.Client) *http.Client {
 func (t *uncachedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	dir, name := path.Split(r.URL.Path)
 	spelling := hexSpelling(dir, name)
-	if r.Method != http.MethodGet || spelling == "" || t.refused.Load() {
+	_, isRefused := t.refused.Load(dir)
+	if r.Method != http.MethodGet || spelling == "" || isRefused {
 		return t.base.RoundTrip(r)
 	}
 	respelled := r.Clone(r.Context())
@@ -57,7 +58,7 @@ func (t *uncachedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	if resp.StatusCode == http.StatusBadRequest {
-		t.refused.Store(true)
+		t.refused.Store(dir, true)
 		_ = resp.Body.Close()
 		return t.base.RoundTrip(r)
 	}
