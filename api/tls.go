@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
+	"github.com/signpost-index/signpost/internal/network/fastpath"
 )
 
 // maxPEM is the maximum size of a certificate or key file. It is far larger than a bundle of all public certificate
@@ -144,7 +145,7 @@ func (t *TLS) listen(ln net.Listener, clients bool, protocols ...string) net.Lis
 			return c, nil
 		}
 	}
-	return secure{tls.NewListener(ln, cfg)}
+	return secure{tls.NewListener(fastpath.RawListener(ln), cfg)}
 }
 
 // secure marks a TLS listener created by this package.

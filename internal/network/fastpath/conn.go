@@ -2,6 +2,7 @@ package fastpath
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -36,7 +37,8 @@ type serverConn struct {
 	watched chan int           // receives the number of bytes that c.watch added to c.in
 }
 
-func newServerConn(l *Listener, conn net.Conn) *serverConn {
+// newServerConn prepares to serve conn. state is nil unless the connection uses TLS.
+func newServerConn(l *Listener, conn net.Conn, state *tls.ConnectionState) *serverConn {
 	ctx, cancel := context.WithCancel(l.ctx)
 	if l.server.ConnContext != nil {
 		ctx = l.server.ConnContext(ctx, conn)
@@ -49,6 +51,7 @@ func newServerConn(l *Listener, conn net.Conn) *serverConn {
 		cancel:  cancel,
 		watched: make(chan int, 1),
 	}
+	c.parser.template.TLS = state
 	c.timer = time.AfterFunc(time.Hour, c.watch)
 	c.timer.Stop()
 	return c

@@ -8,8 +8,8 @@
 //
 // A [Listener] reads each new connection itself, and calls the server's handler directly for as long as the requests
 // are simple lookups. At the first request of any other kind, the Listener passes the connection and the unprocessed
-// bytes to net/http, which keeps the connection from then on. TLS connections go to net/http immediately. A request is
-// a simple lookup if:
+// bytes to net/http, which keeps the connection from then on. A TLS connection goes to net/http right after its
+// handshake unless it speaks HTTP/1.1. A request is a simple lookup if:
 //
 //   - it is an HTTP/1.1 GET of a path below /cid/, /multihash/ or /routing/v1/providers/;
 //   - its path consists of ASCII letters, digits and single slashes;
@@ -55,7 +55,8 @@
 // wakeups can consume a quarter of its CPU time. [RawConn] therefore reads and writes non-blocking sockets with raw
 // system calls, which bypass the Go scheduler. A Listener applies RawConn to all of its TCP connections, and package
 // find applies it to the client side of a multiplexed lookup connection. A trickle of announces has the same problem, so
-// [RawListener] and [RawDial] apply it to the connections of announces, of publishers, and between the members of a pool.
+// [RawListener] and [RawDial] apply it to the connections of announces, of publishers, between the members of a pool,
+// and below TLS.
 //
 // Raw system calls are used only on Linux. They are also disabled under the race detector, which relies on ordinary
 // calls to see that a read happens after a write.

@@ -64,7 +64,7 @@ func (l *Listener) acceptLoop() {
 			}
 		}
 		conn = RawConn(conn)
-		if _, secure := conn.(*tls.Conn); secure || !l.add(conn) {
+		if !l.add(conn) {
 			l.handOver(conn)
 			continue
 		}
@@ -74,13 +74,43 @@ func (l *Listener) acceptLoop() {
 
 // serve serves the simple lookups of conn, and then closes it or passes it to net/http.
 func (l *Listener) serve(conn net.Conn) {
-	rest, ok := newServerConn(l, conn).serve()
-	l.remove(conn)
-	if !ok {
-		l.closeConn(conn)
-		return
+	var state *tls.ConnectionState
+	if secure, ok := conn.(*tls.Conn); ok {
+		if state = l.handshake(secure); state == nil {
+			l.remove(conn)
+			l.handOver(conn)
+			return
+		}
 	}
-	l.handOver(&replayConn{conn, rest})
+	rest, ok := newServerConn(l, conn, state).serve()
+	l.remove(conn)
+	switch {
+	case !ok:
+		l.closeConn(conn)
+	case state != nil:
+		l.handOver(secureReplayConn{&replayConn{conn, rest}, state})
+	default:
+		l.handOver(&replayConn{conn, rest})
+	}
+}
+
+// handshake completes the TLS handshake, and returns the state of a connection that speaks HTTP/1.1. It returns nil if the client has
+// chosen another protocol, or if the handshake has failed. The connection remembers the error, so net/http then reports it as usual.
+func (l *Listener) handshake(conn *tls.Conn) *tls.ConnectionState {
+	_ = conn.SetDeadline(time.Now().Add(l.server.ReadHeaderTimeout))
+	select {
+	case <-l.stopping: // setting the deadline may have overwritten Shutdown's deadline
+		return nil
+	default:
+	}
+	if conn.HandshakeContext(l.ctx) != nil {
+		return nil
+	}
+	state := conn.ConnectionState()
+	if state.NegotiatedProtocol != "" && state.NegotiatedProtocol != "http/1.1" {
+		return nil
+	}
+	return &state
 }
 
 // add registers conn as a fast-path connection. It returns false after Shutdown.
@@ -187,3 +217,12 @@ func (c *replayConn) Read(b []byte) (int, error) {
 	c.first = c.first[n:]
 	return n, nil
 }
+
+// secureReplayConn is a replayConn with TLS.
+type secureReplayConn struct {
+	*replayConn
+	state *tls.ConnectionState
+}
+
+// ConnectionState returns the state from which net/http sets Request.TLS.
+func (c secureReplayConn) ConnectionState() tls.ConnectionState { return *c.state }
