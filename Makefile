@@ -50,7 +50,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side capacity rehearsal growth aging crowd scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -265,6 +265,9 @@ ifneq ($(OTHER),)
 	rm -rf bin/other
 endif
 	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
+
+transports: tools ## measure lookups over TLS and HTTP/2, with Signpost's own TLS and behind HAProxy and nginx
+	@$(MAKE) side-by-side FLAGS='-transports $(FLAGS)'
 
 capacity: ## measure the lookup and ingest capacity of serve on one to six machines
 	@$(MAKE) side-by-side SYSTEMS=serve FLAGS='-capacity 1,2,3,6,6-zones,3-full,3-down $(FLAGS)'

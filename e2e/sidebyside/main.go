@@ -40,6 +40,7 @@ type options struct {
 	serial             bool
 	capacity           string
 	crowd              int
+	transports         bool
 }
 
 func main() {
@@ -61,6 +62,7 @@ func main() {
 	flag.BoolVar(&o.serial, "serial", false, "instead of comparing systems, estimate how much of the work of serve is serial")
 	flag.StringVar(&o.capacity, "capacity", "", "instead of comparing systems, measure the capacity of this `list` of pools of serve")
 	flag.IntVar(&o.crowd, "crowd", 2000, "with -capacity, the `connections` per machine in the overload; 0 skips it")
+	flag.BoolVar(&o.transports, "transports", false, "instead of the workloads, measure lookups over TLS, for serve and the reference")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
 
@@ -153,6 +155,9 @@ func (o *options) run(ctx context.Context) error {
 	}
 	if o.capacity != "" {
 		return o.measureCapacity(ctx)
+	}
+	if o.transports {
+		return o.measureTransports(ctx)
 	}
 	dir, err := os.MkdirTemp("", "signpost-side-by-side-")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// Authority is the certificate authority of publishers that serve HTTPS. All certificates share its key.
+// Authority is the certificate authority of servers that use HTTPS. All certificates share its key.
 type Authority struct {
 	key  *ecdsa.PrivateKey
 	cert *x509.Certificate
@@ -44,6 +44,21 @@ func (a *Authority) serverConfig(ip string) (*tls.Config, error) {
 		return nil, err
 	}
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: a.key}}}, nil
+}
+
+// WriteKeyPair issues a certificate for an IP address, and writes it and its key to one PEM file.
+func (a *Authority) WriteKeyPair(ip, file string) error {
+	config, err := a.serverConfig(ip)
+	if err != nil {
+		return err
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(a.key)
+	if err != nil {
+		return err
+	}
+	pair := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: config.Certificates[0].Certificate[0]})
+	pair = append(pair, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	return os.WriteFile(file, pair, 0o600)
 }
 
 func newCertificate(name string) *x509.Certificate {
