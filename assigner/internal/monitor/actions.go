@@ -19,8 +19,9 @@ func actionRequest(method, path, key, value string) string {
 	return method + " " + path + "?" + neturl.Values{key: {value}}.Encode()
 }
 
-// nodeActions returns the actions that apply to a member in its current state.
-func nodeActions(m pool.Seen) (as []page.Action) {
+// nodeActions returns the actions that apply to a member in its current state. Here and below, alone is true if the pool has only one
+// member. The actions that need a second one are then omitted.
+func nodeActions(m pool.Seen, alone bool) (as []page.Action) {
 	name, host := m.Name(), m.Host()
 	add := func(label, method, path, ask string) {
 		as = append(as, page.Action{Label: label, Do: actionRequest(method, path, "indexer", name), Ask: ask})
@@ -28,6 +29,8 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	responsive := []pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}
 	answers := slices.Contains(responsive, m.State)
 	switch {
+	case answers && !m.Facts.Frozen && alone:
+		add("Freeze", http.MethodPut, control.FreezePath, "Freeze "+host+"? No new content is indexed until you unfreeze it.")
 	case answers && !m.Facts.Frozen:
 		add("Freeze", http.MethodPut, control.FreezePath,
 			"Freeze "+host+"? It stops ingesting new content, and its publishers are handed off to other indexers.")
@@ -38,10 +41,10 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	case m.State == pool.StateDraining, m.State == pool.StateDrained:
 		add("Undrain", http.MethodDelete, control.DrainPath,
 			"Cancel the drain of "+host+"? The indexer will accept publishers again. Publishers that have already moved do not return.")
-	case answers:
+	case answers && !alone:
 		add("Drain", http.MethodPut, control.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
-	if m.Facts == nil || m.State == pool.StateLost || m.Facts.Owned() == 0 {
+	if m.Facts == nil || m.State == pool.StateLost || m.Facts.Owned() == 0 && !alone {
 		add("Remove", http.MethodDelete, control.MembersPath, "Remove "+host+" from the pool?")
 		as[len(as)-1].Apart = true
 	}
@@ -71,21 +74,25 @@ func taskActions(t control.Task) (as []page.Action) {
 }
 
 // publisherActions returns the actions that apply to a publisher, given the current operator settings.
-func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) {
+func publisherActions(id peer.ID, requests intents.Requests, alone bool) (as []page.Action) {
 	name := id.String()
 	as = append(as, page.Action{Label: "Set name", Do: actionRequest(http.MethodPut, control.NamePath, "publisher", name),
 		Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
 		Ask: "Set the display name of this publisher."})
-	as = append(as, page.Action{Label: "Pin to indexers", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name),
-		Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
-		Ask: "Pin this publisher. Only these indexers will store it."})
+	if !alone {
+		as = append(as, page.Action{Label: "Pin to indexers", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name),
+			Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
+			Ask: "Pin this publisher. Only these indexers will store it."})
+	}
 	if len(requests.PinnedTo(id)) > 0 {
 		as = append(as, page.Action{Label: "Unpin", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name) + "&indexer=",
 			Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
-	as = append(as, page.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
-		Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
-		Ask: "How many replicas should this publisher have?"})
+	if !alone {
+		as = append(as, page.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
+			Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
+			Ask: "How many replicas should this publisher have?"})
+	}
 	if requests.Policy.Allows(id) {
 		return append(as, page.Action{Label: "Deny", Do: actionRequest(http.MethodPut, control.PolicyPath, "deny", name),
 			Ask: "Deny announces from this publisher? Its indexed content is kept."})
@@ -94,7 +101,7 @@ func publisherActions(id peer.ID, requests intents.Requests) (as []page.Action) 
 		Ask: "Accept announces from this publisher?"})
 }
 
-func (mon *Monitor) poolActions(noRebalance bool) []page.Action {
+func (mon *Monitor) poolActions(noRebalance, alone bool) []page.Action {
 	as := []page.Action{
 		{Label: "Add an indexer", Do: http.MethodPost + " " + control.MembersPath,
 			Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
@@ -104,6 +111,9 @@ func (mon *Monitor) poolActions(noRebalance bool) []page.Action {
 	}
 	if mon.Setup.Joined() {
 		as[0] = page.Action{Label: "Add a machine", Ask: "To " + mon.AddIndexer()}
+	}
+	if alone {
+		return as[:1]
 	}
 	if noRebalance {
 		return append(as, page.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "true"),

@@ -208,7 +208,8 @@ func (mon *Monitor) publisher(id peer.ID, operate bool) *page.Detail {
 	if operate {
 		d := detailOf(mon.Explain(id))
 		if d != nil {
-			d.Explained, d.Actions = true, publisherActions(id, mon.Requests.Current())
+			alone := len(mon.Pool.Registry.Members(time.Now())) == 1
+			d.Explained, d.Actions = true, publisherActions(id, mon.Requests.Current(), alone)
 			mon.complete(&d.Waiting)
 			mon.completeEvents(d.Events)
 		}

@@ -34,7 +34,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	}
 	var unanswered []string
 	for _, m := range known {
-		p.Nodes = append(p.Nodes, nodeOf(m))
+		p.Nodes = append(p.Nodes, nodeOf(m, len(known) == 1))
 		if l := leavingOf(m, requests); l != nil {
 			p.Leaving = append(p.Leaving, *l)
 		}
@@ -82,7 +82,7 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	}
 	p.Tasks = mon.task()
 	p.Following = mon.following()
-	p.Actions = mon.poolActions(requests.NoRebalance)
+	p.Actions = mon.poolActions(requests.NoRebalance, len(known) == 1)
 	p.Proposals = Proposals(requests.Proposals)
 
 	// Problems is a public field, so the operators' version must be set after the copy.
@@ -111,15 +111,15 @@ func (mon *Monitor) task() []page.Task {
 	return []page.Task{s}
 }
 
-// nodeOf converts a member to its page representation.
-func nodeOf(k pool.Seen) page.Node {
+// nodeOf converts a member to its page representation. alone is true if the pool has no other member.
+func nodeOf(k pool.Seen, alone bool) page.Node {
 	m := MemberOf(k)
 	n := page.Node{
 		ID: m.ID, Name: k.Host(), Admin: k.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
 		Usage: m.Usage, UsageOf: m.UsageOf, DiskUsage: -1, RoomBytes: m.RoomBytes, FreeBytes: -1, StoredBytes: m.StoredBytes,
 		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond,
 		Lag: m.PendingAds, Plain: m.Plain, Zone: m.Zone, Seen: k.ReadAt, Lookups: -1,
-		Actions: nodeActions(k),
+		Actions: nodeActions(k, alone),
 	}
 	f := k.Facts
 	if f == nil {
@@ -146,7 +146,7 @@ func nodeOf(k pool.Seen) page.Node {
 			n.Filling++
 		}
 	}
-	if !slices.ContainsFunc(n.Actions, func(a page.Action) bool { return a.Apart }) {
+	if !alone && !slices.ContainsFunc(n.Actions, func(a page.Action) bool { return a.Apart }) {
 		n.Keep = "To remove it, drain it first."
 		if !k.Up {
 			n.Keep = "To remove it, wait until its publishers have moved to other indexers."

@@ -100,7 +100,7 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 			} else {
 				texts.Remedy = mon.remedyFor(k, texts.problemText)
 			}
-			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k)
+			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k, len(known) == 1)
 			all, cards[c] = append(all, c), texts
 		}
 	}

@@ -56,7 +56,7 @@ func TestFiguresAreCurrent(t *testing.T) {
 	}{"up": {true, false, true}, "frozen": {true, true, false}, "down": {false, false, false}} {
 		s := has("x", "a")
 		s.Up, s.ReadAt, s.Facts.Frozen, s.Facts.Node.FreezeSeconds = tc.up, read, tc.frozen, &seconds
-		m, n := MemberOf(s), nodeOf(s)
+		m, n := MemberOf(s), nodeOf(s, false)
 		if (m.FreezeSeconds != nil) != tc.fullIn || (n.FullIn > 0) != tc.fullIn {
 			t.Errorf("%s: full in %v and %v", name, m.FreezeSeconds, n.FullIn)
 		}
