@@ -14,6 +14,9 @@ var errRemote = errors.New("this looks like a location on another machine, but w
 // mistypedRemote matches a remote location that lacks its colon: USER@HOST/PATH, or SCHEME//HOST/PATH.
 var mistypedRemote = regexp.MustCompile(`^(?:[^/@]+@[^/]+|(?i:s3|gs|b2|s?ftp|ssh|smb|nfs|https?|file)//)`).MatchString
 
+// timeOfDay matches the time in a name such as pool-2027-01-05T04:00:00+01:00, whose colons do not follow a host name.
+var timeOfDay = regexp.MustCompile(`(?:^|[T_ -])\d\d:\d\d(?::\d\d)?(?:[+-]\d\d:\d\d)?`)
+
 // CheckLocalPath returns an error if a path that Signpost may create has the notation of a remote location: HOST:PATH, as for scp, NFS,
 // restic and rclone, a URL, or a Windows share. A path that exists is accepted, because it may have the data of a daemon.
 func CheckLocalPath(path string) error {
@@ -44,5 +47,6 @@ func looksRemote(path string) bool {
 		return err != nil
 	}
 	first, _, _ := strings.Cut(path, "/")
+	first = timeOfDay.ReplaceAllString(first, "")
 	return strings.Contains(first, ":") || strings.HasPrefix(first, `\`) // a shell reduces \\HOST to \HOST
 }
