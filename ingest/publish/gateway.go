@@ -74,15 +74,13 @@ func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 	}
 	var failed *source
 	var cause error
-	for _, c := range p.current.Load().contents {
-		for _, s := range c.Sources {
-			data, err := s.block(k)
-			if err == nil {
-				return data, nil
-			}
-			if !format.IsNotFound(err) {
-				failed, cause = s, err
-			}
+	for _, s := range p.sourcesWithBlocks() {
+		data, err := s.block(k)
+		if err == nil {
+			return data, nil
+		}
+		if !format.IsNotFound(err) {
+			failed, cause = s, err
 		}
 	}
 	if failed == nil {
@@ -93,6 +91,30 @@ func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 		p.cfg.Logger.Warn("published blocks cannot be read", "path", failed.Path, "err", cause)
 	}
 	return nil, fmt.Errorf("read block %s: %w", k, cause)
+}
+
+// servedSources lists the sources of a state that have blocks. Parts have none, and can be hundreds of times as many.
+type servedSources struct {
+	of      *state
+	sources []*source
+}
+
+// sourcesWithBlocks returns the servedSources of the current state.
+func (p *Publisher) sourcesWithBlocks() []*source {
+	current := p.current.Load()
+	if cached := p.served.Load(); cached != nil && cached.of == current {
+		return cached.sources
+	}
+	var sources []*source
+	for _, c := range current.contents {
+		for _, s := range c.Sources {
+			if s.index != nil {
+				sources = append(sources, s)
+			}
+		}
+	}
+	p.served.Store(&servedSources{current, sources})
+	return sources
 }
 
 // errUnreadableBlock is the error that clients see for a block that cannot be read. The underlying error contains local

@@ -161,6 +161,7 @@ type Publisher struct {
 	manifest manifest   // guarded by Publisher.changing
 
 	current atomic.Pointer[state]
+	served  atomic.Pointer[servedSources] // a cache; see sourcesWithBlocks
 }
 
 // Open opens or creates the state directory and resumes the chain in it. It returns [ErrLocked] if another process or

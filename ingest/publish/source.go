@@ -143,13 +143,10 @@ func (s *source) vanished() bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// errServesNothing is allocated only once, because a request for a block asks the source of every part.
-var errServesNothing error = format.ErrNotFound{}
-
 // block returns the block for k, verified against k. It returns a format.ErrNotFound if the source does not have it.
 func (s *source) block(k cid.Cid) ([]byte, error) {
 	if s.index == nil {
-		return nil, errServesNothing
+		return nil, format.ErrNotFound{Cid: k}
 	}
 	if !s.index.filter.Has(k.Hash()) {
 		return nil, format.ErrNotFound{Cid: k}
