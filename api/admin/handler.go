@@ -133,7 +133,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	if reg := cfg.Registry; reg != nil {
 		mux.HandleFunc(PolicyPath, h.serve(methods{
 			http.MethodGet: valueEndpoint(reg.Policy),
-			http.MethodPut: putEndpoint(readJSON, reg.SetPolicy),
+			http.MethodPut: putEndpoint(readJSON, func(ctx context.Context, p shownPolicy) error { return reg.SetPolicy(ctx, p.Policy) }),
 		}))
 		mux.HandleFunc(PublishersPath, h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) {
 			all, err := reg.Publishers(r.Context())

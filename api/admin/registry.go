@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"time"
 
@@ -66,6 +67,12 @@ type PublisherList struct {
 	// Anyone lets all peers but those in Except publish for the provider. Publishers must then be empty.
 	Anyone bool      `json:",omitempty"`
 	Except []peer.ID `json:",omitempty"`
+}
+
+// shownPolicy is the output of signpost policy show, which scripts send back with PUT. Admission belongs to the pool, and is ignored.
+type shownPolicy struct {
+	Policy
+	Admission json.RawMessage
 }
 
 // MaxPolicyEntries is the maximum number of peer IDs in a policy that is passed to SetPolicy.

@@ -144,6 +144,7 @@ func TestRegistryOverHTTP(t *testing.T) {
 		{"DELETE", PublishersPath + "/" + p, "", 405, "", ""},
 		{"PUT", PolicyPath, `{"Alow":true}`, 400, "unknown field", ""},
 		{"PUT", PolicyPath, `{"Allow":true}`, 200, "", "set policy"},
+		{"PUT", PolicyPath, `{"Allow":true,"Admission":{"Deny":true}}`, 200, "", "set policy"},
 		{"POST", PolicyPath, `{}`, 405, "", ""},
 		{"GET", "/telemetry/providers/nobody", "", 400, "cannot decode provider id", ""},
 		{"PUT", "/ingest/block/nobody", "", 400, "Cannot decode peer id", ""},

@@ -31,7 +31,7 @@ func shapes(t *testing.T) string {
 		{"pool tasks", "`GET /signpost/v1/pool/tasks`"},
 		{"pool upgrade, pool reindex", "at the end the task, as in `pool tasks`"},
 		{"store status, store compact, store check, store repair", "`GET /signpost/v1/store`"},
-		{"policy show", "`GET /signpost/v1/policy`, as `PUT` takes it; for a pool also `Admission`: `{Deny, Except}`, the rule of `pool deny`"},
+		{"policy show", "`GET /signpost/v1/policy`, as `PUT` takes it; for a pool also `Admission`: `{Deny, Except}`, the rule of `pool deny`, which `PUT` ignores"},
 		{"status PEERID, status CID", "`{Lines, Facts, Lists, …}`: what the page `/provider/PEERID` says"},
 		{"status", jsonFields(statusReport{}) + ", each as the API has it; with `--publisher` `GET /signpost/v1/publishers/PEERID`"},
 		{"find", "`{MultihashResults}`, as `GET /cid/CID`; for several CIDs also `Unknown`, those whose lookup was inconclusive; `Denied` has " + jsonFields(denied{})},
