@@ -133,8 +133,8 @@ type publisherEntry struct {
 	pollStart   time.Time     // start of the poll in progress; zero if there is none
 	notBefore   time.Time     // no action is started before this time
 
-	// neverReached is true if st.Contact is only the time at which the publisher was assigned to this indexer.
-	neverReached bool
+	// contactAssumed is true if st.Contact is not the time of a real contact, but that of an assignment or a restore.
+	contactAssumed bool
 
 	// leftover is true if an older release has removed the publisher's content, but has kept its progress or role. The removal must be
 	// completed before the publisher can be indexed again. If the publisher responds first, it waits for that in store.PhaseReturning.
@@ -237,7 +237,7 @@ func (t *Tracker) recordFailure(id peer.ID, e *publisherEntry, now time.Time) {
 // recordContact records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
 func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 	e.pollStart, e.failures = time.Time{}, 0
-	e.neverReached = false
+	e.contactAssumed = false
 	e.announcedAddrs = nil
 	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent, e.unconfirmed = now, 0, 0
@@ -303,7 +303,7 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 	before := e.st.Phase
 	e.st.Phase, e.st.Contact, e.st.Silent = store.PhaseActive, now, silent
 	e.unconfirmed, e.leftover, e.notBefore = 0, false, time.Time{}
-	e.neverReached = silent == 0
+	e.contactAssumed = silent == 0
 	if silent > 0 {
 		e.st.Contact, e.st.Tried = now.Add(-silent), now
 	}
@@ -325,7 +325,8 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 // before it copies that member's content, so that hidden content does not return to lookups.
 //
 // The last contacts of two members with a dead publisher are at most one polling interval apart. Any further silence at the other member
-// is that member's own fault, and is not inherited. An indexer that has never reached the publisher inherits all of it.
+// is that member's own fault, and is not inherited. An indexer that has not reached the publisher since its assignment or a restore
+// inherits all of it.
 func (t *Tracker) Inherit(id peer.ID, silent time.Duration) {
 	t.mu.Lock()
 	raised := t.raiseSilence(id, silent)
@@ -344,7 +345,7 @@ func (t *Tracker) raiseSilence(id peer.ID, silent time.Duration) bool {
 		return false
 	}
 	c := t.cfg.withOverrides(e.st)
-	if !e.neverReached {
+	if !e.contactAssumed {
 		silent = min(silent, t.now().Sub(e.st.Contact)+c.Interval)
 	}
 	if silent <= e.st.Silent {
@@ -368,6 +369,7 @@ func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 	now := t.now()
 	e := t.entry(id, now)
 	e.st.Contact, e.st.Silent, e.unconfirmed = now, silent, 0
+	e.contactAssumed = true
 	t.changed[id] = true
 	t.publish(id, e)
 	t.wakeUp()
