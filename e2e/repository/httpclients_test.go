@@ -25,6 +25,7 @@ func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 		"e2e/internal/harness/authority.go":           "is a client of the tests",
 		"e2e/internal/harness/cluster.go":             "is a client of the tests",
 		"e2e/internal/harness/netns_linux.go":         "is a client of the tests",
+		"e2e/sidebyside/transports.go":                "is the client of a benchmark, which compares ways to connect",
 		"e2e/sidebyside/floor/main.go":                "is the baseline of a benchmark, and must not depend on Signpost",
 		"cmd/signpost/member.go":                      "asks this machine's public port, at an address that its certificate lacks",
 		"ingest/publish/fetch.go":                     "is for programs that give no client",
