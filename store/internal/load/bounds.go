@@ -39,6 +39,35 @@ func (b contentBounds) has(oldest, newest uint64) bool {
 	return from <= b.last && to >= b.first || b.epoch != 0 && from <= b.epoch || slices.Contains(b.rangeEnds, from)
 }
 
+// contentOfCopy returns the bounds of a copied span. The copy is at the span's last position, but a resync stores what it restores at the
+// positions of the ledger entries. That content is omitted until the checkpoint has passed the span, because until then it may be waiting
+// for a removal that the copy already reflects.
+func contentOfCopy(known *state.Publisher, span rows.Span) contentBounds {
+	if span.Last > known.Progress.Mark.Pos {
+		return contentBounds{first: span.Last, last: span.Last}
+	}
+	return contentBounds{first: span.First, last: span.Last}
+}
+
+// restoredBetweenSlots returns a function that selects the content between slots that belongs to no span. A resync has stored it there,
+// because its walk gives the ads of a slot descending positions. Those do not tell to which span an ad belongs, so every span that has a
+// slot must offer all such content. It may be the only content of the span, after an operator has deleted the rest.
+func restoredBetweenSlots(t *state.Tx, pub peer.ID) (func(oldest, newest uint64) bool, error) {
+	known := t.Publisher(pub)
+	area := known.Assignment.SlotArea(known.Progress.Epoch)
+	spans := make([]rows.Span, len(known.Assignment.Spans))
+	for i, span := range known.Assignment.Spans {
+		var err error
+		if spans[i], err = chains.Narrowed(t, pub, span); err != nil {
+			return nil, err
+		}
+	}
+	isRestored := func(pos rows.Position) bool {
+		return area.Has(pos) && !slices.ContainsFunc(spans, func(s rows.Span) bool { return s.HasContentAt(pos) })
+	}
+	return func(oldest, newest uint64) bool { return isRestored(rows.Position(oldest)) || isRestored(rows.Position(newest)) }, nil
+}
+
 // contentInRanges returns bounds that include the content of the ledger entries in the interval [first, last] of Assignment.Ranges.
 func contentInRanges(t *state.Tx, pub peer.ID, first, last rows.Position) (b contentBounds, err error) {
 	known := t.Publisher(pub)

@@ -245,8 +245,7 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 	}
 	content := contentBounds{first: first, last: last, rangeEnds: s.otherCopies}
 	if s.Copied {
-		// The store's other content in the span may still be waiting for a removal, which the copy already reflects.
-		content = contentBounds{first: s.Last, last: s.Last}
+		content = contentOfCopy(known, s.Span)
 	} else if s.inRanges {
 		if content, err = contentInRanges(t, pub, first, last); err != nil {
 			return p, err
@@ -257,6 +256,13 @@ func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Ci
 		content.rangeEnds = append(slices.Clip(content.rangeEnds), mergeEndsOver(known, s.Span)...)
 	}
 	p.Has = content.has
+	if !s.inRanges && s.Slot != 0 {
+		isRestored, err := restoredBetweenSlots(t, pub)
+		if err != nil {
+			return p, err
+		}
+		p.Has = func(oldest, newest uint64) bool { return content.has(oldest, newest) || isRestored(oldest, newest) }
+	}
 	p.HasAd = func(at uint64) bool {
 		pos := rows.Position(at)
 		if s.unplaced || s.inRanges && known.Assignment.InSpan(pos) {

@@ -52,6 +52,16 @@ func (a Assignment) FreeSlot(epoch, stride Position) Position {
 	return lowest - stride
 }
 
+// SlotArea returns the positions from the first slot of an epoch down to the end of the room below its lowest one. It returns a span
+// without positions if the epoch has no slot.
+func (a Assignment) SlotArea(epoch Position) Span {
+	lowest := a.LowestSlot(epoch)
+	if lowest == 0 {
+		return Span{First: 1}
+	}
+	return Span{First: lowest - maxSlotStride, Last: epoch + firstSlot}
+}
+
 // HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
 func (a Assignment) HasSpanInSlot(epoch Position) bool {
 	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && !IsAboveSlots(s.Last, epoch) })
