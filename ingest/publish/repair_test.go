@@ -79,7 +79,7 @@ func TestPublishingAgainRepairsDamage(t *testing.T) {
 				}
 
 				p = openUnsynced(t, cfg)
-				if id := string(p.Contents()[0].ContextID); damage != "copy" && p.Damage(t.Context())[id] == nil {
+				if damage != "copy" && p.Damage(t.Context())[string(p.Contents()[0].ContextID)] == nil {
 					t.Error("the damage is not reported")
 				}
 				_, err := p.AddWith(t.Context(), path, Options{Incremental: true}, nil)
