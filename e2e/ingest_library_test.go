@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,6 +22,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // libraryLarge lists the largest directories of the Go standard library, three quarters of its size. Only a soak run publishes them.
@@ -41,9 +45,10 @@ type shelf struct {
 	books  map[string]*book // by path
 }
 
-// book is a file or directory that a shelf has published under its own context ID.
+// book is a file or directory that a shelf has published.
 type book struct {
 	contextID []byte
+	contexts  map[string][]multihash.Multihash // by ID; a large directory has further ones than contextID
 	root      cid.Cid
 	mhs       []multihash.Multihash
 	sample    map[string][]byte // the bytes of a few blocks, by multihash
@@ -62,8 +67,10 @@ func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 	ads := 0
 	for _, s := range shelves {
 		for _, b := range s.books {
-			want.With(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
-			ads++
+			for id, mhs := range b.contexts {
+				want.With(harness.NewHolding(s.id, []byte(id), gateway), mhs)
+				ads++
+			}
 		}
 	}
 	t.Logf("%d publishers, %d contexts, %d multihashes", len(shelves), ads, len(want))
@@ -161,6 +168,47 @@ func (s *shelf) read(t *testing.T) {
 	}
 	if len(s.books) != len(byRoot) {
 		t.Errorf("%s: %d contexts, %d CARs", s.Name, len(s.books), len(byRoot))
+	}
+	s.readContexts(t)
+}
+
+// readContexts reads the chain, and checks that the contexts of each book have exactly the multihashes of its CAR.
+func (s *shelf) readContexts(t *testing.T) {
+	t.Helper()
+	block := func(name any) []byte {
+		return harness.MustGet(t, fmt.Sprintf("http://%s/ipni/v1/ad/%s", s.listen, name), "").Body
+	}
+	var signed struct{ Head cid.Cid }
+	if err := json.Unmarshal(block("head"), &signed); err != nil {
+		t.Fatal(err)
+	}
+	byContext := make(map[string]*book)
+	for _, b := range s.books {
+		byContext[string(b.contextID)], b.contexts = b, make(map[string][]multihash.Multihash)
+	}
+	var current *book // the further contexts of a book precede its own one
+	for k := signed.Head; k.Defined(); {
+		ad, err := schema.DecodeAdvertisement(k, block(k))
+		if err != nil {
+			t.Fatal(err)
+		}
+		id := string(ad.ContextID)
+		current = cmp.Or(byContext[id], current)
+		for next := ad.Entries; next.Defined() && next != schema.NoEntries; {
+			chunk, err := schema.DecodeEntryChunk(next, block(next))
+			if err != nil {
+				t.Fatal(err)
+			}
+			current.contexts[id] = append(current.contexts[id], chunk.Entries...)
+			next = chunk.Next
+		}
+		k = ad.PreviousID
+	}
+	sorted := func(mhs []multihash.Multihash) []string { return slices.Sorted(slices.Values(text.All(mhs))) }
+	for path, b := range s.books {
+		if got := slices.Concat(slices.Collect(maps.Values(b.contexts))...); !slices.Equal(sorted(got), sorted(b.mhs)) {
+			t.Errorf("%s: the chain has %d multihashes of %s, which differ from the %d of its CAR", s.Name, len(got), path, len(b.mhs))
+		}
 	}
 }
 
@@ -310,7 +358,9 @@ func removeBook(t *testing.T, p *harness.Pool, s *shelf, want harness.Index) {
 	}
 	b := s.books[path]
 	s.change(t, p, "--remove", path)
-	want.Drop(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
+	for id, mhs := range b.contexts {
+		want.Drop(harness.NewHolding(s.id, []byte(id), gateway), mhs)
+	}
 	gone := 0
 	for _, held := range want {
 		if len(held) == 0 {
@@ -343,8 +393,10 @@ func updateMetadata(t *testing.T, p *harness.Pool, s *shelf, want harness.Index)
 	t.Helper()
 	s.change(t, p, "--update-metadata", "bitswap,ipfs-gateway-http")
 	for _, b := range s.books {
-		want.Drop(harness.NewHolding(s.id, b.contextID, gateway), b.mhs)
-		want.With(harness.NewHolding(s.id, b.contextID, harness.BitswapGateway), b.mhs)
+		for id, mhs := range b.contexts {
+			want.Drop(harness.NewHolding(s.id, []byte(id), gateway), mhs)
+			want.With(harness.NewHolding(s.id, []byte(id), harness.BitswapGateway), mhs)
+		}
 	}
 	want.MustFind(t, p.Frontend, "after the update of metadata")
 }
