@@ -215,18 +215,22 @@ func (s *pageStory) provider(t *testing.T) {
 // simulate a page that is served without TLS.
 func copies(tb *tab) {
 	tb.t.Helper()
-	tb.do("copy", chromedp.Evaluate[chromedp.Void](`void new MutationObserver(changes => {
-			document.copied = (document.copied ?? 0) + changes.filter(c => c.target.textContent == "Copied").length;
-		}).observe(document.body, {subtree: true, childList: true})`),
-		chromedp.Click(chromedp.CSS("tbody tr:nth-of-type(1) button.copy")),
-		chromedp.Evaluate[chromedp.Void](`void Object.defineProperty(navigator, "clipboard", {value: undefined})`),
-		chromedp.Click(chromedp.CSS("tbody tr:nth-of-type(2) button.copy")))
-	harness.Eventually(tb.t, "both buttons have copied", func() error {
-		if n := read(tb, "the buttons", chromedp.Evaluate[int](`document.copied ?? 0`)); n != 2 {
-			return fmt.Errorf("%d have", n)
-		}
-		return nil
-	})
+	tb.do("watch the buttons", chromedp.Evaluate[chromedp.Void](`document.labels = [];
+		void new MutationObserver(changes => {
+			document.labels.push(...changes.filter(c => c.target.matches("button.copy")).map(c => c.addedNodes[0].textContent));
+		}).observe(document.body, {subtree: true, childList: true})`))
+	for row := 1; row <= 2; row++ {
+		tb.do("copy", chromedp.Click(chromedp.CSS(fmt.Sprintf("tbody tr:nth-of-type(%d) button.copy", row))))
+		// A change of the label can move the other button away from a click, so wait until the first label is back.
+		harness.Eventually(tb.t, "the button confirms the copy", func() error {
+			if labels := read(tb, "the labels", chromedp.Evaluate[[]string](`document.labels`)); len(labels) != 2 || labels[0] != "Copied" {
+				return fmt.Errorf("the button of row %d has shown %q", row, labels)
+			}
+			return nil
+		})
+		tb.do("remove the clipboard API", chromedp.Evaluate[chromedp.Void](`document.labels = [];
+			void Object.defineProperty(navigator, "clipboard", {value: undefined})`))
+	}
 }
 
 func (s *pageStory) hostileQuery(t *testing.T) {
