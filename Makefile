@@ -343,10 +343,11 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
 	@$(IN_WORKSPACE) $(TEST) $(E2E_FLAGS) -timeout 30m -parallel 8 -skip '$(PROCESS_TESTS)' .
 
-kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
+# These two run the go command in a network namespace, where it cannot download anything.
+kubernetes: modules ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
 	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v
 
-debian: ## install, upgrade and remove the Debian package under a real systemd; requires root, mmdebstrap and systemd-nspawn
+debian: modules ## install, upgrade and remove the Debian package under a real systemd; requires root, mmdebstrap and systemd-nspawn
 	e2e/testdata/debian.sh $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestDebian$$' -v
 
 # These tests mostly wait, so more of them run concurrently than there are CPUs.
