@@ -167,6 +167,7 @@ func (ix *Indexer) openRestored() *restore.Tracker {
 		Policy:   ix.policy,
 		Liveness: ix.liveness,
 		Ingester: ix.ingester,
+		OwnOnly:  ix.disk.IsOwnOnly,
 		Log:      ix.log,
 	})
 }

@@ -57,7 +57,7 @@ func (r *Tracker) CurrentFor(id peer.ID, unavailable bool, failing []cid.Cid) ti
 }
 
 // CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain, or if the
-// whole pool was restored. It must not be called concurrently.
+// whole pool was restored. It also stops waiting for a publisher whose next owner has caught up. It must not be called concurrently.
 func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
@@ -66,6 +66,7 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	if r.wholePool {
 		r.noteFailures(copier.PublisherUnavailable)
 	}
+	r.checkSuccessors(ctx, copier, *waiting)
 	var wanted []copies.Part
 	for _, id := range *waiting {
 		if !r.Replicated(id) && copier.PublisherUnavailable(id) {

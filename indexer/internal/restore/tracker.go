@@ -39,6 +39,7 @@ type Config struct {
 	Policy   *policy.Keeper
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
+	OwnOnly  func() bool // see diskwatch.Watch.IsOwnOnly
 	Log      *slog.Logger
 }
 
@@ -59,6 +60,8 @@ type Tracker struct {
 	since time.Time // when the directory was restored
 	// replicated is the set of publishers for which another pool member has an up-to-date replica.
 	replicated sync.Map
+	// continued is the set of publishers that the indexer has handed off, and for which it no longer waits; see handoff.go.
+	continued sync.Map
 
 	// The following fields are used if the whole pool was restored; see unobtainable.go.
 	wholePool    bool
@@ -121,8 +124,11 @@ func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	}
 	st := r.cfg.Store
 	a, _ := st.Assignment(id)
-	if r.cfg.Policy.Admit(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {
+	if r.cfg.Policy.Admit(id) != nil || phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		return true
+	}
+	if a.Role == store.RoleHolder {
+		return !r.awaitsSuccessor(a)
 	}
 	status, _ := r.cfg.Ingester.Status(id)
 	mark := st.DurableProgressSummary(id).Mark
