@@ -84,16 +84,17 @@ func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 		return !s.Filled && s.First > start && s.Last <= reported
 	})
 	for {
-		oldest := -1
-		for i, l := range a.Loans {
-			if l.Last != 0 && l.Last <= reported && (oldest < 0 || l.First < a.Loans[oldest].First) {
-				oldest = i
-			}
-		}
+		oldest := oldestReached(a.Loans, reported)
 		if oldest < 0 {
 			return a
 		}
 		l := a.Loans[oldest]
+		if l.Last > reported {
+			// The borrowed ranges of different lenders can overlap. Those that the checkpoint has passed are within l, so closing the
+			// open range at their start would claim a part of l.
+			a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), func(inner rows.Loan) bool { return inner.Last != 0 && inner.Last <= reported })
+			return a
+		}
 		a.Loans = slices.Delete(slices.Clone(a.Loans), oldest, oldest+1)
 		// A borrowed range that ends at or below the position a.Tail is older than the newest adjoining ranges. Those ranges do not
 		// include it, so they need no gap.
@@ -103,10 +104,22 @@ func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 	}
 }
 
+// oldestReached returns the index of the borrowed range that starts first, or -1 if none is known to start at or before the given
+// position.
+func oldestReached(loans []rows.Loan, pos rows.Position) int {
+	oldest := -1
+	for i, l := range loans {
+		if l.Last != 0 && l.First <= pos && (oldest < 0 || l.First < loans[oldest].First) {
+			oldest = i
+		}
+	}
+	return oldest
+}
+
 // ClosedAt returns a copy of an owner's assignment whose last range ends at a checkpoint, and includes no borrowed content.
 func ClosedAt(a rows.Assignment, stop rows.Stand, epoch rows.Position) rows.Assignment {
 	a = Settled(a, stop.Pos, epoch)
-	if i := slices.IndexFunc(a.Loans, func(l rows.Loan) bool { return l.Has(stop.Pos) }); i >= 0 {
+	if i := oldestReached(a.Loans, stop.Pos); i >= 0 {
 		return EndedBefore(a, a.Loans[i])
 	}
 	return a.Ended(stop)
