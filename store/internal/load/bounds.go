@@ -65,7 +65,9 @@ func restoredBetweenSlots(t *state.Tx, pub peer.ID) (func(oldest, newest uint64)
 	isRestored := func(pos rows.Position) bool {
 		return area.Has(pos) && !slices.ContainsFunc(spans, func(s rows.Span) bool { return s.HasContentAt(pos) })
 	}
-	return func(oldest, newest uint64) bool { return isRestored(rows.Position(oldest)) || isRestored(rows.Position(newest)) }, nil
+	return func(oldest, newest uint64) bool {
+		return isRestored(rows.Position(oldest)) || isRestored(rows.Position(newest))
+	}, nil
 }
 
 // contentInRanges returns bounds that include the content of the ledger entries in the interval [first, last] of Assignment.Ranges.
