@@ -31,7 +31,7 @@ var (
 	// manualCode matches a fenced block with its marker and language, or code within a sentence.
 	manualCode   = regexp.MustCompile("(?s)(<!-- [^\n]* -->\n)? *```(\\w*)\n(.*?)```|`([^`]+)`")
 	callsProgram = regexp.MustCompile(`^(sudo -u signpost |bin/)?signpost `)
-	hasArguments = regexp.MustCompile(`\[command options\] [A-Za-z]`)
+	hasArguments = regexp.MustCompile(`ARGUMENTS:\n   [A-Za-z]`)
 )
 
 // commandsOfPage returns the commands of a page in order: each line of its shell blocks, and the commands within its sentences. It notes the

@@ -17,7 +17,15 @@ import (
 
 const referenceIntro = "# Commands\n\n" +
 	"The help of each command; `make golden` writes this page. In the examples `12D3KooW...` stands for a peer ID, `bafy...` for a CID, and\n" +
-	"`baguqeera...` for the CID of an advertisement. The environment variable of a flag is in brackets.\n"
+	"`baguqeera...` for the CID of an advertisement. Switches are off by default, and each flag has\n" +
+	"[an environment variable](../manual/configuration.md#which-value-wins) unless its description says otherwise.\n"
+
+const sharedIntro = "\n## Shared options\n\n" +
+	"All commands have `--help`, and all that print a result have `--json`, except `completion`. A command with `--admin` also has\n" +
+	"`--admin-token-file` and the three TLS options. Each command lists the other shared options that it has.\n"
+
+// adminFlags are the flags that every command with --admin has.
+var adminFlags = []string{"--admin-token-file", "--tls-cert", "--tls-key", "--tls-ca"}
 
 // minSharing is the number of commands that must have a flag before the reference describes it separately.
 const minSharing = 10
@@ -26,6 +34,12 @@ var (
 	// flagLine matches a flag in a help text, and captures its name, its placeholder and its description.
 	flagLine     = regexp.MustCompile(`(?m)^   (--[a-z0-9-]+)(.*?)  +(.*)\n`)
 	emptyHeading = regexp.MustCompile(`(?m)^[A-Z ]+:\n(\n|\z)`)
+
+	nameAndUsage = regexp.MustCompile(`\ANAME:\n   signpost [a-z -]+? - (.*)\n\nUSAGE:\n.*\[command options\](.*)\n\nDESCRIPTION:\n`)
+	audience     = regexp.MustCompile(`For [^.]+\. `)
+	commandList  = regexp.MustCompile(`(?m)^COMMANDS:\n(.+\n)+\n`)
+	commandRows  = regexp.MustCompile(`(?m)(^   [a-z]+  +[a-z].*\n)+`)
+	helpCommand  = regexp.MustCompile(`(?m)^   help, h .*\n`)
 )
 
 // flagHelp is the help of a flag, without the spaces that align it.
@@ -75,10 +89,9 @@ func sharedFlags(helps map[string]string) (shared []flagHelp) {
 	return slices.CompactFunc(shared, func(a, b flagHelp) bool { return a.name == b.name })
 }
 
-// referTo removes some flags from a help text, and lists their names below a heading at its end.
-func referTo(help, heading string, flags []flagHelp) string {
-	var names []string
-	help = flagLine.ReplaceAllStringFunc(help, func(line string) string {
+// removeFlags returns a help text without some flags, and the names of those that it had.
+func removeFlags(help string, flags []flagHelp) (rest string, names []string) {
+	rest = flagLine.ReplaceAllStringFunc(help, func(line string) string {
 		f := flagsIn(line)[0]
 		if !slices.Contains(flags, f) {
 			return line
@@ -86,15 +99,95 @@ func referTo(help, heading string, flags []flagHelp) string {
 		names = append(names, f.name)
 		return ""
 	})
-	if len(names) == 0 {
+	return strings.TrimRight(emptyHeading.ReplaceAllString(rest, ""), "\n") + "\n", names
+}
+
+// referTo removes some flags from a help text, and lists their names below a heading at its end. It does nothing if the text has fewer than
+// atLeast of the flags.
+func referTo(help, heading string, flags []flagHelp, atLeast int) string {
+	rest, names := removeFlags(help, flags)
+	if len(names) < atLeast {
 		return help
 	}
-	help = strings.TrimSpace(emptyHeading.ReplaceAllString(help, "")) + "\n\n" + heading + ":\n"
+	rest += "\n" + heading + ":\n"
 	const namesPerLine = 10
 	for line := range slices.Chunk(names, namesPerLine) {
-		help += "   " + strings.Join(line, " ") + "\n"
+		rest += "   " + strings.Join(line, " ") + "\n"
 	}
+	return rest
+}
+
+// omitImpliedFlags removes the shared flags that sharedIntro says a command has.
+func omitImpliedFlags(t *testing.T, name, help string, shared []flagHelp) string {
+	t.Helper()
+	implied := []string{"--help", "--json"}
+	if strings.Contains(help, "\n   --admin URL") {
+		implied = append(implied, adminFlags...)
+		for _, flag := range adminFlags {
+			if !strings.Contains(help, "\n   "+flag+" ") {
+				t.Errorf("%s has --admin but not %s, which the reference promises", name, flag)
+			}
+		}
+	}
+	help, _ = removeFlags(help, slices.DeleteFunc(slices.Clone(shared), func(f flagHelp) bool { return !slices.Contains(implied, f.name) }))
 	return help
+}
+
+// omitContext removes what the page says around the help of a command: its name, the audience of its parent, and its subcommands if they
+// have their own sections. It also removes an example that consists only of the name.
+func omitContext(t *testing.T, name, help, parentHelp string) string {
+	t.Helper()
+	match := nameAndUsage.FindStringSubmatch(help)
+	if match == nil {
+		t.Fatalf("the help of %s does not begin with its name, usage and description:\n%s", name, help)
+	}
+	summary, arguments, rest := match[1], strings.TrimSpace(match[2]), help[len(match[0]):]
+	if arguments != "" {
+		arguments = "ARGUMENTS:\n   " + arguments + "\n\nDESCRIPTION:\n"
+	}
+	if parentHelp == "" {
+		rest = commandList.ReplaceAllString(rest, "")
+	} else if readers := audience.FindString(parentHelp); readers != "" {
+		rest = strings.Replace(rest, readers, "", 1)
+	}
+	rest = strings.TrimPrefix(rest, "   Example:\n     signpost "+name+"\n\n")
+	return summary + "\n\n" + arguments + helpCommand.ReplaceAllString(rest, "")
+}
+
+// omitSummaries reduces the lists of commands in the main help to their names, because each command's section begins with its summary.
+func omitSummaries(help string) string {
+	return commandRows.ReplaceAllStringFunc(helpCommand.ReplaceAllString(help, ""), func(rows string) string {
+		var names []string
+		for row := range strings.Lines(rows) {
+			names = append(names, strings.Fields(row)[0])
+		}
+		return "   " + strings.Join(names, " ") + "\n"
+	})
+}
+
+// flagRow returns a line for a tabwriter that describes a flag, without what referenceIntro says about all flags.
+func flagRow(f flagHelp) string {
+	variable := " [$SIGNPOST_" + strings.ToUpper(strings.ReplaceAll(f.name[len("--"):], "-", "_")) + "]"
+	description, hasVariable := strings.CutSuffix(f.description, variable)
+	description = strings.TrimSuffix(description, " (default: false)")
+	if !hasVariable && f.name != "--help" {
+		description += "; no environment variable"
+	}
+	placeholder := f.placeholder
+	if strings.Contains(description, "repeatable") {
+		placeholder, _, _ = strings.Cut(placeholder, " [")
+	}
+	return f.name + placeholder + "\t" + description + "\n"
+}
+
+// writeBlock writes a code block, and aligns its rows of flags.
+func writeBlock(t *testing.T, page io.Writer, text string) {
+	t.Helper()
+	table := tabwriter.NewWriter(page, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(table, "\n```\n%s```\n", text)
+	if err := table.Flush(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestHelpIsInTheDocs compares doc/reference/commands.md with the help texts.
@@ -117,22 +210,32 @@ func TestHelpIsInTheDocs(t *testing.T) {
 	shared := sharedFlags(helps)
 
 	var page strings.Builder
-	page.WriteString(referenceIntro + shapes(t) + "\n## Shared options\n\nEach command lists those that it has.\n\n```\n")
-	table := tabwriter.NewWriter(&page, 0, 0, 2, ' ', 0)
+	page.WriteString(referenceIntro + shapes(t) + sharedIntro)
+	var sharedRows strings.Builder
 	for _, f := range shared {
-		fmt.Fprintf(table, "%s%s\t%s\n", f.name, f.placeholder, f.description)
+		sharedRows.WriteString(flagRow(f))
 	}
-	if err := table.Flush(); err != nil {
-		t.Fatal(err)
-	}
-	fmt.Fprintf(&page, "```\n\n## signpost\n\n```\n%s```\n", helpOutput(t, "--help"))
-	for _, name := range names {
-		help := helps[name]
-		if name != "serve" {
-			help = referTo(help, "SHARED OPTIONS", shared)
-			help = referTo(help, "OPTIONS AS IN SIGNPOST SERVE", flagsIn(helps["serve"]))
+	writeBlock(t, &page, sharedRows.String())
+	page.WriteString("\n## signpost\n")
+	writeBlock(t, &page, omitSummaries(helpOutput(t, "--help")))
+
+	described := make(map[string][]flagHelp) // the flags that each section describes itself
+	for i, name := range names {
+		parentHelp := ""
+		if parent, _, isSubcommand := strings.Cut(name, " "); isSubcommand {
+			parentHelp = helps[parent]
 		}
-		fmt.Fprintf(&page, "\n## signpost %s\n\n```\n%s```\n", name, help)
+		help := omitContext(t, name, helps[name], parentHelp)
+		help = omitImpliedFlags(t, name, help, shared)
+		if name != "serve" {
+			help = referTo(help, "SHARED OPTIONS", shared, 1)
+		}
+		for _, earlier := range names[:i] {
+			help = referTo(help, "OPTIONS AS IN SIGNPOST "+strings.ToUpper(earlier), described[earlier], 2)
+		}
+		described[name] = flagsIn(help)
+		fmt.Fprintf(&page, "\n## signpost %s\n", name)
+		writeBlock(t, &page, flagLine.ReplaceAllStringFunc(help, func(line string) string { return "   " + flagRow(flagsIn(line)[0]) }))
 	}
 	surfacetest.CheckPage(t, "reference/commands.md", page.String())
 	holdManPage(t)

@@ -45,7 +45,7 @@ func shapes(t *testing.T) string {
 		{"config show", "a list of " + jsonFields(shownSetting{})},
 		{"config import", jsonFields(importedConfig{})},
 		{"version", "`{Version}`"},
-		{"dev, indexer, assigner, frontend", "the line that a daemon prints once it serves, " + jsonFields(readyLine{}) + "; without a terminal it is JSON anyway"},
+		{"serve, dev, indexer, assigner, frontend", "the line that a daemon prints once it serves, " + jsonFields(readyLine{}) + "; without a terminal it is JSON anyway"},
 		{"all others", "what was done: " + jsonFields(assigner.Done{})},
 	}
 	var b strings.Builder

@@ -155,12 +155,17 @@ func TestCommandBlocksAreMarked(t *testing.T) {
 	}
 }
 
-// usage returns the sections of commands.md, keyed by the name of the command that each describes.
+// usage returns the sections of commands.md, keyed by the name of the command that each describes. It adds the flags that the page
+// lists only once.
 func usage(t *testing.T) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
 	for section := range strings.SplitSeq(read(t, "reference/commands.md"), "\n## ") {
 		name, text, _ := strings.Cut(section, "\n")
+		text += "--help --json\n"
+		if slices.Contains(strings.Fields(text), "--admin") {
+			text += "--admin-token-file --tls-cert --tls-key --tls-ca\n"
+		}
 		all[strings.TrimSpace(name)] = text
 	}
 	return all
