@@ -92,7 +92,8 @@ func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 		if l.Last > reported {
 			// The borrowed ranges of different lenders can overlap. Those that the checkpoint has passed are within l, so closing the
 			// open range at their start would claim a part of l.
-			a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), func(inner rows.Loan) bool { return inner.Last != 0 && inner.Last <= reported })
+			isPassed := func(inner rows.Loan) bool { return inner.Last != 0 && inner.Last <= reported }
+			a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), isPassed)
 			return a
 		}
 		a.Loans = slices.Delete(slices.Clone(a.Loans), oldest, oldest+1)
