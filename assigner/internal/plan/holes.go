@@ -213,16 +213,13 @@ func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*e
 	}
 	last, _ := source.last()
 	stop, order := cmp.Or(last.To, last.From), holdings.NewChain(hints(cs), 0)
-	// The successor borrows the owner's spans and borrowed ranges instead of ingesting them.
-	lent := slices.Clone(source.borrowed)
+	// The successor ingests neither what the owner has, nor what the owner has borrowed.
+	omitted := append([]admin.Range{{To: stop}}, source.borrowed...)
 	if !source.filled {
-		lent = append(lent, source.spans...)
+		omitted = append(omitted, source.spans...)
 	}
-	isLent := func(r admin.Range) bool {
-		includes := func(loan admin.Range) bool {
-			return order.IsAtOrBefore(loan.From, r.From) && order.IsAtOrBefore(r.To, loan.To)
-		}
-		return slices.ContainsFunc(lent, includes)
+	if source.layout != nil {
+		omitted = append(omitted, source.layout.Runs...)
 	}
 	for _, c := range cs {
 		isNewer := func(r admin.Range) bool {
@@ -231,7 +228,7 @@ func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*e
 			}
 			height := c.heightOf(r.To)
 			isBelowCheckpoint := last.To == "" && height > 0 && height <= source.Height
-			return !isBelowCheckpoint && !order.IsAtOrBefore(r.To, stop) && !isLent(r)
+			return !isBelowCheckpoint && !order.Covers(omitted, r)
 		}
 		if c.on != owner && slices.ContainsFunc(c.stored(), isNewer) {
 			overlapping = append(overlapping, c.on)

@@ -3,6 +3,8 @@ package plan
 import (
 	"fmt"
 	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
@@ -17,6 +19,11 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 	// The successor of lender would borrow all that the zone z1 has.
 	lender, within, borrower := member("C", "z3", 0, ".. +a..c"), member("A", "z1", 0, "+b..c"), member("B", "z2", 100, "..a a..b c..")
 	borrower.Held[0].Continued = "A"
+	// The zone z1 has a range that only two ranges of the lender together include.
+	twoLoans, across := member("C", "z3", 0, ".. +a..b -b..c"), member("A", "z1", 0, "+a..c")
+	// The zone z1 has a range that the frozen owner has ingested too.
+	passed, early := member("C", "z3", 0, ".."), member("A", "z1", 0, "+a..b")
+	passed.Held[0].layout = &admin.Layout{Runs: []admin.Range{{To: "a"}, {From: "a", To: "head"}, {From: "a", To: "b"}}}
 	// The publisher has never been on the full indexer.
 	only, unrelated := member("B", "z1", 100, ".."), member("C", "z2", 0, "")
 	lost := full
@@ -31,6 +38,8 @@ func TestOutgrownReplicasKeepTheirZones(t *testing.T) {
 		{"or in an unused one", []Indexer{older, ingesting, full, spare, member("O", "z4", 50, "")}, "[handoff C>O]"},
 		{"the only indexer with room continues its zone's replica", []Indexer{older, member("D", "z2", 0, "x.."), full, spare}, "[handoff D>N]"},
 		{"borrowed content does not take a zone", []Indexer{within, borrower, lender, spare}, "[handoff C>N]"},
+		{"nor does content that several borrowed ranges cover", []Indexer{across, borrower, twoLoans, spare}, "[handoff C>N]"},
+		{"nor content before the checkpoint", []Indexer{early, member("B", "z2", 100, ".."), passed, spare}, "[handoff C>N]"},
 		{"a new replica waits for a full zone", []Indexer{only, unrelated, spare}, "[]"},
 		{"and starts once that has room", []Indexer{only, unrelated, spare, member("O", "z2", 50, "")}, "[assign >O]"},
 		{"a lost zone is not waited for", []Indexer{older, ingesting, lost, spare}, "[assign >N]"},

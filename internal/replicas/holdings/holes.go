@@ -3,6 +3,8 @@ package holdings
 import (
 	"cmp"
 	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 // This file finds holes: the ranges of a chain that have too few replicas. The number of replicas changes only where ranges start or
@@ -122,12 +124,41 @@ func (c *Chain) Stops(h Hole, isTarget func(part int) bool) (stops []string) {
 
 // IsAtOrBefore reports whether the advertisement a is known not to be newer than b. The empty string is the genesis.
 func (c *Chain) IsAtOrBefore(a, b string) bool {
-	if a == "" || a == b {
-		return true
+	return a == "" || a == b || c.atOrBefore(b)(a)
+}
+
+// Covers reports whether the given closed ranges together are known to include all advertisements of the closed range r.
+func (c *Chain) Covers(ranges []admin.Range, r admin.Range) bool {
+	unused := slices.Clone(ranges)
+	// The order is partial, so each end that has been reached can be the one from which another range is known to continue.
+	for reached := []string{r.From}; len(reached) > 0; reached = reached[1:] {
+		isPassed := c.atOrBefore(reached[0])
+		if isPassed(r.To) {
+			return true
+		}
+		var later []admin.Range
+		for _, next := range unused {
+			if !isPassed(next.From) {
+				later = append(later, next)
+			} else if !isPassed(next.To) {
+				reached = append(reached, next.To)
+			}
+		}
+		unused = later
 	}
-	older, hasOlder := c.ends[a]
-	newer, hasNewer := c.ends[b]
-	return hasOlder && hasNewer && c.olderThan(newer)[older]
+	return false
+}
+
+// atOrBefore returns a function that is like IsAtOrBefore for a fixed b, and searches the graph only once.
+func (c *Chain) atOrBefore(b string) func(a string) bool {
+	var older map[end]bool
+	if newest, known := c.ends[b]; known {
+		older = c.olderThan(newest)
+	}
+	return func(a string) bool {
+		e, known := c.ends[a]
+		return a == "" || a == b || known && older[e]
+	}
 }
 
 // Cycle returns an advertisement that precedes itself according to the parts, which shows that one of them is wrong.
