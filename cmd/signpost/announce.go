@@ -31,7 +31,7 @@ func announceCommand() *cli.Command {
 		Usage: "announce a publisher's head to an assigner or indexer",
 		Description: "For storage providers. Example:\n" +
 			"  signpost announce --publisher 12D3KooW... --addr https://pub.example.com --to http://INDEX:3000 --probe\n\n" +
-			"With --probe the exit code is 1 if indexers cannot fetch the chain. doc/manual/providers.md\n" +
+			"With --probe the exit code is 1 if indexers cannot fetch the chain. doc/reference/wire.md\n" +
 			"lists the possible results of --probe and their remedies.",
 		Flags: []cli.Flag{
 			stringFlag(flagPublisher, "", "`PEERID` of the publisher (required)"),

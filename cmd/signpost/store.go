@@ -35,7 +35,7 @@ func storeCommand() *cli.Command {
 		Name:  "store",
 		Usage: "maintain an indexer's store: size, compaction, checks, repair",
 		Description: forIndexer + "store status\n\n" +
-			"doc/manual/recovery.md says how to repair a store and how to free disk space.",
+			"doc/manual/recovery.md says how to repair a store, and doc/manual/pool.md how to free disk space.",
 		Subcommands: []*cli.Command{
 			nodeCommand("status", "show the store's size, its largest providers, its garbage and its last job", "",
 				"store status", onThisMachine(askIndexer(runStoreStatus)), wideFlag()),

@@ -39,7 +39,7 @@ func checkCommand() *cli.Command {
 			"DIR/store/check.tmp. With it, the command moves damaged files to DIR/quarantine, and prints\n" +
 			"what was lost and what the indexer will fetch again when it starts.\n\n" +
 			"The exit code is 0 if the directory is intact, 1 if it is damaged, and 2 if the command could\n" +
-			"not check it. For a running indexer, use signpost store check. doc/manual/recovery.md says when\n" +
+			"not check it. For a running indexer, use signpost store check. doc/reference/repair.md says when\n" +
 			"to restore a snapshot instead.",
 		Flags: []cli.Flag{
 			boolFlag(flagQuarantine, "move damaged files aside, so that the store can be opened again"),
