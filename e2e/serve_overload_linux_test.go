@@ -27,7 +27,7 @@ func TestServeInAnOverload(t *testing.T) {
 	if !harness.Soak() {
 		t.Skip("SIGNPOST_SOAK=1 is not set")
 	}
-	p := startSlowPool(t)
+	p := startSlowPool(t, 3)
 	direct, balanced := rig.Load{Conns: 2800}, rig.Load{URLs: rig.BaseURLs{p.url}, Conns: 3800}
 	for _, m := range p.machines {
 		direct.URLs = append(direct.URLs, m.HTTP)
@@ -50,6 +50,28 @@ func TestServeInAnOverload(t *testing.T) {
 	if result.PerSecond(rig.Complete) < capacity/2 { // two machines have two thirds of it
 		t.Error("want complete answers at half of the capacity or more after the loss of a machine")
 	}
+}
+
+// TestServeAloneInAnOverload sends twice the capacity of one machine, without a balancer. It also pauses the machine under ordinary load.
+func TestServeAloneInAnOverload(t *testing.T) {
+	if !harness.Soak() {
+		t.Skip("SIGNPOST_SOAK=1 is not set")
+	}
+	p := startSlowPool(t, 1)
+	load := rig.Load{URLs: rig.BaseURLs{p.machines[0].HTTP}, Conns: 64}
+	capacity := p.send("capacity", load, 0, 5*time.Second).PerSecond(rig.Complete)
+
+	load.Conns = 2800
+	pause := time.AfterFunc(2*time.Second, func() { p.pauses <- 500 * time.Millisecond })
+	defer pause.Stop()
+	if paused := p.send("a pause", load, 0.25*capacity, 5*time.Second); paused.Count(rig.Refused)+paused.Count(rig.Inconclusive) > 0 {
+		t.Error("want only complete answers after a pause")
+	}
+	// Without a fixed rate, the latencies do not include the wait for a free connection.
+	if p.send("full speed", load, 0, 10*time.Second).Percentile(rig.Refused, 50) > time.Second {
+		t.Error("want prompt refusals")
+	}
+	p.overload("directly", load, capacity)
 }
 
 // overload sends twice the capacity, and checks the pool during and after that time.
@@ -98,14 +120,15 @@ type slowPool struct {
 	machines         []*harness.Served
 	content          []multihash.Multihash
 	url, balancerLog string
+	pauses           chan time.Duration // see slowDown
 }
 
-func startSlowPool(t *testing.T) *slowPool {
+func startSlowPool(t *testing.T, machines int) *slowPool {
 	dir, addr := harness.WorkDir(t), harness.FreeAddr(t)
-	p := &slowPool{t: t, url: "http://" + addr, balancerLog: filepath.Join(dir, "haproxy.log")}
+	p := &slowPool{t: t, url: "http://" + addr, balancerLog: filepath.Join(dir, "haproxy.log"), pauses: make(chan time.Duration, 1)}
 	config := strings.Replace(manualHAProxyConfig(t), "bind :3000", "bind "+addr, 1)
 	flags := []string{"--allow-private"}
-	for n := range 3 {
+	for n := range machines {
 		m := harness.StartServed(t, dir, fmt.Sprint("m", n+1), flags...)
 		p.machines, flags = append(p.machines, m), m.JoinFlags()
 		config += fmt.Sprintf("    server %s %s\n", m.Name, harness.HostPort(m.HTTP))
@@ -132,13 +155,13 @@ func startSlowPool(t *testing.T) *slowPool {
 		p.content = append(p.content, mhs...)
 	}
 	var throttle sync.WaitGroup
-	throttle.Go(func() { slowDown(t.Context(), p.machines) })
+	throttle.Go(func() { slowDown(t.Context(), p.machines, p.pauses) })
 	t.Cleanup(throttle.Wait)
 	return p
 }
 
-// slowDown lets the machines run for only a part of the time, until ctx ends.
-func slowDown(ctx context.Context, machines []*harness.Served) {
+// slowDown lets the machines run for only a part of the time, until ctx ends. It also stops them for each duration that it receives.
+func slowDown(ctx context.Context, machines []*harness.Served, pauses <-chan time.Duration) {
 	signalAll := func(s syscall.Signal) {
 		for _, m := range machines {
 			_ = m.Daemon.Signal(s) // fails if the test has killed it
@@ -150,6 +173,12 @@ func slowDown(ctx context.Context, machines []*harness.Served) {
 		ran := stopped.Sub(start) - paused
 		time.Sleep(2*ran - paused)
 		paused += time.Since(stopped)
+		select {
+		case pause := <-pauses:
+			time.Sleep(pause)
+			start = start.Add(pause)
+		default:
+		}
 		signalAll(syscall.SIGCONT)
 	}
 }

@@ -23,18 +23,28 @@ func (f *Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 func (f *Finder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
-	if read := f.readLocally(mh); read != nil {
-		return read.Select(ctx, mh, q, yield)
+	known := f.links.Load()
+	if len(known.all) == 1 && known.all[0].isLocal() {
+		return f.selectAlone(ctx, known.all[0], mh, q, yield)
+	}
+	if local := known.router.Load().currentRoutes().local; local != nil {
+		read, err := f.readLocally(ctx, local, mh)
+		if err != nil {
+			return selection.Nothing, err
+		}
+		if read != nil {
+			return read.Select(ctx, mh, q, yield)
+		}
 	}
 	answers := f.answers.Load()
-	if known := answers.get(mh); known != nil && !q.Fresh {
+	if cached := answers.get(mh); cached != nil && !q.Fresh {
 		f.metrics.again.WithLabelValues("kept").Inc()
-		yieldAll(known, yield)
+		yieldAll(cached, yield)
 		return selection.Nothing, nil
 	}
 	admitted, ok := f.queue.enter(ctx)
 	if !ok {
-		return selection.Nothing, partialError(ctx, []string{selection.Overloaded})
+		return selection.Nothing, overloadError(ctx)
 	}
 	defer admitted.leave()
 	toCache, omitted, err := f.find(ctx, mh, q, func(r find.ProviderResult) bool {
@@ -45,21 +55,6 @@ func (f *Finder) Select(
 		answers.add(mh, toCache)
 	}
 	return omitted, err
-}
-
-// readLocally returns a finished lookup if the backend in this process suffices, and answers promptly. Otherwise it returns nil. It is a
-// shortcut: one local answer needs no merging, and is hardly more expensive than a cached one.
-func (f *Finder) readLocally(mh multihash.Multihash) lookup {
-	l := f.links.Load().router.Load().currentRoutes().local
-	if l == nil {
-		return nil
-	}
-	started := l.reader.Start(mh, l.source)
-	if started == nil || !started.Wait() {
-		return nil
-	}
-	f.observeAnswer(l, started.Elapsed())
-	return started
 }
 
 // Selects reports whether the argument is this Finder itself, as opposed to a wrapper that embeds it.

@@ -29,6 +29,7 @@ type Finder struct {
 	answers     atomic.Pointer[answerCache]
 	spotChecks  spotChecker
 	queue       *queue
+	localQueue  *localQueue
 	poller      *tracker.Poller
 	log         *slog.Logger
 	updateMu    sync.Mutex      // serializes updates of links, coverage and answers
@@ -65,6 +66,7 @@ func New(cfg Config) *Finder {
 	}
 	running := lookupsPerThread * runtime.GOMAXPROCS(0)
 	f.queue = newQueue(running, f.metrics)
+	f.localQueue = newLocalQueue(running, f.metrics)
 	f.hedges = rate.NewLimiter(rate.Limit(running), running) // enough for all lookups that a hung backend can hold up
 	f.spotChecks = newSpotChecker(cfg.Filters, &f.meter)
 	f.poller = tracker.NewPoller(polledPool{f})

@@ -3,9 +3,11 @@ package fanout
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/network/fair"
 )
 
@@ -23,24 +25,29 @@ const (
 // otherwise time out and miss their polls as if they had failed. It is safe for concurrent use.
 type queue struct {
 	turns *fair.Queue
-	// refusals has one element for each prompt refusal that is allowed. Each lookup that leaves the queue allows another, so that refusals
-	// cannot take all of the CPU time.
-	refusals chan struct{}
-	metrics  *finderMetrics
+	// refusals has one element for each prompt refusal that is allowed. The lookups that leave the queue allow another, one for every
+	// answersPerRefusal of them, so that refusals cannot take all of the CPU time.
+	refusals          chan struct{}
+	answersPerRefusal uint64
+	delayed           atomic.Uint64 // the number of lookups that were admitted after a wait
+	metrics           *finderMetrics
 }
 
 func newQueue(running int, metrics *finderMetrics) *queue {
-	return &queue{turns: fair.NewQueue(running, maxQueued), refusals: make(chan struct{}, running), metrics: metrics}
+	return &queue{turns: fair.NewQueue(running, maxQueued), refusals: make(chan struct{}, running), answersPerRefusal: 1, metrics: metrics}
 }
 
+// place is what a running lookup occupies in a queue.
+type place interface{ Leave() }
+
 // admission is the permission for one lookup to run.
-type admission struct{ turns *fair.Queue }
+type admission struct{ place place }
 
 // leave admits the next lookup. Only the first call has an effect.
 func (a *admission) leave() {
-	if a.turns != nil {
-		a.turns.Leave()
-		a.turns = nil
+	if a.place != nil {
+		a.place.Leave()
+		a.place = nil
 	}
 }
 
@@ -49,15 +56,25 @@ func (q *queue) enter(ctx context.Context) (admission, bool) {
 	if q.turns.TryEnter() {
 		return admission{q.turns}, true
 	}
+	return q.wait(ctx, false)
+}
+
+// wait is enter for a lookup that has found no free place. If overflow is true and the queue is full, the lookup runs without a place.
+func (q *queue) wait(ctx context.Context, overflow bool) (admission, bool) {
 	waiting, cancel := context.WithTimeout(ctx, maxQueueTime)
 	defer cancel()
 	err := q.turns.Enter(waiting)
 	if err == nil {
 		q.metrics.delayed.Inc()
-		wait.Wake(q.refusals)
+		if q.delayed.Add(1)%q.answersPerRefusal == 0 {
+			wait.Wake(q.refusals)
+		}
 		return admission{q.turns}, true
 	}
 	if errors.Is(err, fair.ErrFull) {
+		if overflow {
+			return admission{}, true
+		}
 		select {
 		case <-q.refusals:
 		case <-waiting.Done():
@@ -67,4 +84,9 @@ func (q *queue) enter(ctx context.Context) (admission, bool) {
 		q.metrics.refused.Inc()
 	}
 	return admission{}, false
+}
+
+// overloadError returns the error of a lookup that a queue has not admitted.
+func overloadError(ctx context.Context) error {
+	return partialError(ctx, []string{selection.Overloaded})
 }

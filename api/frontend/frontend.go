@@ -36,6 +36,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/filter"
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/internal/direct"
@@ -118,6 +119,15 @@ type Config struct {
 
 	host  host.Host      // set by OpenOn
 	hooks hooks.Frontend // set by OpenOn
+}
+
+// LocalIndexer is an indexer that runs in the frontend's process.
+//
+// This is an implementation detail of Signpost.
+type LocalIndexer struct {
+	Finder find.Finder
+	// URL returns the base URL under which the pool lists the indexer's find API.
+	URL func() string
 }
 
 // Validate returns an error if the configuration is invalid. It reads no files and ignores the listeners. Errors refer

@@ -30,7 +30,7 @@ const (
 
 // handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
-	answers := f.cfg.Denylist.Finder(f.policy.Finder(f.answers()), true)
+	answers := f.cfg.Denylist.Finder(f.policy.Finder(f.shared), true)
 	untraced := httpclients.Member(f.cfg.host)
 	indexers := statelist.Pool{
 		Finder:    answers,

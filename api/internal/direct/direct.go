@@ -70,6 +70,9 @@ func (r *Reader) StartWorkers(ctx context.Context) {
 // Reads reports whether r reads the member with the given URL. A nil Reader reads none.
 func (r *Reader) Reads(url string) bool { return r != nil && r.url() == url }
 
+// Index returns the index, for a caller that has no other replica and can therefore read it without a worker.
+func (r *Reader) Index() selection.Selector[find.ProviderResult] { return r.index }
+
 // Start starts a lookup, or returns nil if no worker is idle. api is a client for the find API of the same indexer.
 func (r *Reader) Start(mh multihash.Multihash, api selector) pending.Lookup[find.ProviderResult] {
 	l := &lookup{reader: r, api: api, started: time.Now(), done: make(chan struct{})}
