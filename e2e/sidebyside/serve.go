@@ -42,8 +42,8 @@ func (s *system) startServe(ctx context.Context, binary string, machines int, ex
 	return rig.Poll(ctx, time.Minute, "the machines to form a pool", func() (bool, error) { return s.poolIsReady(ctx, binary) })
 }
 
-// poolIsReady reports whether every machine is healthy and accepts publishers. A benchmark that started earlier would also
-// measure the copying of replicas to the last machine.
+// poolIsReady reports whether every machine is healthy and accepts publishers. A new member accepts none until all frontends know it.
+// A benchmark that started earlier would also measure how the second replica is added, which the pool confirms only after 15 seconds.
 func (s *system) poolIsReady(ctx context.Context, binary string) (bool, error) {
 	for _, url := range s.find {
 		resp, _, err := rig.Get(ctx, url+"/health", "")
@@ -57,14 +57,19 @@ func (s *system) poolIsReady(ctx context.Context, binary string) (bool, error) {
 		return false, nil
 	}
 	var list struct {
-		Pool struct{ Members []struct{ State string } }
+		Pool struct {
+			Members []struct {
+				State string
+				New   bool
+			}
+		}
 	}
 	if err := json.Unmarshal(output, &list); err != nil {
 		return false, fmt.Errorf("decode the output of signpost pool list: %w", err)
 	}
 	active := 0
 	for _, member := range list.Pool.Members {
-		if member.State == "active" {
+		if member.State == "active" && !member.New {
 			active++
 		}
 	}
