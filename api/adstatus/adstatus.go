@@ -72,7 +72,7 @@ type Ad struct {
 	// assigners use the field to decide when the pool reports the advertisement as indexed, and omit the field from
 	// their answers.
 	Recent *Recent `json:",omitempty"`
-	// Replicating is true if the advertisement is Pending only because too few replicas have it yet.
+	// Replicating is true if the advertisement is Pending, or is not Complete, only because too few replicas have confirmed it yet.
 	Replicating bool `json:",omitempty"`
 }
 

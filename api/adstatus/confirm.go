@@ -13,7 +13,9 @@ import (
 // the result of awaitsAny.
 func confirm(merged Ad, answers []Ad, awaited bool) Ad {
 	merged.Recent, merged.Early = nil, false
-	merged.Complete = confirmed(answers, awaited, func(a Ad) bool { return a.Complete })
+	complete := confirmed(answers, awaited, func(a Ad) bool { return a.Complete })
+	merged.Replicating = merged.Indexed && merged.Complete && !complete
+	merged.Complete = complete
 	if merged.Indexed && !confirmed(answers, awaited, func(a Ad) bool { return a.Indexed }) {
 		merged = asPending(merged, "waiting for the other replicas")
 		merged.Replicating = true

@@ -22,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
 const (
@@ -287,13 +288,7 @@ func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 	case status.Skipped:
 		return false, true, fmt.Errorf("%s %w: %s", w.Client, errRefused, api.PlainText(status.SkipReason, 0))
 	}
-	w.Status = "the index has not caught up with the newest advertisement"
-	if info.Lag > 0 {
-		w.Status = text.Count(info.Lag, "ad") + " left"
-	}
-	if status.State == adstatus.Pending && status.Reason != "" {
-		w.Status = api.PlainText(status.Reason, 0)
-	}
+	w.Status = describeWait(status, info.Lag)
 	if info.LastError != "" {
 		w.Status += fmt.Sprintf(", last error: %q", info.LastError)
 		if time.Since(info.LastErrorTime) < time.Minute {
@@ -301,6 +296,20 @@ func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 		}
 	}
 	return false, true, err
+}
+
+// describeWait says what the index has yet to do before it reports a head with the given status. lag is that of the provider's record.
+func describeWait(head adstatus.Ad, lag int) string {
+	switch {
+	case head.Replicating:
+		return "the newest advertisement is applied, but too few replicas have confirmed it; in a new pool, that takes about " +
+			holdings.ReportedAfter.String()
+	case head.State == adstatus.Pending && head.Reason != "":
+		return api.PlainText(head.Reason, 0)
+	case lag > 0:
+		return text.Count(lag, "ad") + " left"
+	}
+	return "the index has not caught up with the newest advertisement"
 }
 
 var (

@@ -52,6 +52,54 @@ func TestPublishWaitContinuesIfIndexIsFrozen(t *testing.T) {
 	}
 }
 
+// TestPublishWaitSaysWhatItWaitsFor checks that --wait tells a backlog from the wait for a second replica. In a new pool, the second
+// owner takes the chain over from the first, and then reports the head as indexed, but not as complete, for 15 seconds.
+func TestPublishWaitSaysWhatItWaitsFor(t *testing.T) {
+	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
+	first, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	second := first[:len(first)-1] + "x"
+	indexed := func(indexer peer.ID, complete bool) adstatus.Ad {
+		return adstatus.Ad{State: adstatus.Indexed, Indexed: true, Complete: complete, Recent: &adstatus.Recent{Indexer: indexer, Replicas: 2}}
+	}
+	serveJSON := func(v any) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(v) }
+	}
+	for _, tc := range []struct {
+		name     string
+		replicas []adstatus.Ad
+		want     string
+	}{
+		{"one owner", []adstatus.Ad{indexed(first, true), {State: adstatus.Unknown}}, "too few replicas have confirmed it"},
+		{"takeover", []adstatus.Ad{indexed(first, true), indexed(second, false)}, "too few replicas have confirmed it"},
+		{"backlog", []adstatus.Ad{indexed(first, false), indexed(second, false)}, "1 ad left"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			var indexers []adstatus.Indexer
+			for _, status := range tc.replicas {
+				indexer := httptest.NewServer(serveJSON(status))
+				defer indexer.Close()
+				indexers = append(indexers, adstatus.Indexer{Find: indexer.URL})
+			}
+			mux := http.NewServeMux()
+			mux.Handle("GET /providers/{id}", serveJSON(find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: first}, Lag: 1}))
+			mux.Handle(adstatus.Path, adstatus.NewHandler(adstatus.NewPool(func() []adstatus.Indexer { return indexers }, nil), nil))
+			frontend := httptest.NewServer(mux)
+			defer frontend.Close()
+			watches, err := NewIndexWatches(frontend.URL, frontend.Client(), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			done, _, err := watches[0].checkHead(t.Context(), first, head)
+			if done || err != nil || !strings.Contains(watches[0].Status, tc.want) {
+				t.Errorf("got done %t, error %v and status %q; want to wait with %q", done, err, watches[0].Status, tc.want)
+			}
+		})
+	}
+}
+
 // lateIndex is an adstatus.Source that reports every advertisement as indexed from a given time on.
 type lateIndex struct {
 	adstatus.Source
