@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/host"
 )
 
@@ -28,20 +27,28 @@ func withDetour(h host.Host, send sendFunc) sendFunc {
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		directFailed := make(chan struct{})
+		delay := detourAfter
+		if linkFails {
+			delay = 0
+		}
 		delivered := make(chan bool, 1)
-		go func() {
-			ok := (linkFails || wait.Or(ctx, detourAfter, directFailed)) && send(ctx, via, an) == nil
+		detour := time.AfterFunc(delay, func() {
+			ok := send(ctx, via, an) == nil
 			delivered <- ok
 			if ok {
 				cancel()
 			}
-		}()
+		})
 		err := send(ctx, url, an)
-		if err == nil || errors.As(err, new(*message.StatusError)) {
+		responded := err == nil || errors.As(err, new(*message.StatusError))
+		if responded {
 			cancel()
-		} else {
-			close(directFailed)
+		}
+		if detour.Stop() {
+			if responded || ctx.Err() != nil {
+				return err
+			}
+			detour.Reset(0)
 		}
 		if <-delivered {
 			return nil
