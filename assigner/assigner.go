@@ -31,6 +31,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/features/metering"
@@ -169,10 +170,10 @@ type dependencies struct {
 }
 
 // Open creates an assigner. It makes no calls to indexers until Run is called.
-func Open(cfg Config) (*Assigner, error) { return OpenOn(host.Host{}, cfg) }
+func Open(cfg Config) (*Assigner, error) { return OpenOn(host.Host{}, hooks.Assigner{}, cfg) }
 
 // OpenOn is like Open, on the given host. It is internal to Signpost, and may change.
-func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
+func OpenOn(h host.Host, callbacks hooks.Assigner, cfg Config) (*Assigner, error) {
 	cfg.host = h
 	hc, outside := httpclients.Member(h), httpclients.Outside()
 	untimed := *hc
@@ -183,7 +184,7 @@ func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
 			return pool.Connect(m, hc, token)
 		},
-		send:    withDetour(h, sender.Send),
+		send:    callbacks.Announces.Before(withDetour(h, sender.Send)),
 		forward: message.NewSender(outside).Send,
 		probe:   sender.SendProbe,
 		healthy: func(ctx context.Context, baseURL string) error { return delivery.Healthy(ctx, hc, baseURL) },

@@ -335,6 +335,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.cfg.Ingest != nil {
 		serve(fastpath.RawListener(ix.cfg.Ingest), ix.poolPolicy.Gate(ix.ingestHandler()))
 	}
+	if link := ix.cfg.hooks.Announces; link != nil {
+		g.Go(ix.afterPolicy(ctx, func(ctx context.Context) error {
+			link.Serve(ctx, ix.intake.ReceiveAnnounce)
+			return nil
+		}))
+	}
 	status := ix.syncStatus()
 	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.Handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,

@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
@@ -211,7 +212,7 @@ func (s *service) openAssigner(cfg assigner.Config) (a *assigner.Assigner, r rea
 	if cfg.Gossip, err = s.gossip(cfg.Key, cfg.Registerer); err != nil {
 		return nil, r, err
 	}
-	if a, err = assigner.OpenOn(host.Host{Advice: daemonSetup(s.c, nil, cfg.Operating.Admin)}, cfg); err != nil {
+	if a, err = assigner.OpenOn(host.Host{Advice: daemonSetup(s.c, nil, cfg.Operating.Admin)}, hooks.Assigner{}, cfg); err != nil {
 		return nil, r, err
 	}
 	s.tasks, s.closers = append(s.tasks, a.Run), append(s.closers, func() error { a.Close(); return nil })

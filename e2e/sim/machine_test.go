@@ -406,7 +406,7 @@ func (m *machine) openAssigner(p *process, log *slog.Logger) (run func(context.C
 	if m.configureAssigner != nil {
 		m.configureAssigner(&cfg)
 	}
-	a, err := assigner.OpenOn(host.Host{Simulated: p.host}, cfg)
+	a, err := assigner.OpenOn(host.Host{Simulated: p.host}, hooks.Assigner{}, cfg)
 	return a.Run, err
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/localannounce"
 )
 
 // ShareMetrics passes a daemon's metrics to the process. The daemon calls withdraw when it stops.
@@ -30,6 +31,14 @@ type Indexer struct {
 	// ComponentFailure describes a problem of another daemon in the same process, or returns "". The indexer reports it as the health
 	// condition component-failed.
 	ComponentFailure func() string
+	// Announces has the announces of an assigner in the same process.
+	Announces *localannounce.Link
+}
+
+// Assigner has the hooks of an assigner.
+type Assigner struct {
+	// Announces leads to the indexer in the same process.
+	Announces *localannounce.Link
 }
 
 // Frontend has the hooks of a frontend.

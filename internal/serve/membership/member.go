@@ -153,6 +153,9 @@ func (m *Member) isAlone() bool { return len(m.Directory().others(m.id)) == 0 }
 // FindURL returns the base URL of this machine's find API. It is cheap enough for each lookup.
 func (m *Member) FindURL() string { return *m.findURL.Load() }
 
+// AnnounceURL returns the URL at which this machine's indexer receives announces.
+func (m *Member) AnnounceURL() string { return m.Self().URL(Ingest) + announcePath }
+
 func (m *Member) setAddress(address string) {
 	m.address.Store(&address)
 	m.findURL.Store(new(m.Self().URL(Find)))

@@ -45,6 +45,7 @@ const (
 type assignerRole struct {
 	member   *membership.Member
 	template assigner.Config
+	hooks    hooks.Assigner
 	gossip   *gossip.Config // may be nil
 	log      *slog.Logger
 	// metrics and shareMetrics are nil if the machine serves no metrics.
@@ -178,7 +179,7 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	machine := r.member.Host()
 	machine.WantedReplicas = current.settings.wantedReplicas
 	machine.PoolSettings = func() map[string]host.PoolSetting { return describeSettings(r.member.Directory()) }
-	if list.assigner, err = assigner.OpenOn(machine, cfg); err != nil {
+	if list.assigner, err = assigner.OpenOn(machine, r.hooks, cfg); err != nil {
 		return err
 	}
 

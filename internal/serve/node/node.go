@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/cluster/localannounce"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -95,7 +96,9 @@ func Open(cfg Config) (*Node, error) {
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
 		ix.FollowOnly = settings.FollowOnly
 		n.indexer = indexerRole{member: cfg.Member, cfg: *ix, storeFS: cfg.StoreFS, shared: cfg.Frontend != nil}
+		role.hooks.Announces = localannounce.New(cfg.Member.AnnounceURL)
 		n.indexer.hooks = hooks.Indexer{
+			Announces:        role.hooks.Announces,
 			CaughtUp:         sync.OnceFunc(func() { close(n.caughtUp) }),
 			Members:          n.otherIndexers,
 			Opened:           n.indexerOpened,
