@@ -65,6 +65,24 @@ func (p Part) rewinds() (rewinds []admin.Range) {
 	return rewinds
 }
 
+// abandonedTakeover returns the advertisement at which the indexer has taken the publisher over, and the fork point, if the chain has
+// since forked before that takeover. The abandoned branch then starts in the ranges of an earlier owner, which may not know that.
+func (p Part) abandonedTakeover() (takeover, forkPoint string, found bool) {
+	for _, r := range p.Ranges {
+		if !p.IsRewind(r) && !p.IsAbandoned(r) {
+			break
+		}
+		switch {
+		case r.From == r.To:
+			// If no rewind follows this marker, the publisher has started a new chain.
+			takeover, forkPoint = p.Ranges[0].From, ""
+		case p.IsRewind(r):
+			forkPoint = r.To
+		}
+	}
+	return takeover, forkPoint, takeover != "" && takeover != forkPoint
+}
+
 // HasPartsWithoutRange reports whether some off-chain content is known only by a name.
 func (p Part) HasPartsWithoutRange() bool {
 	return slices.ContainsFunc(p.OffChain, func(name string) bool { return p.abandoned()[name].To == "" })
@@ -141,6 +159,12 @@ func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 	}
 	parts := c.offChainParts()
 	points := forkPoints(parts)
+	for _, p := range parts {
+		takeover, forkPoint, found := p.abandonedTakeover()
+		if _, isKnown := points[takeover]; found && !isKnown {
+			points[takeover] = forkPoint
+		}
+	}
 	for _, r := range c.needed.piecesOnChain() {
 		point, isAbandoned := points[r.To]
 		if !isAbandoned {
