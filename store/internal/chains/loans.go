@@ -21,16 +21,29 @@ import (
 
 // PlaceLoans records the positions of those newly read ads that belong to the publisher's borrowed ranges. The ads must be ordered newest
 // first.
+//
+// If a borrowed range reaches an ad that the store has read earlier, it is shortened to start after that ad, because no walk will place
+// the rest of it. Its original start could precede the open range, which Settled would then close before its own start.
 func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans) == 0 {
 		return nil
 	}
 	loans := slices.Clone(a.Loans)
-	for i := range loans {
+	for i, l := range loans {
 		for _, ad := range ads {
-			loans[i] = ExtendLoan(loans[i], ad)
+			l = ExtendLoan(l, ad)
 		}
+		if l != loans[i] && l.Next != l.From && l.Next.Defined() {
+			_, hasRead, err := LedgerEntry(t, pub, l.Next)
+			if err != nil {
+				return err
+			}
+			if hasRead {
+				l.From = l.Next
+			}
+		}
+		loans[i] = l
 	}
 	if slices.Equal(loans, a.Loans) {
 		return nil

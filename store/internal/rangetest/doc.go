@@ -4,10 +4,13 @@
 //
 //  1. A store has the live content of each range that it claims.
 //  2. A store that has read the chain and has no work left returns no removed content.
-//  3. No transaction violates an invariant, and the rows pass the integrity check.
+//  3. No range ends before its start. The pool derives the order of advertisements from ranges.
+//  4. No transaction violates an invariant, and the rows pass the integrity check.
 //
-// Two cases are excluded:
+// Three cases are excluded:
 //
+//   - A store can take a publisher over on a branch that it has already left. Its range then crosses the fork, so property 3 is not checked
+//     for a range that starts on an abandoned branch.
 //   - The source of a merge has forgotten the removals below its checkpoint, so the target infers them from missing records. Property 2 is
 //     therefore not checked for a context that has been removed and used again, once a merge has moved a checkpoint.
 //   - A store that requests a range always asks the source where that range belongs. An indexer asks only if the publisher is unavailable.

@@ -65,6 +65,7 @@ func TestSequencesThatHaveFailed(t *testing.T) {
 		{"a span includes the slot of another", steps, 5014},
 		{"skipped ads are abandoned beyond the checkpoint", stepsWithMerges, 12},
 		{"a takeover precedes a loan that the checkpoint has passed", stepsWithMerges, 39},
+		{"a loan reaches ads that a merge has borrowed", stepsWithMerges, 17},
 		{"a loan follows skipped ads on an abandoned branch", stepsWithMerges, 50},
 		{"the source of a merge lacks a copy of an abandoned branch", stepsWithMerges, 189},
 		{"a merge reaches the end of an unread copy", stepsWithMerges, 280},
@@ -168,8 +169,20 @@ func (m member) claims() []int {
 	return ads
 }
 
-// check checks the first two properties of the package documentation.
+// checkDirections checks that no range of the current branch ends before its start.
+func (m member) checkDirections() {
+	a := m.known().Assignment
+	for i, r := range a.Ranges {
+		from, to := m.c.numbers[r.From], m.c.numbers[r.To]
+		if !a.IsRewind(i) && !m.c.isAbandoned(from) && slices.Contains(m.c.ancestors(from), to) {
+			m.t.Fatalf("%s has the range %s, which ends before its start", m.name, m.c.format(r))
+		}
+	}
+}
+
+// check checks the first three properties of the package documentation.
 func (m member) check() {
+	m.checkDirections()
 	for _, n := range m.claims() {
 		if m.c.isLive(n) && !m.finds(n) {
 			m.t.Fatalf("%s claims ad %d, but does not have its content", m.name, n)
