@@ -76,6 +76,7 @@ type ChainSummary struct {
 	Publisher peer.ID
 	// Stand is the advertisement up to which the store has content, and Mark the one up to which it has applied removals.
 	Stand, Mark    cid.Cid
+	Height         uint64 // the height of Mark; older releases omit it
 	Above, Pending uint64 // the numbers of finished and unfinished advertisements beyond Mark
 	Gaps           uint64 // the number of unread sections beyond Mark; older releases omit it
 	Takes          bool   // the store accepts the publisher's content

@@ -55,6 +55,7 @@ func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher)
 		Publisher: publisher,
 		Stand:     c.contentEndOf(p).Ad,
 		Mark:      p.Progress.Mark.Ad,
+		Height:    p.Progress.Height,
 		Above:     p.Progress.Above,
 		Pending:   p.Progress.Pending,
 		Gaps:      p.Progress.Scans,
@@ -194,7 +195,15 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	// Offer a catch-up only if this store has reached that checkpoint too, and so has applied those removals itself.
 	theirCheckpoint, theirsIsKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
 	hasPassedTheirs := !target.Mark.Defined() || theirsIsKnown && theirCheckpoint.Pos <= stand.Pos
-	if err != nil || !hasPassedTheirs {
+	if err != nil {
+		return 0, err
+	}
+	if !hasPassedTheirs {
+		takeover, err := takeoverHeight(t, p.Assignment)
+		if !theirsIsKnown && 0 < target.Height && target.Height < takeover {
+			// This store has never read that far back, so the unknown checkpoint is no sign of a fork.
+			d.Obstacle = otherRange
+		}
 		return 0, err
 	}
 	floor, floorKnown, err := chains.LedgerEntry(t, d.Publisher, floorAd)
@@ -229,6 +238,19 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		d.OffChain = append(d.OffChain, name)
 	}
 	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
+}
+
+// takeoverHeight returns the height of the ad after which the store's newest adjoining ranges start. It returns 0 if they start at the
+// beginning of the chain, or if the height is unknown.
+func takeoverHeight(t *state.Tx, a rows.Assignment) (uint64, error) {
+	if len(a.Ranges) == 0 || !a.Run()[0].From.Defined() {
+		return 0, nil
+	}
+	entry, known, err := chains.LedgerEntry(t, a.Publisher, a.Run()[0].From)
+	if err != nil || !known {
+		return 0, err
+	}
+	return t.Publisher(a.Publisher).Runs.At(entry.Pos).Height, nil
 }
 
 // isInPlaceAbove reports whether the content of each ad after the position floor is stored at that ad's own position. That is not certain

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/load"
+	"github.com/signpost-index/signpost/store/internal/merge"
 )
 
 // This file has short histories of faults that random sequences have found. Unlike seeds, they keep their meaning if the steps change.
@@ -62,6 +63,29 @@ func (m member) catchUpAndCheck() {
 		m.t.Fatalf("%s has not caught up: %s", m.name, m.describe())
 	}
 	m.check()
+}
+
+// TestCheckpointBeforeTheSourcesTakeoverIsNoFork merges from an owner that has never read the target's checkpoint. The obstacle must be
+// the one that lets the target skip ahead.
+func TestCheckpointBeforeTheSourcesTakeoverIsNoFork(t *testing.T) {
+	q, a, b, c := newHistory(t)
+	d := member{t: t, name: "D", s: openStore(t), c: q.c}
+	q.open(b, member{})
+	q.c.add(1, 2, 3)
+	a.catchUp()
+	q.handOff(a, c)
+	q.c.add(4, 5)
+	b.catchUp()
+	q.handOff(b, d)
+	q.c.add(6, 7)
+	d.catchUp()
+
+	noPause := func() error { return nil }
+	described := must(merge.On(d.s).Describe(t.Context(), c.summaries(), noPause))
+	running := must(merge.On(c.s).Begin(t.Context(), described, func(_, _ peer.ID) bool { return true }, noPause))
+	if got := running.Results()[0].Obstacle; got != storeapi.OtherRange {
+		t.Errorf("the obstacle is %q, want %q", got, storeapi.OtherRange)
+	}
 }
 
 // TestCopyOfAShorterBranchIsNewerThanTheCheckpoint copies a range of a new branch to a store whose checkpoint is higher, but abandoned.
