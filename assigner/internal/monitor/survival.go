@@ -146,7 +146,7 @@ func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]ho
 	maps.DeleteFunc(replicas, func(id peer.ID, _ []holdings.Replica) bool { return !unexpired[id] })
 	for id := range hidden {
 		for i := range replicas[id] {
-			replicas[id][i].OffChain = false // hidden content is not replicated
+			replicas[id][i].OffChain = false // lookups do not depend on hidden content
 		}
 	}
 	return replicas

@@ -39,8 +39,8 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// mayStartCopy reports whether a copy of a publisher's content may start: no other copy is running, and no indexer hides any of the
-// content.
+// mayStartCopy reports whether a copy of a publisher's content may start: no other copy is running, and no older release hides any of
+// the content (Held.Hidden).
 func mayStartCopy(cs []placement) bool { return !isFilling(cs) && !isHidden(cs) }
 
 // backfill appends the Backfill steps that restore missing replicas. Normally, it calls fillHoles, which restores one range at a time. If

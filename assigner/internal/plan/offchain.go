@@ -256,10 +256,7 @@ func (t *tally) canCopyOffChain(c placement) bool {
 }
 
 // desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have.
-//
-// One replica is enough while an indexer hides some of the publisher's content, because a copy would then be wrong. If the policy is the
-// reason for hiding, the copy would omit the blocked content. If the publisher is inactive, the copy would bring back content that some
-// indexers have already deleted.
+// One replica is enough while a copy could be wrong; see Held.Hidden.
 func (t *tally) desiredOffChainReplicas(p peer.ID) int {
 	if isHidden(t.placements[p]) {
 		return 1

@@ -200,7 +200,9 @@ type Held struct {
 	// extraAds and hasExtraAds are the same as in admin.PublisherRole.
 	extraAds    string
 	hasExtraAds []string
-	// Hidden is true if the indexer hides some of the content, because of its policy or because the publisher is inactive.
+	// Hidden is true if the indexer runs an older release and hides some of the content, because of its policy or because the publisher is
+	// inactive. A copy from such a release can omit blocked content, or bring back expired content that other indexers have deleted. The
+	// hidden content of a current release is copied like any other.
 	Hidden bool
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve
 	// hours that the measurement covers.

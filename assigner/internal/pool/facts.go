@@ -151,7 +151,9 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 	for _, r := range f.Roles {
 		h := plan.HeldOf(r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
-		h.Stale, h.Hidden = empty && now.Sub(since) > StaleAfter, HidesContent(r)
+		h.Stale = empty && now.Sub(since) > StaleAfter
+		// The releases that cannot fill off-chain parts are also those that cannot copy hidden content safely.
+		h.Hidden = HidesContent(r) && !f.Node.FillsOffChain
 		if earlier := f.earlierReport(r); earlier != nil {
 			plan.SetEarlier(&h, plan.HeldOf(earlier, f.Plain))
 		}
