@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
-// TestPoolPageExplainsHowToAddAMachine opens the dialog that the page of a full machine offers.
+// TestPoolPageExplainsHowToAddAMachine checks that the page of a single, full machine shows the command that adds another.
 func TestPoolPageExplainsHowToAddAMachine(t *testing.T) {
 	t.Parallel()
 	dir := harness.WorkDir(t)
@@ -19,10 +19,9 @@ func TestPoolPageExplainsHowToAddAMachine(t *testing.T) {
 	tb := startBrowser(t, dir).open(t)
 	new(poolPageStory).visit(tb, strings.TrimSuffix(d.pageURL(t), "/"), "")
 	tells(tb, "larger --disk-quota")
-	tb.do("open the dialog", chromedp.Click(chromedp.CSS(`#problems button[data-do=""]`)))
 	tb.screenshot(artefacts(t), "pool-add-a-machine")
-	got := read(tb, "the dialog", chromedp.Evaluate[string](`document.querySelector("dialog[open]").innerText`))
-	if want := advice.JoinCommand("NEW_DIR", s.Pool, 1) + " Close"; !strings.HasSuffix(strings.Join(strings.Fields(got), " "), want) {
-		t.Errorf("the dialog says %q, want it to end with %q", got, want)
+	got := read(tb, "the command", chromedp.Evaluate[string](`document.querySelector("#nodes > .steps code").innerText`))
+	if want := advice.JoinCommand("NEW_DIR", s.Pool, 1); got != want {
+		t.Errorf("the page shows the command %q, want %q", got, want)
 	}
 }

@@ -355,7 +355,7 @@ type Place struct {
 // Action is an operator command, shown as a button.
 type Action struct {
 	Label string
-	// Do is the method, path and query of the request to the operator API. If it is empty, the button only shows the text Ask.
+	// Do is the method, path and query of the request to the operator API. If it is empty, the page shows Ask as instructions.
 	Do string
 	// Ask is the confirmation prompt.
 	Ask string

@@ -97,10 +97,19 @@ var (
 	head         = webui.Head("Signpost pool")
 )
 
-// navigation returns the header of the page, given the title of the table of indexers.
-func navigation(nodes string) template.HTML {
-	return webui.Top("", webui.Link{URL: "#nodes", Text: nodes}, webui.Link{URL: "#publishers", Text: "Publishers"},
-		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
+// navigation returns the header of the page.
+func (s *pageData) navigation() template.HTML {
+	links := []webui.Link{{URL: "#nodes", Text: s.RowTitle + "s"}, {URL: "#publishers", Text: "Publishers"}}
+	if s.ShowsMoves() {
+		links = append(links, webui.Link{URL: "#moves", Text: "Moves"})
+	}
+	return webui.Top("", append(links, webui.Link{URL: "#events", Text: "Events"})...)
+}
+
+// ShowsMoves reports whether the page has a section for moves. A single indexer needs it only while it lists something.
+func (s *pageData) ShowsMoves() bool {
+	p := s.Pool
+	return len(p.Nodes) != 1 || len(p.Tasks) > 0 || len(p.Steps) > 0 || len(p.Next) > 0
 }
 
 // pageData holds the data that is passed to the templates.
@@ -186,7 +195,7 @@ func templateData(cfg Config, q url.Values) (*pageData, int) {
 	if s.Daemons.HasMachines() {
 		s.RowTitle = "Machine"
 	}
-	s.Top = navigation(s.RowTitle + "s")
+	s.Top = s.navigation()
 	s.Nodes = byUrgency(s.Pool.Nodes)
 	s.Pages = max(1, (len(s.Nodes)+NodesShown-1)/NodesShown)
 	s.Page, _ = strconv.Atoi(q.Get("page"))

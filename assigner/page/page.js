@@ -138,8 +138,6 @@
 		get("field").hidden = !pending.field;
 		form.value.required = Boolean(pending.field) && pending.field !== "name";
 		get("fieldlabel").textContent = b.dataset.label || "";
-		yes.hidden = form.reason.parentElement.hidden = !asked.does;
-		yes.nextElementSibling.textContent = asked.does ? "Cancel" : "Close";
 		yes.textContent = b.textContent;
 		yes.className = b.classList.contains("danger") ? "danger" : "main";
 		yes.disabled = b.classList.contains("danger") || b.dataset.do.startsWith("PUT /signpost/v1/pool/drain?");

@@ -276,7 +276,7 @@ func TestEventsAreInPlainWords(t *testing.T) {
 	}}
 	body := regexp.MustCompile(`<[^>]*>`).ReplaceAllString(textOf(t, get(t, Operate, p, nil, "part=live")), "")
 	for _, want := range []string{
-		"12:00:00 UTC 2 publishers assigned to b:3002: it has no owner\n", "12:00:00 UTC a:3002 restarted 2 times since 11:00:00 UTC\n",
+		"12:00:00 UTC 2 publishers assigned to b:3002: they had no owner\n", "12:00:00 UTC a:3002 restarted 2 times since 11:00:00 UTC\n",
 		"3 Mar 11:00 UTC b:3002 is frozen: the disk is full\n", "Operator: indexer a:3002 is unfrozen\n", "indexer at c:3002 joins the pool\n",
 	} {
 		if !strings.Contains(body, want) {

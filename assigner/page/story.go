@@ -101,7 +101,24 @@ func (p *Pool) Tell(events []Event, limit int) []*Line {
 			l.Publishers++
 		}
 	}
+	for key, l := range known {
+		if _, isStep := stepTemplates[key.Kind]; isStep {
+			l.Text = reasonInPast(l.Text, l.Publishers)
+		}
+	}
 	return lines
+}
+
+// ownerCount matches the reason of a step that changes the number of a publisher's owners.
+var ownerCount = regexp.MustCompile(`: it has (no owner|too few owners|too many owners)$`)
+
+// reasonInPast rewords such a reason for a finished step, after which it no longer holds.
+func reasonInPast(sentence string, publishers int) string {
+	subject := "it"
+	if publishers > 1 {
+		subject = "they"
+	}
+	return ownerCount.ReplaceAllString(sentence, ": "+subject+" had $1")
 }
 
 // sentence describes an event. It omits the publisher, which the page shows as the subject of the sentence.

@@ -61,6 +61,7 @@ var templateFuncs = template.FuncMap{
 	"units":       keepUnits,
 	"gauges":      gauges,
 	"buttons":     buttons,
+	"requests":    requests,
 	"forecasts":   anyForecast,
 	"unusable":    unusable,
 	"figure":      figure,
@@ -240,6 +241,11 @@ func buttons(p *Pool, problem Problem) []Action {
 		all = append(all, p.Actions[:min(len(p.Actions), 1)]...) // the first action adds an indexer
 	}
 	return all
+}
+
+// requests returns the actions that call the operator API. The others are instructions, and get no button.
+func requests(actions []Action) []Action {
+	return slices.DeleteFunc(slices.Clone(actions), func(a Action) bool { return a.Do == "" })
 }
 
 // gauge is a usage bar with its caption.
