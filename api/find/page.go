@@ -152,7 +152,7 @@ func (h *handler) search(ctx context.Context, query string, localOnly bool, size
 	if found.Err != nil {
 		return a, h.describeFailure(a, found.Err, results, size)
 	}
-	a.Took = text.Took(time.Since(start))
+	a.Took = text.Took(max(time.Since(start), 100*time.Microsecond)) // a shorter time could be shown as 0.0 ms
 	if len(results) == 0 {
 		a.Heading, a.Mood, a.Nowhere = "No provider is known", "idle", true
 		return a, http.StatusNotFound

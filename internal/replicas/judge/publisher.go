@@ -79,7 +79,7 @@ func Publisher(readings []Reading, numUnreported int, admissions ...Admission) J
 		}
 	case o.Inactive && j.Finds != Some:
 		j.State, j.Finds = Unreachable, None
-		j.Detail = "The pool has not reached the publisher for a long time, so clients do not find its content."
+		j.Detail = "The pool has not reached the publisher for a long time."
 	case j.State == Indexing:
 		j.setFetching(readings)
 	case !j.State.Found():
