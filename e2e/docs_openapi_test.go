@@ -53,8 +53,10 @@ func TestOpenAPIExamplesAreReal(t *testing.T) {
 		_, err := client.send(http.MethodPut, "/announce", doc.Paths.Value("/announce").Put, http.StatusNoContent)
 		return err
 	})
-	// The other JSON routes of the port describe the index, not the content.
-	needNone := []string{"/health", "/stats", "/openapi.json", "/metering/providers", "/metering/providers/{provider}"}
+	// The other JSON routes of the port describe the index or its recent work, not the content.
+	needNone := []string{
+		"/health", "/stats", "/openapi.json", "/metering/providers", "/metering/providers/{provider}", "/sync/status/{publisher}",
+	}
 	for path, item := range doc.Paths.Map() {
 		for method, op := range item.Operations() {
 			ok := op.Responses.Status(http.StatusOK)

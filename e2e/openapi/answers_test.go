@@ -86,7 +86,7 @@ func TestResponsesMatchSchemas(t *testing.T) {
 			srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(s, routing.Config{}), h))
 			t.Cleanup(srv.Close)
 			for _, op := range operations(doc) {
-				if tag := op.Tags[0]; tag != "find" && tag != "routing" {
+				if tag := op.Tags[0]; tag != "find" && tag != "routing" { // the first tag names the API that it belongs to
 					continue
 				}
 				for _, accept := range []string{"", "application/x-ndjson"} {

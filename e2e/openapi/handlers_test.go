@@ -10,7 +10,6 @@ import (
 	"mime"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,15 +20,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
-	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/features/follow"
-	"github.com/signpost-index/signpost/internal/features/metering"
 )
 
 const (
@@ -44,7 +38,8 @@ type listeners map[string]string
 
 // servedAt maps each OpenAPI tag to the listeners that serve its operations, according to the tag's description in the document.
 var servedAt = map[string][]string{
-	"find": {"frontend", "find"}, "routing": {"frontend"}, "announce": {"ingest", "assigner"}, "ingest": {"ingest"},
+	"find": {"frontend", "find"}, "routing": {"frontend"}, "pages": {"frontend"},
+	"announce": {"ingest", "assigner"}, "ingest": {"ingest"}, "progress": {"assigner"},
 	"frontends": {"find"}, "indexer": {"admin"}, "assigner": {"assigner", "operator"}, "operator": {"operator"},
 	"conditions": {"admin", "operator", "metrics"}, "mirror": {"mirror"}, "relay": {"relay"},
 }
@@ -103,7 +98,7 @@ func start(t *testing.T) listeners {
 		t.Fatal(err)
 	}
 	run(t, a.Run)
-	at["frontend"] = frontend(t, at["find"])
+	at["frontend"] = startFrontend(t, pool.Members)
 	return at
 }
 
@@ -120,21 +115,17 @@ func run(t *testing.T, role func(context.Context) error) {
 	})
 }
 
-// frontend starts a frontend that queries the indexer at base, and returns its URL.
-func frontend(t *testing.T, base string) string {
+// startFrontend runs a frontend for the members until the test ends, and returns its URL.
+func startFrontend(t *testing.T, members []admin.PoolMember) string {
 	t.Helper()
-	hc := api.NewHTTPClient()
-	client, err := find.NewClient(base, hc)
+	ln, url := listen(t)
+	f, err := frontend.Open(t.Context(), frontend.Config{Listener: ln, Members: members})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := fanout.New(fanout.Config{Backends: []fanout.Backend{{Name: base, Finder: client}}})
-	h := follow.NewFeed(f.Providers).Handler(find.NewHandler(f, find.Config{Frontend: true, Health: f.Ready}))
-	h = metering.Handler(metering.NewPool(func() []string { return []string{base} }, hc).Report, h)
-	srv := httptest.NewServer(api.Below("/routing/", routing.NewHandler(f, routing.Config{}), h))
-	t.Cleanup(hc.CloseIdleConnections)
-	t.Cleanup(srv.Close)
-	return srv.URL
+	t.Cleanup(f.Close)
+	run(t, f.Run)
+	return url
 }
 
 // bodies holds the request bodies of the operations that require one. %s stands for a peer ID.
