@@ -35,7 +35,8 @@ func commandHelp(t *testing.T) map[string]string {
 func callsMember(help string) bool {
 	_, shared, _ := strings.Cut(help, "SHARED OPTIONS:")
 	shared, _, _ = strings.Cut(shared, "\n\n")
-	return slices.Contains(strings.Fields(shared), "--data") || strings.Contains(help, "data DIR of signpost serve")
+	hasAdmin := strings.Contains(help, "\n   --admin ") || strings.Contains(help, "\n   --admin\n") // which implies --data
+	return hasAdmin || slices.Contains(strings.Fields(shared), "--data") || strings.Contains(help, "data DIR of signpost serve")
 }
 
 // splitByOwnership waits until two of three machines have indexed a chain, and returns them and the third.

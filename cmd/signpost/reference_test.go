@@ -22,10 +22,10 @@ const referenceIntro = "# Commands\n\n" +
 
 const sharedIntro = "\n## Shared options\n\n" +
 	"All commands have `--help`, and all that print a result have `--json`, except `completion`. A command with `--admin` also has\n" +
-	"`--admin-token-file` and the three TLS options. Each command lists the other shared options that it has.\n"
+	"`--data`, `--admin-token-file` and the three TLS options. Each command lists the other shared options that it has.\n"
 
 // adminFlags are the flags that every command with --admin has.
-var adminFlags = []string{"--admin-token-file", "--tls-cert", "--tls-key", "--tls-ca"}
+var adminFlags = []string{"--data", "--admin-token-file", "--tls-cert", "--tls-key", "--tls-ca"}
 
 // minSharing is the number of commands that must have a flag before the reference describes it separately.
 const minSharing = 10
@@ -39,6 +39,7 @@ var (
 	audience     = regexp.MustCompile(`For [^.]+\. `)
 	commandList  = regexp.MustCompile(`(?m)^COMMANDS:\n(.+\n)+\n`)
 	commandRows  = regexp.MustCompile(`(?m)(^   [a-z]+  +[a-z].*\n)+`)
+	roleRow      = regexp.MustCompile(`(?m)^   ([a-z]+) +[a-z]+ the settings of signpost [a-z]+\n`)
 	helpCommand  = regexp.MustCompile(`(?m)^   help, h .*\n`)
 )
 
@@ -134,7 +135,7 @@ func omitImpliedFlags(t *testing.T, name, help string, shared []flagHelp) string
 }
 
 // omitContext removes what the page says around the help of a command: its name, the audience of its parent, and its subcommands if they
-// have their own sections. It also removes an example that consists only of the name.
+// have their own sections. It also removes an example that consists only of the name and placeholders for its arguments.
 func omitContext(t *testing.T, name, help, parentHelp string) string {
 	t.Helper()
 	match := nameAndUsage.FindStringSubmatch(help)
@@ -150,7 +151,11 @@ func omitContext(t *testing.T, name, help, parentHelp string) string {
 	} else if readers := audience.FindString(parentHelp); readers != "" {
 		rest = strings.Replace(rest, readers, "", 1)
 	}
-	rest = strings.TrimPrefix(rest, "   Example:\n     signpost "+name+"\n\n")
+	rest = regexp.MustCompile(`\A   Example:\n     signpost `+name+`( (12D3KooW[a-z]*|baguqeera)\.\.\.)*\n\n`).ReplaceAllString(rest, "")
+	if !strings.HasPrefix(rest, " ") {
+		arguments = strings.TrimSuffix(arguments, "DESCRIPTION:\n")
+	}
+	rest = roleRow.ReplaceAllString(rest, "   $1\n")
 	return summary + "\n\n" + arguments + helpCommand.ReplaceAllString(rest, "")
 }
 

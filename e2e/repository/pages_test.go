@@ -164,7 +164,7 @@ func usage(t *testing.T) map[string]string {
 		name, text, _ := strings.Cut(section, "\n")
 		text += "--help --json\n"
 		if slices.Contains(strings.Fields(text), "--admin") {
-			text += "--admin-token-file --tls-cert --tls-key --tls-ca\n"
+			text += "--data --admin-token-file --tls-cert --tls-key --tls-ca\n"
 		}
 		all[strings.TrimSpace(name)] = text
 	}
