@@ -75,8 +75,9 @@ func (t *tally) balance(steps []Step) []Step {
 		t.limitZoneShares(participants)
 	}
 	setTargetLoads(participants)
-	// Exclude unresponsive indexers only after computing the target loads. An unresponsive indexer then keeps its share
-	// of the load until it is declared lost. A short outage therefore does not change the other indexers' targets.
+	// Remove the indexers that cannot accept a publisher now, such as unresponsive ones. This happens after setTargetLoads, so that an
+	// unresponsive indexer keeps its share of the load until it is declared lost. A short outage therefore does not change the targets of
+	// the other indexers.
 	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.isCandidate() })
 	if !slices.ContainsFunc(participants, (*participant).needsBalancing) {
 		return steps
@@ -215,9 +216,12 @@ func (t *tally) participants() []*participant {
 // setTargetLoads divides the total load among the indexers in proportion to their weights. The result does not depend
 // on which indexer owns which publisher.
 //
-// A publisher's load cannot be split. If one publisher exceeds the average target load, it is assumed to have an
-// average indexer to itself. Both are then left out of the calculation. Without this rule, the other indexers would get
-// targets that they cannot reach. They would all appear underloaded, so none would give publishers to an empty indexer.
+// A publisher's load cannot be split. A publisher that alone exceeds the average target load is therefore assumed to have an average
+// indexer to itself, and the targets are computed from the remaining load and the remaining indexers.
+//
+// For example, three equal indexers share one publisher with a load of 90, and small publishers with a total load of 30. The target is
+// then 30/2 = 15. A target of 120/3 = 40 would be out of reach for the two indexers without the large publisher. Both would always appear
+// underloaded, so neither would give publishers to the other, even if the other were empty.
 func setTargetLoads(participants []*participant) {
 	var load, weights float64
 	var rates []float64

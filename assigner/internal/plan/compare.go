@@ -33,9 +33,9 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 	}
 }
 
-// SetBranches records the results of comparing ix with the indexers that are about to delete content: known lists those that are on the
-// same branch of a chain as ix. If SetBranches is not called, the planner assumes that they all are. SetBranches is a function and not a
-// field, because Indexer is part of the exported API.
+// SetBranches records which indexers are known to be on the same branch of a chain as ix. Only indexers that are about to delete content
+// are compared with ix, so known covers only those. If SetBranches is not called, the planner assumes that all of them are on the branch
+// of ix. SetBranches is a function and not a field, because Indexer is part of the exported API.
 func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
 
 // SetEarlier attaches an earlier report to the holder's latest report h. The holder made the earlier report a few seconds ago, when it
@@ -68,7 +68,8 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 	return r
 }
 
-// replica returns what c's indexer has reported. c.reported must not be nil, as it is for a role that this plan has created.
+// replica returns what c's indexer has reported. It must not be called for a role that this plan has created, because such a role has no
+// report (c.reported is nil).
 func (c placement) replica() holdings.Replica { return ReplicaOf(&c.on.Indexer, c.reported) }
 
 // replicas returns what the indexers have reported about publisher p, and ignores planned steps. It leaves out the indexer omit, which may
@@ -96,9 +97,9 @@ func (t *tally) addBranches(replicas []holdings.Replica) {
 func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
-	// The deletion must leave replicas that survive the loss of all but one of the failure domains that have an owner. If all owners are
-	// in one zone, this adds no condition. The owners share a zone only if no other zone can accept the publisher, and a drain does not
-	// wait for that to change.
+	// If the owners are in n failure domains, the replicas that remain after the deletion must survive the loss of n-1 domains. So if all
+	// owners are in one zone, the zones do not restrict the deletion. That is intended: owners share a zone only if no other zone can
+	// accept the publisher, and a drain does not wait for that to change.
 	result := t.compareForDeletion(c, others, t.ownerDomains(c.Publisher)-1)
 	if result.Enough() && t.awaitsOffChainFill(c) {
 		return holdings.Result{Cause: holdings.OffChain}
@@ -106,9 +107,10 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 	return result
 }
 
-// compareForDeletion determines whether the other replicas contain c's content often enough for c's indexer to delete it. They must have
-// the desired number of replicas, and must still have acrossZones replicas after the loss of any one zone. If the only obstacle is that
-// they lag behind c's latest report, they are compared with c's earlier report too; see SetEarlier.
+// compareForDeletion determines whether c's indexer may delete its content. The other indexers must have the desired number of replicas
+// of that content, and must still have acrossZones replicas after the loss of any one zone.
+//
+// If the comparison fails because the others lag behind c's latest report, it is repeated with c's earlier report; see SetEarlier.
 func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := t.compareAllContent(c, others, acrossZones)
 	if result.Cause != holdings.Behind || c.reported.earlier == nil {
@@ -137,8 +139,11 @@ func (t *tally) compareAllContent(c placement, others []holdings.Replica, across
 func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
 	// Lookups cannot rely on an indexer without the roles API as a substitute, because frontends get no coverage reports from it.
 	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })
-	// Some differences between replicas disappear only through a repair. An indexer of an older release (Indexer.Compares is false) takes
-	// no part in repairs, so the restart that upgrades it would wait for ever if it waited for those differences to disappear.
+	// Allow each other replica that has a checkpoint to lag by up to tolerance ads. The exception is a stalled replica: it catches up
+	// only through a repair, so the restart waits for that repair.
+	//
+	// That exception requires that both indexers take part in repairs, which an older release does not (Indexer.Compares is false).
+	// Otherwise the repair would never happen, and the restart that upgrades the older indexer would wait for ever.
 	repairable := c.on.Compares
 	for i := range others {
 		r := &others[i]

@@ -161,8 +161,8 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// isDrainStuck reports whether no step or running copy will let a draining indexer release s's publisher. cause is the reason why the
-// indexer cannot release the publisher now.
+// isDrainStuck reports whether a drain is stuck on s's publisher: the draining indexer cannot release the publisher, and neither a step
+// nor a running copy will change that. cause is the reason why the indexer cannot release the publisher now.
 func (t *tally) isDrainStuck(s *shortage, cause holdings.Cause) bool {
 	switch {
 	case s.owned < s.desired, s.waiting == WaitsRoom, t.beginningLost(s.publisher):
@@ -173,8 +173,9 @@ func (t *tally) isDrainStuck(s *shortage, cause holdings.Cause) bool {
 	return cause == holdings.Damaged
 }
 
-// beginningLost reports whether none of publisher p's indexers can get the start of p's chain. It ignores lost and draining indexers. An
-// indexer cannot get the start if it took p over in a handoff and has no roles API, because a backfill requires that API.
+// beginningLost reports whether the start of publisher p's chain is out of reach for all of p's indexers that are neither lost nor
+// draining. That is the case if each of them took p over in a handoff, and so lacks the start, and also has no roles API, and so cannot
+// backfill it.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool {
 		return c.countsAsReplica() && (!c.on.Plain || c.Continued == "")

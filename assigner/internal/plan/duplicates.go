@@ -19,16 +19,21 @@ import (
 //   - Content outside all ranges, such as a tail that the next owner has stored again, or the rest of an unfinished copy.
 //   - Content that a store has twice within one range, after a merge.
 //
-// Reports show only the first kind, and no sizes. The indexers therefore count their entries. The number of an indexer's duplicates is
-// the number of its entries, minus the size of those of its ranges that a replica depends on. The size of a range is the lowest count
-// that any indexer reports for that range.
+// Reports show only the first kind, and no sizes, so the planner finds duplicates by subtraction. Each indexer counts all of its entries
+// of the publisher, and the entries in each range that a replica depends on. Whatever an indexer stores beyond the size of its needed
+// ranges must be a duplicate of one of the three kinds.
+//
+// An indexer's own count for a range includes any duplicates of the third kind, so the size of a range is taken to be the lowest count
+// that any indexer reports for it. For example, indexer A has 150 entries, and 120 of them are in its only needed range. Indexer B counts
+// 100 entries in the same range. A then has 150 - 100 = 50 duplicates.
 
-// maxCopiedPerFreed is the number of entries that a cleanup may copy for each duplicate entry that it frees. The duplicates that remain
-// are therefore at most an eighth of the content that the replicas need.
+// maxCopiedPerFreed limits the cost of a cleanup. To free the duplicates on an indexer, the pool must first copy the needed entries
+// elsewhere. It does so only if that copies fewer than maxCopiedPerFreed entries for each duplicate. The duplicates that remain are
+// therefore at most an eighth of the content that the replicas need.
 const maxCopiedPerFreed = 8
 
-// Counts holds the results of counting entries, by indexer and by requested part of a chain. An indexer has a count only for the parts
-// that it stores completely.
+// Counts holds the numbers of entries that indexers have counted. The outer key is the indexer, and the inner key is the part of a chain
+// that it was asked to count. An indexer has a count only for the parts that it stores completely.
 type Counts map[peer.ID]map[measure.Part]int64
 
 // Survey describes which content the pool needs on each indexer.
@@ -43,10 +48,11 @@ type Survey struct {
 type share struct {
 	on  *entry
 	all measure.Part
-	// These fields describe the content on this indexer that replicas depend on:
-	//   - share.needed lists the ranges that replicas would depend on after Surplus has released the surplus replicas.
-	//   - share.moved lists the ranges that replicas depend on even while the surplus replicas exist. A relocation runs before the steps
-	//     of Surplus, and copies only these ranges, so it does not copy what a surplus replica already has.
+	// These fields describe the content on this indexer that replicas depend on. That content differs before and after a cleanup has
+	// deleted the surplus replicas (see Surplus):
+	//   - share.needed lists the ranges that replicas depend on after that deletion. All other content counts as duplicates.
+	//   - share.moved lists the ranges that replicas depend on before that deletion. A relocation copies only these ranges to other
+	//     indexers. It runs while the surplus replicas still exist, so it need not copy what one of them already has.
 	//   - share.essential is the indexer's role, reduced to the ranges in share.moved.
 	needed, moved []measure.Part
 	essential     Held

@@ -10,8 +10,9 @@ import (
 // forgetExpired returns the Release steps for the publishers that have expired in the whole pool, and marks those publishers as busy, so
 // that the plan has no other steps for them.
 //
-// Each plan releases a publisher from only one indexer. The indexers that vote expiry.Due are released last. hasExpired requires at least
-// one such vote, so releasing those indexers first would keep later plans from releasing the remaining ones.
+// Each plan releases a publisher from only one indexer, and the indexers that vote expiry.Due come last. The order matters because a
+// publisher counts as expired only while some indexer votes Due (see hasExpired). If those indexers were released first, their votes
+// would disappear, and later plans would not release the remaining indexers.
 func (t *tally) forgetExpired() (steps []Step) {
 	if t.v.Unread > 0 {
 		return nil

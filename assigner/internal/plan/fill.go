@@ -44,7 +44,8 @@ func (t *tally) fillsRanges(p peer.ID) bool {
 	return t.allFill && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
 }
 
-// fillHoles appends a step that fills one hole of s's publisher, unless the running fills may restore all replicas.
+// fillHoles appends a step that fills one hole of s's publisher. It appends nothing if the fills that are already running may restore all
+// replicas.
 func (t *tally) fillHoles(s *shortage, steps []Step) []Step {
 	cs := t.placements[s.publisher]
 	if isFilling(cs) {
@@ -143,7 +144,8 @@ func (t *tally) fillTarget(h hole, candidates []*entry) *entry {
 	})
 }
 
-// domainsTakenBy returns the domains in which a hole must not be filled.
+// domainsTakenBy returns the failure domains in which a hole must not be filled, because they already have a replica of the range. It
+// returns nil if the new replica may share a domain with an existing one.
 func (t *tally) domainsTakenBy(h hole) []holdings.Domain {
 	taken := h.domains(h.Keepers)
 	if h.counted == byZone || t.keepsZonesApart(h.publisher) && t.hasIndexerOutside(taken) {
@@ -164,8 +166,9 @@ func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
 	p := h.publisher
 	bytes, stops := t.holeBytes(p), h.stopsFor(target)
 	step := Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why}
-	// If the target is an owner that lacks all older content and has ample room, leave step.fill nil. The owner then backfills the whole
-	// chain, and such a backfill copies the off-chain content too.
+	// Normally, the step asks for a single range. The exception is an owner that lacks all older content and has ample room for it. Its
+	// step has no request (step.fill is nil), which makes it backfill the whole chain. That has the advantage of copying the off-chain
+	// content too.
 	lacksAll := len(stops) == 0 && t.ownsNow(target, p) && h.adjoins(target)
 	if !lacksAll || !target.isRoomyFor(bytes) {
 		step.fill = &fill.Request{
@@ -234,7 +237,8 @@ func (t *tally) mustKeepRoom(e *entry, p peer.ID) bool {
 	return t.isOnDrainingIndexer(p) && t.isNeededForIngest(e)
 }
 
-// isNeededForIngest reports whether the publishers of an indexer would have too few owners if it froze.
+// isNeededForIngest reports whether the pool depends on indexer e to ingest new ads. That is the case if fewer than View.Replication
+// other indexers accept publishers, so that e's publishers would have too few owners if e froze.
 func (t *tally) isNeededForIngest(e *entry) bool {
 	others := 0
 	for _, other := range t.indexers {

@@ -56,8 +56,8 @@ func (h Held) part() holdings.Part {
 	return p
 }
 
-// hints returns all the evidence that the placements have about the order of advertisements, including unproven evidence. The evidence
-// has the form of holdings.Part values whose content does not count.
+// hints returns everything that the placements suggest about the order of advertisements, whether or not it is proven. The result
+// consists of holdings.Part values that only state an order, and add no content to any replica (see holdings.Part.OrderOnly).
 func hints(cs []placement) (parts []holdings.Part) {
 	byHeight := make(map[uint64]string)
 	for _, c := range cs {
@@ -96,8 +96,9 @@ type hole struct {
 	chain      *holdings.Chain
 }
 
-// findHoles returns the holes of publisher p that should be filled next, the newest first. Old holes come last because publishers mostly
-// lose their oldest advertisements. A fill that is stuck at a lost advertisement would delay the fills of all other holes.
+// findHoles returns the holes of publisher p that should be filled next, the newest first. The oldest holes come last because their fills
+// are the most likely to get stuck: publishers mostly lose their oldest advertisements. If such a fill ran first, it would delay the
+// fills of all other holes.
 func (t *tally) findHoles(p peer.ID, wanted int, counted unit) (holes []hole) {
 	cs := t.placements[p]
 	parts := partsOf(cs, counted)
@@ -132,8 +133,13 @@ func (h hole) domains(indexes []int) (domains []holdings.Domain) {
 }
 
 // excludes reports whether indexer e must not fill the hole, because e might then store content twice. That is the case if e may already
-// have the hole's newest ad (h.Top). The exception is an indexer that is not among h.Keepers, and may have that ad only in a closed range
-// that it has ingested itself: a fill would then only divide the existing range.
+// have the hole's newest ad (h.Top) in one of these ways:
+//   - e is among h.Keepers, so it already counts as a replica of that ad.
+//   - The ad may be in e's open range.
+//   - The ad may be in one of e's closed ranges, and e has copied some of its ranges from elsewhere (Held.filled).
+//
+// An indexer is not excluded merely because the ad may be in a closed range that it has ingested itself. A fill would then only divide
+// the existing range.
 func (h hole) excludes(e *entry) bool {
 	mayHaveCopied := slices.ContainsFunc(h.Possible, func(i int) bool {
 		c := h.placements[i]
@@ -144,8 +150,9 @@ func (h hole) excludes(e *entry) bool {
 
 // mayBeIn reports whether the hole's newest ad may be in the closed range r. It returns false if r is open.
 //
-// Indexers report no order for the spans of a chain that has a gap. However, the spans of one indexer rarely overlap. If an indexer has
-// both r and another span that ends at the ad, mayBeIn therefore takes that as a hint that r does not include the ad.
+// If the order of the ad and r is unknown, the result is normally true. Indexers report no order for the spans of a chain that has a gap,
+// so mayBeIn also uses a hint: the spans of one indexer rarely overlap. If an indexer has both the span r and another span that ends at
+// the ad, r is assumed not to include the ad.
 func (h hole) mayBeIn(r admin.Range) bool {
 	if r.To == "" || r.To == h.Top {
 		return r.To == h.Top
@@ -157,8 +164,8 @@ func (h hole) mayBeIn(r admin.Range) bool {
 }
 
 // stopsFor returns the ads at which the target must stop when it fills the hole from the newest ad backward (fill.Request.Stops). The
-// fill stops at content that the target has. If the target's zone lacks the hole's newest ad, the fill also stops at content that other
-// indexers in that zone have.
+// fill always stops at content that the target already has. If it adds a replica in a zone that lacks the hole's newest ad, it also stops
+// at content on the other indexers of that zone, so that the zone does not store that content twice.
 func (h hole) stopsFor(target *entry) []string {
 	isNewZone := !slices.Contains(h.domains(h.Keepers), target.domain)
 	return h.chain.Stops(h.Hole, func(i int) bool {
@@ -213,7 +220,8 @@ func (t *tally) overlappingSuccessors(p peer.ID, owner *entry) (overlapping []*e
 	}
 	last, _ := source.last()
 	stop, order := cmp.Or(last.To, last.From), holdings.NewChain(hints(cs), 0)
-	// The successor ingests neither what the owner has, nor what the owner has borrowed.
+	// omitted lists the ranges that a successor would not ingest: those that the owner stores, and those that the owner has borrowed. An
+	// indexer overlaps only if it may have content outside these ranges.
 	omitted := append([]admin.Range{{To: stop}}, source.borrowed...)
 	if !source.filled {
 		omitted = append(omitted, source.spans...)

@@ -106,9 +106,9 @@ func offChainHoleOf(cs []placement, source, wanted int, counted unit) *offChainH
 	responds := func(i int) bool { return cs[i].on.Reachable && !cs[i].on.Lost }
 	for _, name := range parts[source].OffChain {
 		h, isShort := holdings.FindOffChainHole(parts, source, name, wanted)
-		// Indexers notice a fork one after another. An off-chain part can therefore seem to lack replicas only because other indexers
-		// have its content but do not report its name yet, and a copy would then be wasted. If the source stays in the pool, no content
-		// is at risk, so copy the part only if the more lenient SeemsToLackOffChain finds a shortage too.
+		// The shortage may not be real. Indexers notice a fork at different times, and one that has not noticed it yet has the abandoned
+		// branch without reporting its name. A copy would then be wasted. If the source stays in the pool, waiting puts no content at
+		// risk, so ask SeemsToLackOffChain to confirm the shortage. That function also counts replicas that are likely but not proven.
 		if isShort && cs[source].countsAsReplica() {
 			isShort = holdings.SeemsToLackOffChain(parts, source, name, wanted)
 		}
@@ -192,9 +192,11 @@ func (t *tally) offChainFillTarget(h *offChainHole) (target *entry, domains []ho
 	}), domains
 }
 
-// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy that content.
-// Only one owner copies at a time. If the target of one copy becomes the source of the next, it can then pass on the parts that it has
-// just received.
+// backfillOffChain appends a Backfill step that makes an owner copy off-chain content, if some of that content has too few replicas.
+//
+// It appends nothing while another copy of the publisher is running, because consecutive copies spread the content further than
+// concurrent ones. For example, if B first copies from A, and C then copies from B, C gets the parts of both A and B. If both copies ran
+// at the same time, C could miss the parts of A.
 func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	if s.stale || isFilling(t.placements[s.publisher]) {
 		return steps
@@ -225,9 +227,9 @@ func (t *tally) offChainTarget(p peer.ID) *placement {
 	return t.findOffChainTarget(p, func(source placement, name string, _ placement) bool { return t.needsAnotherReplica(source, name) })
 }
 
-// findOffChainTarget returns an owner of publisher p that lacks an off-chain part of another indexer, or nil. It considers only the
-// combinations of source, part and owner for which the function needs returns true. It prefers an owner with the complete chain, because
-// any other owner would first have to backfill all older content.
+// findOffChainTarget returns an owner of publisher p that lacks an off-chain part of another indexer (the source), or nil. The callback
+// needs decides whether the named part of a source should be copied to a given owner. findOffChainTarget prefers an owner with the
+// complete chain, because any other owner would first have to backfill all older content.
 func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name string, target placement) bool) (target *placement) {
 	cs := t.placements[p]
 	for _, source := range cs {
@@ -255,8 +257,8 @@ func (t *tally) canCopyOffChain(c placement) bool {
 		t.mayCopyAll(c)
 }
 
-// desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have.
-// One replica is enough while a copy could be wrong; see Held.Hidden.
+// desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have. It returns 1 while an
+// indexer of an older release hides some of p's content, because copying from that indexer is unsafe; see Held.Hidden.
 func (t *tally) desiredOffChainReplicas(p peer.ID) int {
 	if isHidden(t.placements[p]) {
 		return 1

@@ -10,10 +10,13 @@ import (
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// This file keeps the owners of a chain in separate zones once the chain has outgrown an indexer, or while a zone is full. Two owners in
-// one zone would use up that zone's space twice as fast, and their content would later have to be copied to another zone. A handoff or an
-// assignment therefore waits until a zone without an owner has room. It does not wait if the publisher has no active owner, or if all
-// indexers of such zones are lost or draining.
+// This file keeps the owners of a chain in separate zones when space is short: once the chain has outgrown an indexer, or while a zone is
+// full. Two owners in one zone would use up that zone's space twice as fast, and their content would later have to be copied to another
+// zone. A handoff or an assignment therefore waits until there is room in a zone that has no owner yet.
+//
+// There are two exceptions, in which the new owner may share a zone:
+//   - The publisher has no active owner, so waiting would stop its ingest.
+//   - All indexers in the zones without an owner are lost or draining, so there is nothing to wait for.
 
 // SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether the indexer was full, because a compaction can have
 // freed much space since the freeze. SetFrozenBy is a function and not a field, because Indexer is part of the exported API.
@@ -21,14 +24,16 @@ func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
 	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
 }
 
-// SetOwnOnly records that an indexer is full, and accepts only own publishers and no copies; see package ownshare.
+// SetOwnOnly records that an indexer is full, except for the space that it has reserved for the pool's own publishers (see SetOwn). It
+// can become an owner only of those publishers, and is given no ranges to copy.
 func SetOwnOnly(ix *Indexer) {
 	ix.ownOnly = true
 	ix.full = true
 	ix.Room = 0
 }
 
-// SetOwn records which publishers of the view are own publishers.
+// SetOwn records which publishers of the view are the pool's own: they announce directly to this pool, whereas the others come from an
+// index that the pool follows. See package ownshare.
 func SetOwn(v *View, own map[peer.ID]bool) { v.own = own }
 
 // keepsZonesApart reports whether publisher p's replicas must wait for room in separate zones. That is the case if a zone is full, or if
@@ -142,9 +147,9 @@ func (t *tally) chooseApart(p peer.ID, previous *entry) *entry {
 	return t.among(elsewhere, p, previous)
 }
 
-// matchSourceApart is like matchSource, for a publisher whose replicas must stay in separate zones (see keepsZonesApart). It prefers a
-// source for which the new owner would be in the source's own zone. It chooses a new owner in the zone of another replica only if the
-// publisher would otherwise have no owner.
+// matchSourceApart is like matchSource, for a publisher whose replicas must stay in separate zones (see keepsZonesApart). It finds the
+// best new owner for each source, and prefers a pair in which both are in the same zone, so that the replica stays in its zone. It
+// chooses a new owner in the zone of another replica only if the publisher would otherwise have no owner.
 func (t *tally) matchSourceApart(s *shortage, sources []placement) (best int, successor *entry) {
 	for n, source := range sources {
 		if n >= s.missing+t.v.Unread && source.Role != admin.RoleOwner {

@@ -69,12 +69,13 @@ type View struct {
 	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
 	Replication int
 	Copies      map[peer.ID]int
-	// Unread is the number of members that have not reported their state yet. Any publisher may already be assigned to one of them. While
-	// Unread is positive, a plan therefore does not assign a publisher that none of the known indexers has. For all other publishers, the
-	// plan assumes that each of the unread members is an owner.
+	// Unread is the number of members that have not reported their state yet. Any publisher may already be assigned to one of them, so
+	// while Unread is positive, the plan avoids adding owners that may turn out to be surplus:
+	//   - It does not assign a publisher that none of the known indexers has.
+	//   - For every other publisher, it counts each unread member as an owner.
 	Unread int
-	// MaxStrangers limits how many publishers may be assigned although no indexer has fetched an ad from them yet. Zero
-	// means no limit.
+	// MaxStrangers limits the number of unproven publishers: those that are assigned to an indexer, but from which no indexer has fetched
+	// an ad yet. At the limit, new publishers wait for their first assignment. Zero means no limit.
 	MaxStrangers int
 	// Moves limits the number of steps that balance load or spread replicas over the zones. A negative value means no limit.
 	Moves int
@@ -125,15 +126,15 @@ type Indexer struct {
 	Held []Held
 	// Expected lists the publishers that the indexer will own when the steps in progress finish.
 	Expected []peer.ID
-	// Preferred lists the publishers that are not assigned to the indexer, although it already stores some of their
-	// content.
+	// Preferred lists the publishers for which the indexer is preferred as a new owner: they are not assigned to it, but it already
+	// stores some of their content.
 	Preferred []peer.ID
 	// Presets are the publishers that the configuration pins to the indexer.
 	Presets []peer.ID
 	// Refused lists the publishers for which the indexer recently rejected a step, such as an assignment.
 	Refused []peer.ID
-	// Spent lists the publishers that must not be handed off from this indexer again. For each of them, an earlier
-	// handoff had no effect, because this indexer had no content for the publisher.
+	// Spent lists the publishers for which this indexer must not be the source of another handoff. An earlier handoff of each one had no
+	// effect, because this indexer had no content from which the new owner could continue.
 	Spent []peer.ID
 	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
 	// number of bytes in use.
@@ -200,9 +201,9 @@ type Held struct {
 	// extraAds and hasExtraAds are the same as in admin.PublisherRole.
 	extraAds    string
 	hasExtraAds []string
-	// Hidden is true if the indexer runs an older release and hides some of the content, because of its policy or because the publisher is
-	// inactive. A copy from such a release can omit blocked content, or bring back expired content that other indexers have deleted. The
-	// hidden content of a current release is copied like any other.
+	// Hidden is true if the indexer runs an older release, and hides some of the content because its policy blocks it or because the
+	// publisher is inactive. Copying from such a release is unsafe: the copy can omit blocked content, or bring back expired content that
+	// other indexers have deleted. Hidden is false for a current release, whose hidden content is copied like any other.
 	Hidden bool
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve
 	// hours that the measurement covers.
@@ -352,8 +353,9 @@ type Decision struct {
 	Waits map[peer.ID]Wait
 	// Unfilled describes the content that lacks a replica because no indexer has room for it.
 	Unfilled Unfilled
-	// TakenZones lists sets of zones. Each set belongs to a replica whose next owner must be outside those zones, because other replicas
-	// of the publisher are already in them.
+	// TakenZones has the sets of zones that future owners must avoid. For example, if a publisher has replicas in zones a, b and c, the
+	// next owner of the replica in a must be outside b and c, so TakenZones includes the set {b, c}. Each distinct set is listed once.
+	// Only publishers whose replicas wait for room in separate zones contribute sets; see outgrown.go.
 	TakenZones [][]string
 }
 

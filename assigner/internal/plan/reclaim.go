@@ -12,10 +12,12 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
 )
 
-// This file removes empty ranges, so that the number of a chain's ranges stays proportional to the number that have content; see package
-// reclaim. There are two kinds of changes: an indexer drops an empty range, or extends an empty range over older empty ones, which can
-// then be dropped. The planner tries each change on a copy of the placements, and requests the change only if the publisher would keep
-// its replicas.
+// This file removes empty ranges: those whose content has all been removed. Every handoff adds a range, so a chain would otherwise
+// collect ever more of them. The goal is a number of ranges proportional to the number of ranges that have content; see package reclaim.
+//
+// There are two kinds of changes: an indexer drops an empty range, or extends an empty range over older empty ones, which can then be
+// dropped. The planner tries each change on a copy of the placements, and requests the change only if the publisher would keep its
+// replicas.
 
 const (
 	// minOldRanges is the number of old ranges (see oldRanges) that a publisher must have before its indexers count the entries in them.
@@ -23,8 +25,9 @@ const (
 	minOldRanges = 6
 	// maxAttempts limits the combinations of extensions that are tried for one publisher in a round.
 	maxAttempts = 1024
-	// maxPartial is the maximum number of ranges that a partial extension covers. An extension is partial if it stops before the oldest of
-	// the adjoining empty ranges.
+	// maxPartial limits the extensions that are tried for a series of adjoining empty ranges. An extension over the whole series is
+	// always tried. A partial one, which stops before the oldest range of the series, is tried only if it covers at most maxPartial
+	// ranges.
 	maxPartial = 4
 )
 
@@ -128,8 +131,9 @@ func (r reclaimer) drops() (changes []change) {
 // extensions returns changes that extend empty ranges, so that a later round can drop older empty ranges. Combinations with fewer changes
 // are tried first.
 //
-// One extension is not always enough. If two replicas alternate between the same indexers, extending one range would put the same
-// advertisements of both replicas on one indexer, where they count only once. Several indexers must then extend their ranges together.
+// One extension is not always enough. Suppose that one replica has an older range on indexer A and a newer one on B, and the other
+// replica has them on B and A. If only A extended its newer range, A would have the older advertisements of both replicas, where they
+// count only once. A and B must therefore extend their ranges together.
 func (r reclaimer) extensions() []change {
 	type attempt struct {
 		changes []change
@@ -166,9 +170,10 @@ type extension struct {
 	covered []change
 }
 
-// complements reports whether e is worth combining with the earlier changes. That requires both of these conditions:
-//   - No earlier change applies to the indexer whose range e extends.
-//   - The extended range includes an older range of an indexer to which an earlier change applies.
+// complements reports whether e is worth combining with the earlier changes, as in the example at reclaimer.extensions. That requires
+// both of these conditions:
+//   - e extends a range on an indexer that the earlier changes leave alone.
+//   - One of the older ranges that e covers is on an indexer that the earlier changes do affect.
 func (e extension) complements(earlier []change) bool {
 	isChanged := func(c change) bool {
 		return slices.ContainsFunc(earlier, func(other change) bool { return other.on == c.on })

@@ -88,9 +88,9 @@ func (r Relocation) Plan(v View) RelocationPlan {
 			s.Why = reasonDuplicates
 		}
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
-			// fitsOn has checked that the target will still have room for new advertisements. With KeepsRoom, the target would reserve
-			// such room a second time, and might copy only a part of the range although all of it fits. A source of an older release may
-			// then be unable to send the rest.
+			// Clear KeepsRoom, because fitsOn has already checked that the target will have room left for new advertisements. With
+			// KeepsRoom, the target would reserve that room a second time, and might copy only a part of a range that fits completely.
+			// The relocation could then stall, because a source that runs an older release may be unable to send the rest of the range.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)

@@ -117,8 +117,8 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		s.sources = append(s.sources, t.substituteSource(&s)...)
 	}
 	slices.SortFunc(s.sources, newestContentFirst)
-	// A successor borrows the ranges that earlier owners have beyond the checkpoint. Only the most recent owner knows all of those
-	// ranges, so prefer current owners to holders as sources.
+	// If the chain has spans or borrowed ranges, put the sources that are still owners before the holders. The new owner must borrow the
+	// ranges that all earlier owners have beyond the checkpoint, and only the most recent owner knows all of those ranges.
 	if hasSpans(copies) {
 		slices.SortStableFunc(s.sources, func(a, b placement) int {
 			return falseFirst(a.Role != admin.RoleOwner, b.Role != admin.RoleOwner)
@@ -209,8 +209,11 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 }
 
 // matchSource chooses the next handoff. It returns the index of the source in sources, and the new owner, which is nil if no indexer can
-// accept the publisher. matchSource first chooses the best successor for sources[0]. It then pairs that indexer with a different source
-// if the indexer's zone or existing content makes it a better successor of that source (see rankOf).
+// accept the publisher.
+//
+// It chooses the new owner as the best successor of sources[0]. That indexer may be an even better successor of another source, for
+// example of one in its own zone, or of one whose content it would not store again (see rankOf). The handoff is then from that other
+// source.
 func (t *tally) matchSource(s *shortage, sources []placement) (int, *entry) {
 	p, first := s.publisher, sources[0].on
 	if t.keepsZonesApart(p) {
@@ -277,8 +280,11 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 }
 
 // replacedOwner returns a frozen owner that will get no successor, because the publisher has enough other owners. It returns nil if there
-// is none. No handoff will make such an owner a holder, so a Close step must do so. Otherwise, its open range would count as a replica
-// that keeps growing. Also, its tail can be compared exactly with other replicas only once it is a holder.
+// is none.
+//
+// A frozen owner normally becomes a holder through a handoff. This one needs a Close step instead, for two reasons:
+//   - While it is an owner, its open range counts as a replica that keeps growing, although it stores nothing new.
+//   - Its tail can be compared exactly with other replicas only once it is a holder.
 func (t *tally) replacedOwner(s *shortage) *placement {
 	cs := t.placements[s.publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool {

@@ -138,8 +138,11 @@ func (t *tally) spreadingTarget(p peer.ID) *placement {
 }
 
 // incompleteOwner returns an owner of publisher p that lacks part of the chain, can backfill, and satisfies the predicate. It returns nil
-// if there is none. It prefers the owner with the fewest ranges, because a backfill joins all of an owner's ranges into one. An older
-// range that has completed another replica no longer counts toward that replica afterwards.
+// if there is none.
+//
+// It prefers the owner with the fewest ranges, because a backfill can take a range away from another replica. An owner may have an older
+// range, from an earlier time as an owner, that is part of another replica. A backfill joins all of the owner's ranges into one, and the
+// older range then no longer counts toward that other replica.
 func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target *placement) {
 	for i, c := range t.placements[p] {
 		available := t.owns(c) && c.acceptsSteps() && len(c.Ranges) > 0
@@ -155,8 +158,8 @@ func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target 
 	return target
 }
 
-// backfillSeparates reports whether a backfill by the owner c would protect the publisher against the loss of other failure domains. That
-// is the case if c's domain has no complete replica, and the loss of other domains would leave too few replicas.
+// backfillSeparates reports whether the owner c should backfill, so that the publisher depends less on other failure domains. That is the
+// case if c's own domain has no complete replica yet, and a failure of other domains would currently leave too few replicas.
 func (t *tally) backfillSeparates(c placement) bool {
 	p := c.Publisher
 	if t.hasReplicaIn(c.on.domain, p) {

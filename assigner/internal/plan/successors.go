@@ -14,7 +14,8 @@ import (
 
 // withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
 func withSuccessor(copies []placement) map[*entry]bool {
-	// A handoff leaves a closed range or the name of a predecessor. Most publishers have neither, and every plan examines all of them.
+	// Return early if there is no sign of a handoff: no indexer has a closed range, or names a predecessor. This shortcut matters because
+	// most publishers have never been handed off, and every plan calls this function for each publisher.
 	isClosed := func(r admin.Range) bool { return r.To != "" }
 	showsHandoff := func(c placement) bool { return c.Continued != "" || slices.ContainsFunc(c.Ranges, isClosed) }
 	if len(copies) < 2 || !slices.ContainsFunc(copies, showsHandoff) {
@@ -23,10 +24,12 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
 	done, lends := continuedByRanges(sorted), hasSpans(copies)
 	for _, c := range sorted {
-		// isNamedBy reports whether the field d.Continued proves that d has taken over from c. Normally, ranges are the evidence instead.
-		// d.Continued is the only evidence if either indexer has no roles API, or if d has no range. It is also used if the chain has
-		// spans or borrowed ranges, because successive owners can then stop at the same ad, so their ranges do not show who took over
-		// from whom.
+		// isNamedBy reports whether d names c as its predecessor (d.Continued), in a case where that proves the handoff. Normally, only
+		// ranges count as proof (see continuedByRanges). The name is used in the cases in which ranges cannot show the handoff:
+		//   - Either indexer has no roles API, and so reports no ranges.
+		//   - d has no range.
+		//   - The chain has spans or borrowed ranges. Successive owners can then stop at the same ad, so their ranges do not show who
+		//     took over from whom.
 		isNamedBy := func(d placement) bool {
 			if d.on == c.on || d.on.Lost || d.Continued != c.on.ID {
 				return false
@@ -74,8 +77,9 @@ func continuedByRanges(cs []placement) map[*entry]bool {
 			}
 		}
 	}
-	// If a successor has left the pool, another indexer may have a copy of the successor's range, which it reports as a span. Treat that
-	// span as the successor, because a second handoff from the same holder would store the span's content again.
+	// A copied span can also show that a holder has a successor. Suppose that B took over from the holder A, C copied B's range, and B
+	// then left the pool. C now reports a span that starts where A stopped. Treat that span as A's successor, because a second handoff
+	// from A would store the span's content again.
 	for _, d := range successors {
 		for _, span := range d.spans {
 			if e := findPredecessor(ends[span.From], d, ""); d.filled && e != nil && !e.isOwner {
@@ -167,13 +171,13 @@ func (h Held) contentHeight() uint64 {
 	return slices.Max(slices.Collect(maps.Values(h.layout.Heights)))
 }
 
-// substituteSource returns a holder that can be the source of a handoff after an owner is lost, although the holder is not in s.sources.
-// A new owner without a source normally continues from the checkpoint of another owner. If no other owner has a checkpoint, the new owner
-// would store the whole chain again, including what the holders have. A substitute source prevents that. The result has at most one
-// element:
+// substituteSource returns a holder that is not in s.sources, but can be the source of the handoff that replaces a lost owner.
 //
-//   - The holder from which the lost owner took over. This holder can be missing from s.sources if it has owned the publisher more than
-//     once, because the successor of its earlier handoff makes it seem to have a successor.
+// Without a source, a new owner normally continues from the checkpoint of another owner. If no other owner has a checkpoint, it would
+// store the whole chain again, including what the holders have. A substitute source prevents that. The result has at most one element:
+//
+//   - The holder from which the lost owner took over. s.sources omits this holder if it seems to have a successor still. That can happen
+//     if it has owned the publisher more than once, and the successor from its earlier handoff is still in the pool.
 //   - Otherwise, a holder whose only content is ranges that it has copied. The new owner starts at the ad where that holder began to
 //     follow the chain, and later fills restore the older content that is missing.
 func (t *tally) substituteSource(s *shortage) []placement {

@@ -82,8 +82,9 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 		}
 	}
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
-		// A frozen owner counts as stopped if the publisher has enough active owners. The active owners may all have taken over from
-		// other indexers. No handoff will then make the frozen owner a holder, so a cleanup must not wait for one.
+		// Only an indexer that has stopped ingesting can be cleaned up. Besides holders, that includes a frozen owner if the publisher
+		// has enough active owners. A cleanup must not wait for a handoff to make that owner a holder: if all active owners have taken
+		// over from other indexers, there will be no such handoff.
 		stopped := c.Role == admin.RoleHolder || c.on.Frozen && owners >= t.desiredReplicas(p)
 		return !stopped || !c.on.Reachable || c.on.refused[p]
 	})

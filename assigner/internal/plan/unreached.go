@@ -31,9 +31,11 @@ func (t *tally) findUnreached(p peer.ID) *unreached {
 	if !isStuck && !isBroken {
 		return nil
 	}
-	// Examine draining indexers after the others. If an indexer that stays in the pool has the range, the next replica must avoid that
-	// indexer's zone. Examine indexers with copied ranges (Held.filled) last of all, because a partially copied range can be compared
-	// with other replicas only once the rest of it has been copied.
+	// The first indexer with a shortage becomes the source, so the order matters:
+	//   - Indexers that stay in the pool come before draining ones. If both have the range, the new replica must avoid the zone of the
+	//     one that stays, and shortageOn considers zones only for such an indexer.
+	//   - Indexers with copied ranges (Held.filled) come last of all. A copied range may still be incomplete, and can be compared with
+	//     other replicas only once the rest of it has been copied.
 	cs := slices.SortedStableFunc(slices.Values(t.placements[p]), func(a, b placement) int {
 		return cmp.Or(falseFirst(a.filled, b.filled), falseFirst(a.on.Draining, b.on.Draining))
 	})
@@ -60,9 +62,11 @@ func (t *tally) hasStuckOwners(p peer.ID) bool {
 	return hasSpans(cs) && t.isQuiet(p) && !slices.ContainsFunc(cs, mayProgress)
 }
 
-// hasUnobtainableRange reports whether publisher p has a range that no member has and that the publisher has lost, and no step is about
-// to change p's replicas. If a draining indexer has ranges that are older than the unobtainable one, findHoles treats them as part of it,
-// and so does not report that they must be copied. findUnreached has to find them instead.
+// hasUnobtainableRange reports whether publisher p has an unobtainable range: one that no member has, and that the publisher has lost. It
+// returns false while a step may be about to change p's replicas; see isQuiet.
+//
+// An unobtainable range matters for a drain. findHoles treats the older ranges of a draining indexer as part of the unobtainable one, and
+// so does not report that they must be copied. findUnreached has to find them instead.
 func (t *tally) hasUnobtainableRange(p peer.ID) bool {
 	reportsOne := func(c placement) bool { return c.countsAsReplica() && len(holdings.UnobtainableOf(c.layout)) > 0 }
 	return slices.ContainsFunc(t.placements[p], reportsOne) && t.isQuiet(p)
@@ -134,19 +138,20 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	hasRoom := len(candidates) > 0
 	candidates = slices.DeleteFunc(candidates, func(e *entry) bool { return e.refusesFill(p) })
 	if len(candidates) == 0 {
-		// No indexer can copy the range. Report a lack of room if no indexer has room. Also report it if the range did not fit on one
-		// indexer, and all indexers with room have rejected the request. An owner may reject the rest of a partially copied range because
-		// it cannot determine where that rest belongs in the chain. A new indexer never has that problem, so the remedy is the same as
-		// for a lack of room: adding an indexer.
+		// No indexer can copy the range. Report that as a lack of room in two cases:
+		//   - No possible target has room.
+		//   - The range did not fit on one indexer, and those with room have rejected the request. An owner may reject the rest of a
+		//     partially copied range, because it cannot determine where that rest belongs in the chain. A new indexer never has that
+		//     problem, so the remedy is the same as in the first case: adding an indexer.
 		if !hasRoom || slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.unfilledTo == u.Top }) {
 			s.waiting = WaitsRoom
 			t.noteUnfilled(p, 1, taken)
 		}
 		return steps
 	}
-	// The variable keepers lists the indexers that already have the range. Prefer a target that has not taken the publisher over from one
-	// of them. If the publisher returns, such a successor borrows the range instead of storing it, whereas any other owner ingests it. A
-	// copy on one of those other owners therefore does not end up as a surplus replica.
+	// Prefer a target that is not a successor of an indexer that already has the range (one of keepers). This avoids a surplus replica if
+	// the publisher returns. A successor would then only borrow the range, so a copy on it would be an extra replica. Any other owner
+	// would ingest the range anyway, so a copy on it adds nothing in the end.
 	continuesKeeper := make(map[*entry]bool)
 	for _, c := range t.placements[p] {
 		earlier := predecessors(c, t.placements[p])

@@ -85,9 +85,10 @@ func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
 	return r
 }
 
-// replicasOutside counts the complete replicas of publisher p that would remain if the failed domains were lost, up to the limit. If
-// stopping is not nil, it is an owner that is assumed to hand the publisher off to an indexer in a failed domain, so its open range does
-// not count.
+// replicasOutside counts the complete replicas of publisher p that would remain if the failed domains were lost, up to the limit.
+//
+// The parameter stopping, which may be nil, lets the caller evaluate a handoff in advance. It is an owner that would hand p off to an
+// indexer in a failed domain. Its open range does not count, because the new ads would go to that indexer.
 func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *entry, limit int) int {
 	cs := t.placements[p]
 	parts := partsOf(cs, byIndexer)
@@ -142,7 +143,9 @@ func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
 	return domains
 }
 
-// staysSpread reports whether a move leaves publisher p at least as well spread as it is.
+// staysSpread reports whether a handoff of publisher p between the given indexers leaves p's replicas at least as well spread over the
+// failure domains as they are now. Even without zones, it returns false if the new owner has copied ranges of p, and might ingest content
+// that it already has.
 func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	hasFilled := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on == to && c.filled })
 	switch {
@@ -151,7 +154,8 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	case !t.usesZones(p):
 		return true
 	case t.moved[p]:
-		// This plan already moves p. The model does not reflect balancing moves, so the effect of a second move cannot be checked.
+		// This plan already has a step that balances or spreads p. The model is not updated for the handoffs that balance load, so the
+		// effect of a second handoff cannot be checked.
 		return false
 	case from.domain == to.domain:
 		return true
@@ -211,7 +215,8 @@ func (t *tally) limitZoneShares(participants []*participant) {
 		weights[s.domain] += s.weight
 		allWeights += s.weight
 	}
-	// load is the total load of the pool, and zoneLoad is the most of that load that one zone can get.
+	// load is the total load of the pool, and zoneLoad is the most of that load that one zone can get. For example, if a publisher has 3
+	// owners and the pool has 2 zones, one zone gets at most 2 of the owners, and so 2/3 of that publisher's load.
 	var load, zoneLoad float64
 	for _, s := range participants {
 		for _, o := range s.owned {
