@@ -120,12 +120,12 @@ func CutReason(s string) string {
 	return s[:n]
 }
 
-// Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk resumes
-// at the ad Scan.Next, and Scan.Pos is the position of that ad.
+// Scan is an unfinished walk along a publisher's chain. A walk starts at the head and reads backward until it reaches an ad that the store
+// knows. Scan.Next is the ad at which the walk resumes, and Scan.Pos is the position of that ad.
 //
-//	pos   ≤ checkpoint  Pos          pending
-//	      ✓ ✓ ✓   ?  ?  Next ◄─────  ·  ·  ·  ·  head
-//	              unknown            recorded
+//	✓ ─ ✓ ─ ✓ ─ ? ─ ? ─ ? ─ · ─ · ─ · ─ ·        ✓ processed   ? not read yet   · read, and recorded as pending
+//	        ▲           ▲ ◄─── walk ─── ▲
+//	    checkpoint  Scan.Next          head
 type Scan struct {
 	Next cid.Cid
 	Pos  Position // stored in the row's key
@@ -134,8 +134,11 @@ type Scan struct {
 	Trouble Trouble
 }
 
-// fields encodes or decodes a Scan. Depth is rarely nonzero, and is stored only then. In that case, the row starts with
-// an undefined CID as a marker, followed by the fields Depth and Next.
+// fields encodes or decodes a Scan. Depth is usually 0, and is then not stored. The row therefore has two layouts, and a decoder
+// recognizes the second by its leading undefined CID:
+//
+//	Depth == 0   Next, Trouble
+//	Depth > 0    undefined CID, Depth, Next, Trouble
 func (w *Scan) fields(c *codec) {
 	depth := uint64(w.Depth)
 	if depth > 0 {

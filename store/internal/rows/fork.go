@@ -19,14 +19,17 @@ import (
 //	                   F ◄───────── L              rewind
 //	                   F ─────────────► growing
 //
-// The rewind is a range from L back to F, and has no ads. With the rewind, each element of Assignment.Ranges still starts where the
-// previous element ends. The rewind also shows that F precedes L, even if the store has taken the publisher over after F. Each rewind is
-// preceded by a marker, which is an empty range from L to L. If the publisher has started a new chain, there is no rewind, and the open
-// range follows the marker directly.
+// The rewind is a range that leads from L back to F, and contains no ads. It has two purposes. It keeps Assignment.Ranges connected, so
+// that each element still starts where the previous one ends. It also records that F precedes L in the chain, even if the store has taken
+// the publisher over after F.
 //
-// An off-chain part is a named piece of off-chain content, and the publisher's Runs row lists the names of all such parts. A range is
-// abandoned if that row lists the range's name (see Assignment.NameOf). Older releases therefore treat an abandoned range as an ordinary
-// off-chain part.
+// A rewind looks like any other Range, so it is preceded by a marker, which is an empty range from L to L. After the fork above,
+// Assignment.Ranges ends with M→F, F→L (abandoned), L→L (marker), L→F (rewind), and the open range from F. If the publisher has started a
+// new chain, there is no F and no rewind, and the open range follows the marker directly.
+//
+// A Range has no flag that says that it is abandoned. Instead, the store derives a name from the range (see Assignment.NameOf), and lists
+// that name in the publisher's Runs row. That row has the names of all pieces of off-chain content, which are called off-chain parts.
+// Older releases therefore treat an abandoned range as an ordinary off-chain part.
 
 // rangesPerFork is the number of ranges that a fork can add to an assignment.
 const rangesPerFork = 4
@@ -39,8 +42,8 @@ func (a Assignment) NameOf(r Range) ChainID {
 	return ChainOf(a.Publisher, r.From, r.To)
 }
 
-// NameOfBranch returns the name of an off-chain part that consists of the named ranges and of single ads. It differs from the name of
-// any range.
+// NameOfBranch returns the name of an abandoned branch that is recorded as one piece of off-chain content. The arguments list that
+// content: the names of its ranges, and its ads outside those ranges. The result differs from the name of any range.
 func NameOfBranch(pub peer.ID, ranges []ChainID, ads []cid.Cid) ChainID {
 	return joinNames(append([]ChainID{abandonedBranch, ChainOf(pub, ads...)}, ranges...))
 }
@@ -64,8 +67,8 @@ func (a Assignment) Abandoned(runs Runs) map[Range]ChainID {
 	return abandoned
 }
 
-// HasPartsWithoutRange reports whether the store has off-chain content that is not an abandoned range, such as an import. The store then
-// cannot rule out that any of its ranges includes some of that content.
+// HasPartsWithoutRange reports whether the store has off-chain content that is not an abandoned range, such as an import. No range
+// describes where such content is, so any of the store's ranges may include some of it.
 func (a Assignment) HasPartsWithoutRange(runs Runs) bool {
 	hasRange := make(map[ChainID]bool)
 	for _, name := range a.Abandoned(runs) {
@@ -112,8 +115,9 @@ func (a Assignment) Rewinds() (n int) {
 	return n
 }
 
-// Stretches iterates over the sequences of adjoining ranges on one branch, newest first. It yields the indexes of the first and the
-// last range of each sequence. An abandoned range is a sequence of its own, and a rewind belongs to no sequence.
+// Stretches iterates over the stretches of a.Ranges, newest first, and yields the indexes of the first and the last range of each. A
+// stretch is a sequence of adjoining ranges that are on the same branch. Each abandoned range is a stretch of its own, and rewinds and
+// their markers are skipped.
 func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
 	isOnChain := func(i int) bool {
 		_, isAbandoned := abandoned[a.Ranges[i]]
@@ -133,8 +137,8 @@ func (a Assignment) Stretches(abandoned map[Range]ChainID) iter.Seq2[int, int] {
 	}
 }
 
-// SinceAbandonedStart returns the newest adjoining ranges (see Assignment.Run), starting with the first one that is neither abandoned nor
-// the marker of a rewind. The last range must be open.
+// SinceAbandonedStart returns the newest adjoining ranges (see Assignment.Run), without any abandoned ranges and rewind markers at the
+// start of that list. The last range must be open.
 func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
 	abandoned, first := a.Abandoned(runs), len(a.Ranges)-len(a.Run())
 	for a.isMarker(first) || abandoned[a.Ranges[first]] != (ChainID{}) {
@@ -143,8 +147,9 @@ func (a Assignment) SinceAbandonedStart(runs Runs) []Range {
 	return a.Ranges[first:]
 }
 
-// Preceding returns the ad whose position is just below the positions of the range with index i. That ad is Range.From, unless the
-// range starts a new branch or chain, in which case it is the last ad of the abandoned branch.
+// Preceding returns the ad that precedes the range with index i in the order of positions. That is normally Range.From. If the range
+// starts a new branch or a new chain, it is the last ad of the abandoned branch instead, because the new ads have higher positions than
+// all abandoned ones.
 func (a Assignment) Preceding(i int) cid.Cid {
 	r := a.Ranges[i]
 	startsNewChain := a.isMarker(i-1) && !r.From.Defined()
@@ -155,7 +160,8 @@ func (a Assignment) Preceding(i int) cid.Cid {
 	return r.From
 }
 
-// ForkPointPosition returns the position of a fork point that is older than all ads that the store has read.
+// ForkPointPosition returns the position to assign to a fork point that is older than all ads that the store has read. It is the lowest
+// position above the slots and their content; see IsAboveSlots.
 func ForkPointPosition(epoch Position) Position { return epoch + firstSlot + 2 }
 
 // OffChainStops returns the value of Fill.Stops for the fill of an off-chain part. The row format has no flag for such a fill, so it
@@ -164,5 +170,5 @@ func OffChainStops(top cid.Cid, stops []cid.Cid) []cid.Cid {
 	return append([]cid.Cid{top}, stops[:min(len(stops), MaxStops-1)]...)
 }
 
-// IsOffChain reports whether the fill that ends at top is that of an off-chain part. f may be nil.
+// IsOffChain reports whether f copies off-chain content; see OffChainStops. top is the ad at which the fill ends. f may be nil.
 func (f *Fill) IsOffChain(top cid.Cid) bool { return f != nil && len(f.Stops) > 0 && f.Stops[0] == top }

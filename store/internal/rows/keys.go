@@ -52,9 +52,9 @@ const (
 	KeyTotals = "u" // totals reported by Stats
 	KeyPolicy = "P" // the caller's policy: the publishers that may publish for each provider
 
-	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key has the form of a
-	// PrefixDead key for record ID 0, which is never allocated. Releases that do not know the key therefore mistake it for a removed
-	// record ID, and delete it in their next reclaim pass.
+	// KeyUncompacted is present while a reclaim pass has deleted rows, but has not yet freed their space. The key is chosen so that older
+	// releases tolerate it: it is the PrefixDead key of record ID 0, which is never allocated. A release that does not know the key treats
+	// it as a removed record ID, and deletes it in its next reclaim pass.
 	KeyUncompacted = "y\x00\x00\x00\x00\x00\x00\x00\x00"
 )
 

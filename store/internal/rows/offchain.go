@@ -11,16 +11,20 @@ import (
 // This file records in Runs which content is off-chain, and the names by which stores identify that content. In identifiers, "Left" means
 // off-chain: the ads have left the publisher's chain.
 
-// abandonedBranch is a special ChainID. A Run with this ID covers ads that are no longer in the publisher's chain. Its
-// Height is 0, so that earlier releases treat the heights of these ads as unknown.
+// abandonedBranch is a special ChainID. A Run with this ID covers ads that are no longer in the publisher's chain. Its Height is 0, so
+// that earlier releases treat the heights of these ads as unknown.
 //
-// An abandoned branch may have a name, which is the same in all stores that have the branch's content. The name is
-// stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
+// An abandoned branch may have a name, which is the same in all stores that have the branch's content. A Run has no field for a name, so
+// the name is stored as the ChainID of an extra Run. That Run follows the branch's Run, and covers one unused position. For example, a
+// named branch at the positions 5 to 8 consists of two Runs:
+//
+//	positions 5 to 8   Chain: abandonedBranch
+//	position 9         Chain: the branch's name
 var abandonedBranch = ChainID{1}
 
-// IsUnserved reports whether c is the name of off-chain content that consists of ads which another store could not fetch. The positions
-// of those ads are not recorded, so it is unknown whether a given range includes them. A store that receives a copy of a range must
-// therefore not be given this name.
+// IsUnserved reports whether c is the name of unserved ads: ads that count as off-chain content because another store could not fetch
+// them. Such a name must not be passed on with a copy of a range. The positions of the ads are not recorded, so it is unknown whether the
+// range includes them.
 func (c ChainID) IsUnserved() bool { return offchain.IsUnserved(c) }
 
 func (r Run) isName() bool {
@@ -42,8 +46,9 @@ func (rs Runs) LeftNames() (names []ChainID) {
 	return names
 }
 
-// Named returns rs with a name from newName for each abandoned branch that has none. A branch stays unnamed only if it
-// has a single position, and the next position is in use.
+// Named returns rs with a name from newName for each abandoned branch that has none. A name needs a position of its own, which is either
+// the position after the branch or the branch's last position. A branch therefore stays unnamed if it has only one position, and the
+// position after it is in use.
 func (rs Runs) Named(newName func() ChainID) Runs {
 	named := make(Runs, 0, len(rs)+1)
 	for n := 0; n < len(rs); n++ {
@@ -168,8 +173,9 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 	n := rs.countUnplaced()
 	known, added := rs.LeftNames(), rs[:n].LeftNames()
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool {
-		// Omit the names that rs already lists. The zero name identifies no content, so it counts as listed only if WithLeft has added it
-		// before. An unnamed branch with real positions has different content.
+		// Omit the names that rs already lists. The zero name stands for any unnamed branch, so two zero names need not mean the same
+		// content. It is omitted only if an earlier call of WithLeft has added it, and not if it belongs to a branch with real positions,
+		// whose content is different.
 		return slices.Contains(added, c) || c != ChainID{} && slices.Contains(known, c)
 	})
 	if len(names) == 0 {
@@ -206,8 +212,9 @@ func (rs Runs) countUnplaced() (n int) {
 	return n
 }
 
-// Locating returns the Runs whose abandoned branches include all content with the given name. If the positions of that content are known,
-// the result omits the branches whose positions are unknown, because those could be anywhere in the chain.
+// Locating returns the part of rs that a caller needs in order to find all off-chain content with the given name. If that content is known
+// to be at the positions of a real branch, the result omits the branches that WithLeft has added, because those have no real positions and
+// could be anywhere in the chain. Otherwise, the result is all of rs.
 func (rs Runs) Locating(name ChainID) Runs {
 	n := rs.countUnplaced()
 	placed := rs[n:]
@@ -262,8 +269,10 @@ func (rs Runs) BranchEnd(pos Position) Position {
 }
 
 // WasBypassed reports whether pos is on a branch that the publisher abandoned before the checkpoint had reached the branch's last ad. The
-// ancestors of the ad at pos may then be unread, or have higher positions than the ad. Such a branch can be recognized because its Run
-// extends to the first position of the new branch, except for one position that may hold its name.
+// ancestors of the ad at pos may then be unread, or have higher positions than the ad.
+//
+// The store does not record exactly where such a branch ends, and instead extends the branch's Run up to the start of the new branch.
+// WasBypassed therefore checks that the two Runs are adjacent, apart from one position that may hold the old branch's name.
 func (rs Runs) WasBypassed(pos Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
 		return rs.isAbandoned(r) && r.Pos <= pos && pos <= r.lastPos && rs.NextOnChain(pos) <= r.lastPos+2

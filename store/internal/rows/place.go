@@ -54,9 +54,11 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// HasLeft reports whether the ad at pos appears to be on an abandoned branch. The parameter mark is the position of the checkpoint. A
-// fork erases the heights of the abandoned ads, so the result is true if the checkpoint's height is known but the ad's height is not. The
-// result is false if rs is full and starts above pos, because the ad's Run may then have been dropped only to make room.
+// HasLeft reports whether the ad at pos appears to be on an abandoned branch. mark is the position of the checkpoint.
+//
+// A fork erases the heights of the abandoned ads, so an ad counts as abandoned if its height is unknown although the checkpoint's height
+// is known. There is one exception. Once rs has maxRuns elements, its oldest Runs are dropped to make room, which also erases heights. If
+// rs is full, an ad below its first Run therefore does not count as abandoned.
 func (rs Runs) HasLeft(pos, mark Position) bool {
 	mayBeDropped := len(rs) >= maxRuns && pos < rs[0].Pos
 	return !mayBeDropped && rs.At(pos).Height == 0 && rs.At(mark).Height > 0
@@ -74,8 +76,8 @@ func (rs Runs) Ended(mark Position) Runs {
 	return rs
 }
 
-// With closes the last Run at the given position of the checkpoint (see Ended), appends r, and returns the result. r must cover a single
-// position beyond the checkpoint. r is not appended if neither r nor the last Run has a known height.
+// With returns rs with r appended. It first closes the last Run at mark, the position of the checkpoint; see Ended. r must cover a single
+// position beyond the checkpoint. If both r and the last Run have unknown heights, With only closes the last Run, and does not append r.
 func (rs Runs) With(mark Position, r Run) Runs {
 	rs = rs.Ended(mark)
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {

@@ -16,9 +16,9 @@ type Progress struct {
 	// Epoch is a position that is higher than all positions that were in use when the publisher's progress was last reset. Ledger entries
 	// at or below Epoch are ignored.
 	Epoch Position
-	// LastPeerAtRelease is the highest peer number at the time when the store last released or removed the publisher. Deleting a
-	// provider gives that provider a new number, so a provider with a higher number may have been deleted since then. The value is
-	// meaningless while Epoch is 0, and older releases reset it to 0.
+	// LastPeerAtRelease is the highest peer number that had been allocated when the store last released or removed the publisher. It is
+	// used to tell whether a provider was deleted after that time: deleting a provider gives it a new peer number, which is then higher
+	// than this one. The value is meaningless while Epoch is 0, and older releases reset it to 0.
 	LastPeerAtRelease uint64
 }
 
@@ -39,7 +39,8 @@ func (w *Progress) fields(c *codec) {
 	}
 	c.uvarint(&w.Again)
 	c.uvarint(&w.Scans)
-	// The variable from is a lower bound of the positions in the reprocessing queue. It is written only because earlier releases need it.
+	// Earlier releases expect a lower bound of the positions in the reprocessing queue here. This release does not use the value, and
+	// writes the trivial bound 1, or 0 if the queue is empty.
 	from := Position(min(w.Again, 1))
 	c.pos(&from)
 	c.require((w.Again == 0) == (from == 0))

@@ -14,8 +14,8 @@ type Seen struct {
 	Last, Removed Position
 }
 
-// SeenList is a row's history of ads, with at most one entry per publisher. An entry becomes redundant when the publisher's checkpoint
-// reaches the entry's positions. The entry is then dropped the next time the row is written.
+// SeenList is a row's history of ads, with at most one entry per publisher. An entry is needed only while older ads can still arrive. Once
+// the publisher's checkpoint has reached Seen.Last, the entry is dropped the next time the row is written.
 type SeenList []Seen
 
 // Of returns the entry of a publisher, with zero positions if there is none.

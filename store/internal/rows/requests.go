@@ -111,8 +111,9 @@ func (w Requests) IsEmpty() bool { return w.All == nil && len(w.Ads) == 0 && !w.
 // request, All and Ads, only repeat work.
 func (w Requests) ChangesRanges() bool { return w.Skipped != nil || w.Fill != nil || w.Follow != nil }
 
-// BearsOnMark reports whether a walk may still queue ads that are older than the publisher's checkpoint. While that is possible, records
-// must keep their history of removals. Otherwise, applying the queued ads would restore removed content.
+// BearsOnMark reports whether the requests may still cause ads that are older than the publisher's checkpoint to be applied. A record
+// normally forgets a removal once the checkpoint has passed it. While the result is true, records must keep their removals, because such
+// an older ad would otherwise restore removed content.
 func (w Requests) BearsOnMark() bool { return w.ChangesRanges() || !w.IsEmpty() && w.Phase == Walking }
 
 // HasLostAds reports whether a request for all ads is incomplete because the publisher no longer serves some ads. Such a request is

@@ -72,24 +72,25 @@ type Assignment struct {
 	Time      time.Time
 	Role      Role
 	Ranges    []Range // oldest first; immutable
-	// Tail is the position of the ad just before the newest adjoining ranges (see Assignment.Run). It is 0 if those ranges start at the
-	// first ad of the chain, or if the position is unknown.
+	// Tail is the position at which the newest adjoining ranges (see Assignment.Run) start, that is, the position of the ad Run()[0].From.
+	// It is 0 if those ranges start at the first ad of the chain, or if the position is unknown. The field is unrelated to the "tail" of
+	// ads beyond the checkpoint.
 	Tail Position
 
 	// Stop is the reported checkpoint at which the store handed the publisher off. It is zero if the publisher is not handed off.
 	Stop Stand
-	// Above is empty unless the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. In that
-	// case, the first element is any one of those ads, and the second is the newest of them. The two may be equal. Older releases
-	// stored only the first element.
+	// Above records that the store had applied ads beyond its checkpoint when a handoff or a freeze stopped ingestion. It is empty if
+	// there were no such ads. Otherwise, Above[0] is any one of them, and Above[1] is the newest, which may be the same ad. Older releases
+	// stored only Above[0].
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 
 	// Claimed is true if Spans includes all content that the store had beyond its checkpoint when ingestion stopped. Claimed has no
 	// meaning if the field Above is empty.
 	Claimed bool
-	// InPlace is true if the content of each ad in Ranges is stored at that ad's position, except in the intervals that Merges lists. If
-	// InPlace is false, a copy may have stored content at other positions. An ad's content is then certain to be at the ad's position
-	// only if the ad's height is known.
+	// InPlace is true if the content of each ad in Ranges is stored at that ad's own position, except in the intervals that Merges lists.
+	// It is false if a copy may have stored content at other positions. In that case, only the ads whose height is known are certain to
+	// have their content at their own positions.
 	InPlace bool
 
 	// These fields are immutable; see span.go.

@@ -2,9 +2,10 @@ package rows
 
 import "slices"
 
-// A slot is one position that all ads of a filled (copied or fetched) range share if the store has not read them; see
-// doc/engineers/positions.md. Slots are in the lower half of the positions that a takeover leaves free. Each new slot is below the
-// earlier slots, whatever the order of their ranges in the chain.
+// When a store fills (copies or fetches) a range that is older than the ads that it has read, the ads of that range have no positions yet.
+// They all get the same position, which is called a slot; see doc/engineers/positions.md. A takeover leaves ResetStride positions free for
+// older content, and slots are in the lower half of those. Each new slot is below the earlier slots, whatever the order of their ranges in
+// the chain.
 
 const (
 	// ResetStride is the distance from Progress.Epoch to the takeover that begins the epoch.
@@ -17,10 +18,12 @@ const (
 	maxSlotStride Position = 1 << 24
 )
 
-// SlotStride returns the number of positions to leave free below a slot. These positions have two uses. First, a reprocessing walk that
-// passes the slot gives the older ads descending positions below the slot. Second, a span that ends at one of those older ads can start
-// up to half a stride below that ad; see FirstBelow. A stride of four times the chain's length is enough for both, so that neither
-// reaches the next slot.
+// SlotStride returns the number of positions to leave free between a slot and the next lower one. The result is about four times the
+// length of the chain, up to maxSlotStride. Two things extend downward from a slot, and must not reach the next one:
+//
+//   - A reprocessing walk that passes the slot gives each older ad the next lower position. That needs at most the chain's length.
+//   - A span that ends at one of those older ads can start up to half a stride lower still (see FirstBelow), which is twice the chain's
+//     length.
 func SlotStride(w Progress, heights Runs) Position {
 	height := heights.At(w.Mark.Pos).Height
 	if height == 0 || w.Scans > 0 { // the length of the chain is unknown
@@ -52,8 +55,8 @@ func (a Assignment) FreeSlot(epoch, stride Position) Position {
 	return lowest - stride
 }
 
-// SlotArea returns the positions from the first slot of an epoch down to the end of the room below its lowest one. It returns a span
-// without positions if the epoch has no slot.
+// SlotArea returns a Span that covers all slots of an epoch, the free positions between them, and maxSlotStride positions below the lowest
+// slot. Only the fields First and Last are set. If the epoch has no slot, the result contains no position.
 func (a Assignment) SlotArea(epoch Position) Span {
 	lowest := a.LowestSlot(epoch)
 	if lowest == 0 {
@@ -62,7 +65,8 @@ func (a Assignment) SlotArea(epoch Position) Span {
 	return Span{First: lowest - maxSlotStride, Last: epoch + firstSlot}
 }
 
-// HasSpanInSlot reports whether the store has filled a range that was older than all ads that it had read.
+// HasSpanInSlot reports whether a filled span of the given epoch is stored among the slots. That is the case if the store has filled a
+// range that was older than all ads that it had read.
 func (a Assignment) HasSpanInSlot(epoch Position) bool {
 	return slices.ContainsFunc(a.Spans, func(s Span) bool { return s.Filled && epoch < s.Last && !IsAboveSlots(s.Last, epoch) })
 }
@@ -75,9 +79,11 @@ func (a Assignment) IsSlotOfCopy(pos Position) bool {
 // IsAboveSlots reports whether a position is higher than those of all slots and of their content.
 func IsAboveSlots(pos, epoch Position) bool { return pos > epoch+firstSlot+1 }
 
-// FirstBelow returns a lower bound for the positions of a range whose start the store has not read. The parameter last is the position at
-// which the range ends, and stride is the result of SlotStride. The bound excludes every lower slot, and also the content of that slot,
-// which is stored one position above it.
+// FirstBelow returns a value for Span.First when the store has not read the start of a range, and so knows only last, the position at
+// which the range ends. stride is the result of SlotStride.
+//
+// The result is a lower bound for the range's positions. It is high enough that the span includes neither a lower slot nor that slot's
+// content, which is stored one position above the slot.
 func (a Assignment) FirstBelow(last, epoch, stride Position) Position {
 	if IsAboveSlots(last, epoch) {
 		return epoch + firstSlot + 2

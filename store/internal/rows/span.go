@@ -32,8 +32,8 @@ func (s Span) Has(pos Position) bool {
 // between s.First and s.Last was not stored by the copy, and may reflect different removals.
 func (s Span) HasContentAt(pos Position) bool { return pos == s.Last || !s.Copied && s.Has(pos) }
 
-// Includes reports whether the span includes the ad of a ledger entry. It reports false for a skipped ad, because a merge can record
-// such an ad at a position within a span to which the ad does not belong.
+// Includes reports whether the ad of a ledger entry belongs to the span. Unlike Has, it excludes skipped ads. Their positions are
+// unreliable, because a merge can give a skipped ad a position within a span that does not contain the ad.
 func (s Span) Includes(entry Ledger) bool { return s.Has(entry.Pos) && entry.Verdict != SkippedFrozen }
 
 // Split divides the span after the given ad, which must belong to the span. If the span was copied, both results keep the positions of
@@ -62,8 +62,8 @@ type Loan struct {
 // Has reports whether the ad at pos is known to belong to the borrowed range.
 func (l Loan) Has(pos Position) bool { return l.Last != 0 && l.First <= pos && pos <= l.Last }
 
-// Merge records that a merge has loaded content at positions other than those of its ads. The content of an ad in the interval (After,
-// Last] may be stored at any position from the ad's own up to Last.
+// Merge records that a merge has loaded content at positions other than those of its ads. If an ad has a position p with After < p ≤ Last,
+// its content may be stored at any position from p to Last.
 type Merge struct{ After, Last Position }
 
 // maxMerges is the maximum length of Assignment.Merges.
