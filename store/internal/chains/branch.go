@@ -45,8 +45,10 @@ func AdmitsFork(t *state.Tx, pub peer.ID, point cid.Cid) (bool, error) {
 	if len(a.Ranges)+len(a.Spans) == 0 || !w.Mark.Ad.Defined() || !t.State.Quota.HasRoomForFork() {
 		return false, nil
 	}
-	// A store that has not read all older ads can pass the real fork point without recognizing it. It then reaches the end of a copied
-	// range, or the start of the chain.
+	// Admit only a fork that is certain. A store that has not read all older ads can walk past the real fork point without recognizing it.
+	// The walk then ends at the start of the chain or at the end of a copied range, which only appears to be the fork point. The start of
+	// the chain therefore counts only if the store has ingested the chain from its first ad. Any other point must be above the slots,
+	// because the slots hold the copied ranges that the store has not read.
 	if !point.Defined() {
 		return a.Continued == "" && len(a.Ranges) > 0 && !a.Ranges[0].From.Defined(), nil
 	}

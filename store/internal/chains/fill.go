@@ -31,9 +31,11 @@ func EndFill(t *state.Tx, pub peer.ID, stored ...rows.Span) error {
 	return t.Assign(a)
 }
 
-// cancelMisplacedFill cancels the fill of a range if a walk has given the range's last ad a higher position than the fill uses, which can
-// happen after a fork. Removals that are older than that ad could then have higher positions than the filled content, and would wrongly
-// delete the content. After the cancellation, the assigner requests the range again.
+// cancelMisplacedFill cancels the running fill of a range if a walk has moved the range's last ad (FillRequest.Top) to a higher position,
+// which can happen after a fork. The assigner then requests the range again.
+//
+// The fill would still store its content at the old, lower position. Removals that precede the range's last ad in the chain could then
+// have higher positions than that content, and would wrongly delete it.
 func cancelMisplacedFill(t *state.Tx, pub peer.ID, walked []rows.AdRef) error {
 	w := t.Requests(pub)
 	isMoved := func(ad rows.AdRef) bool { return ad.Ad == w.Fill.Top.Ad && ad.Pos > w.Fill.Top.Pos }
@@ -44,9 +46,11 @@ func cancelMisplacedFill(t *state.Tx, pub peer.ID, walked []rows.AdRef) error {
 	return errors.Join(EndFill(t, pub), t.SetRequests(pub, w.Restarted()))
 }
 
-// Narrowed returns a copied span with s.First raised, if necessary, above the position of the ad s.From, which precedes the span. If the
-// store had not read s.From when it recorded the span, s.First was only a lower bound. A later walk may then have given positions within
-// the span to ads that are older than the span.
+// Narrowed returns s with a more exact s.First, if s is a copied span and the ledger now has the position of s.From, the ad just before
+// the span.
+//
+// If the store had not read s.From when it recorded the span, s.First is only a lower bound. A later walk may then have given s.From and
+// older ads positions between s.First and s.Last. Narrowed raises s.First above s.From, so that the span excludes those ads.
 func Narrowed(t *state.Tx, pub peer.ID, s rows.Span) (rows.Span, error) {
 	before, known, err := LedgerEntry(t, pub, s.From)
 	if known && s.First <= before.Pos && before.Pos < s.Last && before.Pos != s.Slot && s.Copied {
@@ -100,9 +104,13 @@ func InterruptFetch(t *state.Tx, pub peer.ID) error {
 	return errors.Join(EndFill(t, pub, stored...), t.SetRequests(pub, next.Restarted()))
 }
 
-// appliedEnds returns up to two spans that the store has already applied of a range that it is fetching: the ads before the oldest queued
-// ad, and the ads after the newest queued ad. The walk must have queued the whole range. appliedEnds ignores queued ads outside the
-// range, which may remain from an earlier request.
+// appliedEnds returns the parts at either end of a range that a fetch has already applied, as up to two spans. They consist of the ads
+// before the oldest ad that is still queued, and the ads after the newest one:
+//
+//	✓ ✓ ✓ · ✓ · ✓ ✓        ✓ applied   · queued
+//	└───┘       └─┘        the two spans
+//
+// The walk must have queued the whole range. appliedEnds ignores queued ads outside the range, which may remain from an earlier request.
 func appliedEnds(t *state.Tx, pub peer.ID, fill rows.Fill, top rows.AdRef) (ends []rows.Span, _ error) {
 	newest, err := NewestAd(t.Batch, rows.PrefixAgain, pub, fill.First-1, top.Pos+1)
 	if err != nil {

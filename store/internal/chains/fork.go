@@ -93,7 +93,9 @@ func leaveAsOnePart(t *state.Tx, pub peer.ID, f fork) (rows.Runs, error) {
 	if f.last > f.mark.Pos+1 {
 		name, err := nameWithTail(t, pub, f)
 		if name != (rows.ChainID{}) {
-			f.last-- // The bound directly precedes the new branch, so its position must hold the name; see rows.Runs.Named.
+			// The name needs a position between the two branches, but f.last directly precedes the new branch. Shorten the old branch
+			// by one position to make room, as rows.Runs.Named does.
+			f.last--
 		}
 		return p.Runs.Leave(f.point.Pos, f.last, f.next, name), err
 	}
@@ -139,9 +141,11 @@ func nameWithTail(t *state.Tx, pub peer.ID, f fork) (none rows.ChainID, _ error)
 	return rows.NameOfBranch(pub, d.names, ads), nil
 }
 
-// loansAfterFork returns the borrowed ranges, except those on the old branch that start after the given position. If such a borrowed
-// range were kept, SettleLoans would later close one of the store's own ranges at its start. The store would then claim ads of the old
-// branch that it has not applied.
+// loansAfterFork returns the borrowed ranges that remain after a fork. It drops those that are on the old branch and start after the given
+// position.
+//
+// SettleLoans closes the store's open range at the start of each borrowed range that the checkpoint passes. For one of the dropped ranges,
+// the closed range would then include ads of the old branch that the store has not applied.
 func loansAfterFork(loans []rows.Loan, f fork, after rows.Position) []rows.Loan {
 	return slices.DeleteFunc(slices.Clone(loans), func(l rows.Loan) bool { return l.First > after && l.Last < f.next })
 }
@@ -204,8 +208,8 @@ func (d *divider) divideRanges() error {
 		if err != nil {
 			return err
 		}
-		// A range that ends at or before the fork point stays on the chain. Equal positions do not prove that the range ends exactly at
-		// the fork point, because the ads of a copied range share one position. That case is therefore detected by comparing the CIDs.
+		// A range that ends at or before the fork point stays on the chain. To detect a range that ends exactly at the fork point, compare
+		// CIDs instead of positions, because all ads of a copied range share one position.
 		if end < d.point.Pos || d.isPoint(r.To) {
 			divided = append(divided, r)
 			continue
@@ -225,8 +229,8 @@ func (d *divider) divideRanges() error {
 	return nil
 }
 
-// startsBeforePoint reports whether a range is known to start before the fork point. The argument is the result of Assignment.Preceding
-// for that range.
+// startsBeforePoint reports whether a range is known to start before the fork point. preceding is the ad just before the range, as
+// returned by Assignment.Preceding.
 func (d *divider) startsBeforePoint(preceding cid.Cid) (bool, error) {
 	if !preceding.Defined() {
 		return d.point.Ad.Defined(), nil
@@ -274,8 +278,9 @@ func (d *divider) followsPoint(s rows.Span) bool {
 	return !d.point.Ad.Defined() || d.isPoint(s.From) || hasPosition && s.Last > d.point.Pos
 }
 
-// abandon records the name of a span that the fork abandons. The span must not be offered to the next owner for borrowing, nor dropped
-// when the open range grows past it. Filled spans are exempt from both, so abandon returns the span with Span.Filled set.
+// abandon records the name of a span that the fork abandons, and returns the span with Span.Filled set. That flag prevents two things that
+// happen to other spans, and would be wrong for an abandoned one: being offered to the next owner for borrowing, and being dropped when
+// the open range grows past the span.
 func (d *divider) abandon(s rows.Span) rows.Span {
 	d.names = append(d.names, d.NameOf(s.Range))
 	s.Filled = true

@@ -112,8 +112,8 @@ func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
 	return found, engine.Named("read state of ad", ad, err)
 }
 
-// readAdState reads an ad's status from r. It corrects one case: the ledger entry still says Pending after SetMark has
-// skipped the ad or DropAgain has dequeued it. readAdState then reports MarkedDone.
+// readAdState reads an ad's status from r. The status normally has the outcome in the ad's ledger entry. However, SetMark and DropAgain
+// stop waiting for ads without updating their entries, which therefore still say Pending. readAdState reports such ads as MarkedDone.
 func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, error) {
 	if rows.CheckCID("ad", ad) != nil {
 		return AdState{}, false, nil

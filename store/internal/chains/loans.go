@@ -15,15 +15,16 @@ import (
 //	previous owner   ✓ ✓ · · · ✓ ✓ ✓ ✓           a range and a span
 //	next owner           ✓ ✓ ✓ b b b b ✓ ✓ ✓     b: read, but its content is borrowed
 //
-// A borrowed range (rows.Loan) identifies its first and last ad only by CIDs. The store learns the positions of the range's ads as it
-// reads the chain backward from the range's newest ad. It skips the content of only those ads that it has reached in this way. The store
-// may therefore store a borrowed ad needlessly, but never skips an ad outside the borrowed range.
+// At first, the store knows only the CIDs at the two ends of a borrowed range (rows.Loan), and not which ads lie between them. It learns
+// their positions as it reads the chain backward from the range's newest ad, and treats an ad as borrowed only once it has reached the ad
+// in this way. The store may therefore store the content of a borrowed ad needlessly, but it never skips an ad outside the range.
 
 // PlaceLoans records the positions of those newly read ads that belong to the publisher's borrowed ranges. The ads must be ordered newest
 // first.
 //
-// If a borrowed range reaches an ad that the store has read earlier, it is shortened to start after that ad, because no walk will place
-// the rest of it. Its original start could precede the open range, which Settled would then close before its own start.
+// A walk stops at the first ad that the store has read earlier. If that ad is inside a borrowed range, the older part of the range will
+// never get positions, so PlaceLoans shortens the range to start after that ad. Keeping the original start would be unsafe. Settled closes
+// the open range at the start of the borrowed range, and the original start could precede the start of the open range.
 func PlaceLoans(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	a := t.Publisher(pub).Assignment
 	if len(a.Loans) == 0 {
@@ -103,8 +104,9 @@ func Settled(a rows.Assignment, reported, epoch rows.Position) rows.Assignment {
 		}
 		l := a.Loans[oldest]
 		if l.Last > reported {
-			// The borrowed ranges of different lenders can overlap. Those that the checkpoint has passed are within l, so closing the
-			// open range at their start would claim a part of l.
+			// The checkpoint is inside l, so l cannot become a gap yet. Ranges that are borrowed from different owners can overlap, and
+			// any that the checkpoint has already passed lie within l. Drop those without making them gaps. Closing the open range at the
+			// start of one of them would make the store claim the first part of l.
 			isPassed := func(inner rows.Loan) bool { return inner.Last != 0 && inner.Last <= reported }
 			a.Loans = slices.DeleteFunc(slices.Clone(a.Loans), isPassed)
 			return a

@@ -123,8 +123,8 @@ func moveCheckpoint(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) erro
 		}))
 	}
 	if err == nil && crossedFork && w.Again == 0 && t.Requests(pub).ChangesRanges() {
-		// A request stays stored while its ads may be on a branch that the publisher has abandoned; see unreachedRequests. The checkpoint
-		// has now moved to a new branch, so such a request may be able to end.
+		// The checkpoint has moved to a new branch. A reprocessing request may have been waiting for that move, because its ads may be on
+		// the abandoned branch (see unreachedRequests). Check whether it can end now.
 		err = completeRequests(t, pub)
 	}
 	return errors.Join(err, SettleLoans(t, pub))

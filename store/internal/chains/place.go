@@ -90,9 +90,9 @@ func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
 	}
 }
 
-// lastBetween returns an upper bound for the positions of the old branch, when the checkpoint moves to the given ad. Normally the result
-// is the position of the checkpoint. It is to.Pos-1 if any ad between the checkpoint and the given ad is processed or queued for
-// reprocessing.
+// lastBetween returns an upper bound for the positions of the old branch, when the checkpoint moves to the given ad. The old branch
+// normally ends at the current checkpoint, so the result is that position. If an ad between the checkpoint and the given ad is processed
+// or queued for reprocessing, the old branch extends further, and the result is to.Pos-1.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {

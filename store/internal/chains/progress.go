@@ -242,11 +242,14 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 	return newest, err
 }
 
-// NewestDoneHeight returns the height of a publisher's newest processed ad beyond the checkpoint. It ignores the ads that are newer than
-// an unread section of the chain, because their heights are unknown. It returns 0 if no other processed ad is beyond the checkpoint.
+// NewestDoneHeight returns the height of a publisher's newest processed ad beyond the checkpoint. It finds the height by counting the ads
+// from the checkpoint on, and so cannot look past a section of the chain that is still unread. It returns 0 if there is no processed ad
+// between the checkpoint and the first such section.
 //
-// The parameter limit bounds the number of rows that are read, which has two effects. If more than that many older ads are pending, the
-// result is 0. If at least that many ads are processed on each side of the oldest unread section, the result is only an upper bound.
+// limit bounds the number of rows that each count reads, which has two effects:
+//
+//   - If more than limit pending ads precede the processed ad, the result is 0.
+//   - If there are at least limit processed ads both before and after the first unread section, the result is only an upper bound.
 func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
 	if w.Above == 0 {
 		return 0, nil

@@ -103,8 +103,8 @@ func (r *reprocessing) PrecededBeforeReset(publisher peer.ID, ad, later cid.Cid)
 			return err
 		}
 		pos, err := r.positionBeforeReset(snapshot, publisher, ad)
-		// A lower position does not prove that the ad is older, because the positions may belong to different slots or epochs. Compare
-		// the heights too.
+		// Require both a lower position and a lower height. The position alone does not prove that the ad is older, because positions in
+		// different slots or epochs do not follow the order of the chain.
 		preceded = pos != 0 && pos < end && known.Runs.At(pos).Height < known.Runs.At(end).Height
 		return err
 	})

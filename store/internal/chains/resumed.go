@@ -62,8 +62,9 @@ func notePassing(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	return err
 }
 
-// noteStored is called when the ledger records the ad at pos as applied. A merge, for example, can apply an ad without adding it to
-// state.Resumed. In that case, noteStored records that state.Resumed no longer describes all content.
+// noteStored is called when the ledger records the ad at pos as applied. It detects ads that were applied without being added to
+// state.Resumed, for example by a merge. state.Resumed then no longer describes all content, which noteStored records by clearing
+// Resumed.CompleteTo.
 func noteStored(t *state.Tx, pub peer.ID, pos rows.Position) {
 	if pos <= t.Progress(pub).Mark.Pos && isResuming(t, pub) && !isDescribed(t, pub, pos) {
 		t.ChangePublisher(pub).Resumed.CompleteTo = 0

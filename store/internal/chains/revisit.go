@@ -47,8 +47,11 @@ func AddRequests(t *state.Tx, publisher peer.ID, newer rows.Requests) error {
 	return t.SetRequests(publisher, w)
 }
 
-// forgetOutcome records the newest ad of a backfill as one that only a previous owner has applied. The store may have applied that ad
-// without its predecessors, for example because it is a removal. completeBackfill would take that as proof that the walk has reached it.
+// forgetOutcome is called with the newest ad of a backfill, before the backfill starts. If that ad is Applied or Superseded, forgetOutcome
+// changes its outcome to MarkedDone, as if only a previous owner had applied it.
+//
+// completeBackfill relies on the ad's outcome to tell whether the backfill's walk has reached the ad. An earlier outcome would mislead it,
+// because the store may have applied the ad without its predecessors, for example if the ad is a removal.
 func forgetOutcome(t *state.Tx, pub peer.ID, ad cid.Cid) error {
 	entry, known, err := LedgerEntry(t, pub, ad)
 	if err != nil || !known || entry.Verdict != rows.Applied && entry.Verdict != rows.Superseded {
@@ -132,7 +135,8 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 			*w = w.WithShortfall(rows.AdsLost)
 		}
 		w.Phase = rows.Walking
-		// The requests All and Follow remain. In the phase Applying, they end once the ads that are already queued have been applied.
+		// Giving up does not cancel an All or a Follow request. Move them to the phase Applying, so that they end once the ads that are
+		// already queued have been applied.
 		if w.All != nil || w.Follow != nil {
 			w.Phase = rows.Applying
 		}
@@ -170,10 +174,12 @@ func advanceRequests(t *state.Tx, pub peer.ID) error {
 	return SettleLoans(t, pub)
 }
 
-// completeRequests ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that
-// the store now has the chain from its first ad. Any remaining work is stored as a new request. That work can be a copy from another
-// indexer that is still running, the updates that follow a fetched range, or ads that the store could not reprocess or that the walk did
-// not reach.
+// completeRequests ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill, it records that the
+// store now has the chain from its first ad. It stores a new request for any work that remains:
+//
+//   - a copy from another indexer that is still running,
+//   - the removals and updates in the ads that follow a fetched range, and
+//   - ads that the store could not reprocess, or that the walk did not reach.
 //
 // completeRequests does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
@@ -241,8 +247,9 @@ func unreachedRequests(t *state.Tx, pub peer.ID) (unreached rows.Requests, _ err
 // completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that
 // the backfill requested.
 //
-// If the walk has not applied that ad, the publisher may have abandoned its branch. completeBackfill then removes the ad from the ranges
-// and the ledger. The pool would otherwise assume that this store has the previous owner's content of that branch.
+// If the walk has not applied lastRequested, the publisher may have abandoned the branch of that ad. completeBackfill then removes the ad
+// from the ranges and the ledger, because the pool would otherwise assume that this store has the previous owner's content of that branch.
+// It keeps the ad if it is the checkpoint and the store knows of nothing newer, because nothing then suggests a fork.
 func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, lastRequested)
 	if err != nil {
@@ -371,15 +378,17 @@ func AbandonSkipped(t *state.Tx, pub peer.ID, upTo rows.Stand) error {
 	if upTo.Pos < progress.Mark.Pos || progress.Above > 0 || progress.Again > 0 {
 		return nil
 	}
-	// No ad after upTo can have been skipped. End the request now, because otherwise only a walk would end it, and the publisher may
-	// be unreachable.
+	// The store has processed no ad after upTo, and none is queued, so no skipped ads are left to request. End the request now. Otherwise
+	// only a walk would end it, and the publisher may be unreachable.
 	w.Skipped = nil
 	return t.SetRequests(pub, w)
 }
 
-// skipQueuedAgain records the ads in the reprocessing queue as skipped, up to the given position, if the store still needs their content.
-// Call it before removing the ads from the queue. Their outcome would otherwise stay Pending, and a later walk would miss them, because
-// that walk selects only the ads whose outcome is SkippedFrozen.
+// skipQueuedAgain changes the outcome of queued ads from Pending to SkippedFrozen. It does so for the ads in the reprocessing queue, up to
+// the given position, whose content the store still needs.
+//
+// Call it before removing those ads from the queue. A later walk for skipped content selects only ads whose outcome is SkippedFrozen, so
+// it would miss ads that had stayed Pending.
 func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {
 	contentEnd := min(t.Stand(pub).Pos, t.StoppedAt(pub))
 	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, contentEnd, clampLimit(math.MaxInt32, t.Progress(pub).Again))

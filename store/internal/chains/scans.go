@@ -202,9 +202,11 @@ func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 const maxExaminedAds = 1024
 
 // HasReadRemovals reports whether the store has applied all removals in the interval (after, last], even if the checkpoint has not passed
-// the interval. A walk applies removals as it reads them. The result is therefore true if every ad in the interval has been read, and no
-// pending ad in the interval can be a removal. A removal has no entries, so a pending ad is known not to be a removal if the store has
-// failed to fetch the ad's entries.
+// the interval. A walk applies removals as it reads them, so two conditions suffice:
+//
+//   - Every ad in the interval has been read.
+//   - Every pending ad in the interval is known not to be a removal. That is known once an attempt to fetch the ad's entries has failed,
+//     because a removal has no entries.
 func HasReadRemovals(r engine.Reader, pub peer.ID, w rows.Progress, after, last rows.Position) (bool, error) {
 	scans, err := ListScans(r, pub, w)
 	if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return after < s.Pos && s.Pos < last }) {

@@ -41,9 +41,9 @@ func advanceReportedProgress(t *state.Tx, pub peer.ID) error {
 		}
 		floor = rows.Stand{Ad: oldest[0].Prev, Pos: entry.Pos, Height: t.Publisher(pub).Runs.At(entry.Pos).Height}
 	} else {
-		// All missing ads are beyond the real checkpoint, so the store could report that checkpoint. However, the checkpoint may be on an
-		// abandoned branch, whose skipped ads the walk has not queued. Ruling that out reads every row beyond the checkpoint, so it is
-		// not attempted if there are many.
+		// All missing ads are beyond the real checkpoint, so the reported checkpoint can advance to the real one. That would be wrong if
+		// the real checkpoint were on an abandoned branch, because the walk has not queued the skipped ads of such a branch. Looking for a
+		// fork reads every row beyond the checkpoint, so if there are too many rows, do not advance.
 		if progress.Above+progress.Pending > maxExaminedAds {
 			return nil
 		}

@@ -10,9 +10,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// SpansReflecting returns the spans that the removal at pos must not affect, although their positions are lower than pos. Such a span
-// ends at or after the removal in the chain, so its content already reflects the removal. The positions are misleading if a walk has
-// given the span's last ad a higher position since the span was stored, which is possible in two cases:
+// SpansReflecting returns the spans that the removal at pos must not be applied to. A removal normally deletes content at lower positions.
+// However, a span can have lower positions than the removal, and yet end at or after the removal in the chain. Its content then already
+// reflects the removal. This happens if a walk has given the span's last ad a higher position since the span was stored, which is possible
+// in two cases:
 //
 //   - The store has started a new epoch, and reads the chain again.
 //   - The store had copied the span without reading it, and the checkpoint has jumped over the span.
@@ -31,8 +32,9 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 			return nil, err
 		}
 		if !known && isOfOlderEpoch && bordersUnreadLoan(t, a, s) {
-			// The span starts or ends at the same ad as a borrowed range. Every borrowed range ends beyond the checkpoint, so the span
-			// does too. The position of the checkpoint is therefore a lower bound for the position of the span's last ad.
+			// The ledger has no position for the span's last ad, but the span shares its start or its end with a borrowed range. Every
+			// borrowed range ends beyond the checkpoint, so the span does too. Use the checkpoint's position as a lower bound for the
+			// position of the span's last ad.
 			end.Pos, known = progress.Mark.Pos, true
 		}
 		isEnd := func(ad cid.Cid) bool { return t.State.KeySecret.SameAd(ad, s.To) }
@@ -43,9 +45,11 @@ func SpansReflecting(t *state.Tx, pub peer.ID, pos rows.Position, passed []cid.C
 	return spans, nil
 }
 
-// RangesReflecting is like SpansReflecting, but for the ranges that the store ingested in earlier epochs. The positions of those ranges
-// are not recorded, so a result that is not empty covers all positions of the earlier epochs. The positions of copied spans are excluded,
-// because the source of a copy may have missed the removal.
+// RangesReflecting is like SpansReflecting, but protects the ranges that the store ingested in earlier epochs. It returns nil unless those
+// ranges already reflect the removal at pos.
+//
+// The store does not record the positions of those ranges, so the result covers all positions of the earlier epochs. It leaves out only
+// the positions that hold the content of copied spans, because the source of a copy may have missed the removal.
 func RangesReflecting(t *state.Tx, pub peer.ID, pos rows.Position) (spans []rows.Span, _ error) {
 	a, epoch := t.Publisher(pub).Assignment, t.Progress(pub).Epoch
 	if epoch == 0 || !a.InPlace {
@@ -104,8 +108,9 @@ func isOldestRangeOfThisEpoch(t *state.Tx, a rows.Assignment, start, end rows.Le
 	if len(a.Run()) == len(a.Ranges) && a.Tail > progress.Epoch {
 		return true
 	}
-	// Assignment.Tail describes only the newest adjoining ranges. An older range is of this epoch if it starts at the takeover that began
-	// the epoch, and the store has ingested it since.
+	// The test above does not cover a store whose ranges have gaps, because Assignment.Tail is the start of only the newest adjoining
+	// ranges. The oldest range also belongs to this epoch if it starts at the takeover that began the epoch, and the store has ingested
+	// its last ad since then.
 	hasIngested := end.Pos <= progress.Mark.Pos && (end.Verdict == rows.Applied || end.Verdict == rows.Superseded)
 	return start.Pos == progress.Epoch+rows.ResetStride && hasIngested
 }
