@@ -110,12 +110,17 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, offered.Height, place)
 }
 
-// requestMissedRemovals makes the target fetch the ads that its checkpoint is about to pass, if the merge may have missed some of their
-// removals. That is the case if the source has yet to apply those removals (see mayInherit), or if the target is frozen or a holder, and
-// keeps content that the source never had. An earlier request of the target, which the merge would otherwise end, is then renewed.
+// requestMissedRemovals requests the removals in the ads that the target's checkpoint is about to pass, if the merge may have missed some
+// of them. The target then fetches those ads from the publisher. The merge may have missed removals in two cases:
 //
-// A target that accepts content keeps only the few ads that its source has given up or never copied, and makes no request for those. The
-// request would prevent other replicas from merging those ads, so they would get no second replica if the publisher were dead.
+//   - The source has yet to apply them itself; see mayInherit.
+//   - The target is frozen or a holder, and has kept content that the source never had, so the source could not show its removal.
+//
+// If the target had requested removals before the merge, the new request includes those, because the merge ends the earlier request.
+//
+// A target that accepts content makes no request for the content that it has kept. That content comes from only a few ads, which its
+// source has given up or never copied. A request would prevent other replicas from merging those ads, so they would get no second replica
+// if the publisher were dead.
 func (p *plan) requestMissedRemovals(t *state.Tx) error {
 	keepsContent := p.result.Kept > 0 && !p.expected.Takes
 	if !p.source.Follows && !keepsContent {
@@ -132,9 +137,9 @@ func (p *plan) requestMissedRemovals(t *state.Tx) error {
 	return chains.AddRequests(t, publisher, rows.RequestFollow(rows.AdRef{Ad: to.Ad, Pos: to.pos}, until))
 }
 
-// endLoadedLoans stops borrowing the ranges whose content the catch-up has loaded. Once the checkpoint passes a borrowed range, that range
-// becomes a gap between the target's own ranges. The pool would then still depend on the previous owner for it, although the target now
-// has the content too.
+// endLoadedLoans stops borrowing the ranges whose content the catch-up has loaded. If they stayed borrowed, each would become a gap
+// between the target's own ranges once the checkpoint passed it. The pool would then still depend on the previous owner for that content,
+// although the target now has it too.
 func (p *plan) endLoadedLoans(t *state.Tx) error {
 	a := t.Publisher(p.source.Publisher).Assignment
 	if !p.loadsBody() || len(a.Loans) == 0 {
@@ -196,7 +201,8 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 		return nil
 	case p.finishes(s):
 	case isReloaded:
-		// The ad keeps the source's outcome. Its entry is rewritten only to give it a new position.
+		// The ad had already taken effect in both stores, but the catch-up has loaded its content again. Rewrite the entry with the
+		// source's outcome, only to give it a new position.
 	case s.own != 0 && s.own != rows.Pending:
 		return nil
 	case p.expected.Takes:
@@ -208,7 +214,7 @@ func (p *plan) recordPassed(t *state.Tx, s step) error {
 		}
 	}
 	// The catch-up has loaded all content at the position of the offered checkpoint. As in a copy, put the ledger entries of the older ads
-	// one position below that content. Only the checkpoint has a defined s.Ad.
+	// one position below that content. The older ads are those with an undefined s.Ad, because the source sends no CIDs for them.
 	if !s.Ad.Defined() && p.loadsBody() {
 		s.pos = max(s.pos, p.checkpoint.pos-1)
 	}
@@ -225,8 +231,8 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 	if err != nil || known && by != publisher {
 		return err
 	}
-	// The entry gets the current time, not the time of the source's entry. The pool reports an ad as indexed once its entry is so old that
-	// frontends must know that this store has the ad. With the source's earlier time, the pool would report that too soon.
+	// Use the current time, not the time of the source's entry. The pool reports an ad as indexed once its entry is old enough for
+	// frontends to have learned that this store has the ad. With the source's earlier time, the pool would report that too soon.
 	entry := rows.Ledger{Publisher: number, Pos: s.pos, Verdict: verdict, Time: time.Now()}
 	if verdict == rows.Verdict(s.Verdict) {
 		entry.Reason = rows.CutReason(s.Reason)

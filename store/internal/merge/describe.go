@@ -183,9 +183,11 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	if !target.Takes {
 		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
 	}
-	// Even if both stores have content up to the same ad, a catch-up can bring removals in two cases. Either the target still has to apply
-	// some older removals (target.Follows), or the source has read removals since it handed the publisher off. The second case requires
-	// that the source has the whole chain, because only then does a record's absence at the source prove that it was removed.
+	// A catch-up is useful if the stores have content up to different ads. Even if not, it can bring removals in two cases:
+	//
+	//   - The target still has to apply some older removals (target.Follows).
+	//   - The source is a holder, and has read more ads since the handoff (hasLaterRemovals). It must have the whole chain, because only
+	//     then does a record's absence at the source prove that the record was removed.
 	hasLaterRemovals := p.Assignment.Role == rows.RoleHolder && p.Assignment.Whole() && mark.Pos > stand.Pos
 	hasNews := stand.Ad != floorAd || target.Follows || hasLaterRemovals
 	if !stand.Ad.Defined() || !hasNews {
@@ -201,7 +203,8 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 	if !hasPassedTheirs {
 		takeover, err := takeoverHeight(t, p.Assignment)
 		if !theirsIsKnown && 0 < target.Height && target.Height < takeover {
-			// This store has never read that far back, so the unknown checkpoint is no sign of a fork.
+			// The target's checkpoint is older than the ad at which this store took the publisher over. That explains why this store does
+			// not know the checkpoint, so report that the ranges differ, instead of letting the target suspect a fork.
 			d.Obstacle = otherRange
 		}
 		return 0, err
@@ -262,8 +265,9 @@ func isInPlaceAbove(p *state.Publisher, floor rows.Position) bool {
 	return !(isMerged || isCopied || wasReset || hasOffChain)
 }
 
-// lacksContentBefore reports whether the store has left the content of some ad to other stores. It considers only the ads from the start
-// of the store's last range up to the argument stand.
+// lacksContentBefore reports whether the store lacks content between the start of its last range and the checkpoint stand, because it has
+// left that content to other stores. That is the case if the last range is closed at a different ad, or if it is open and a borrowed range
+// starts at or before stand.
 func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	if !a.Open() {
 		return a.Ranges[len(a.Ranges)-1].To != stand.Ad
@@ -271,14 +275,15 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 	return slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.Last != 0 && l.First <= stand.Pos })
 }
 
-// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. The argument request describes
-// those removals. The catch-up is safe if all of them are newer than the target's checkpoint, which is the case if the source has copied
-// its older content from the target. The removals then concern only content that the target already has. The target inherits the request,
-// and applies the removals later.
+// mayInherit reports whether the target can catch up with a source that has yet to apply some removals, which request describes. The
+// target then "inherits" the request: it applies those removals itself, after the merge.
 //
-// While the inherited request is pending, the target cannot merge content from this source. A target that currently accepts no content
-// must therefore not inherit the request, because it may need such a merge once it accepts content again. The exception is a target that
-// has already skipped content (its Stand differs from its Mark), for which that later merge is impossible anyway.
+// That is safe if the request starts at the target's checkpoint, as it does if the source has copied its older content from the target.
+// All of the removals are then newer than that checkpoint, and concern only content that the target already has.
+//
+// Inheriting has a cost: until the request is complete, the target cannot merge content from this source. A target that currently accepts
+// no content may need such a merge once it accepts content again. It therefore inherits the request only if that merge is impossible
+// anyway, because it has already skipped content (its Stand differs from its Mark).
 func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
@@ -311,8 +316,8 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 	return c.addOutcome(r, &d.Checkpoint.ChainAd)
 }
 
-// withoutUnreadCopies omits each gap that only records the end of a range that the store has copied without reading it. The store has not
-// read the ad that follows such a gap, so a target could not tell where in the chain the gap belongs.
+// withoutUnreadCopies returns tail without the gaps that a target could not place in the chain. Such a gap only marks the end of a range
+// that the store has copied without reading it, and the store has not read the ad that follows it either.
 func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []storeapi.ChainAd) {
 	for i, ad := range tail {
 		isFollowed := i+1 < len(tail) && !tail[i+1].Gap

@@ -7,9 +7,13 @@
 //	             ▲     ▲ └─ tail ──┘
 //	         floor     checkpoint
 //
-// The code uses three names for checkpoints. A store's "mark" is its own current checkpoint. The "floor" is the target's checkpoint before
-// the merge. The field plan.checkpoint is the checkpoint that the source offers to the target. The ads up to a store's checkpoint and the
-// ads beyond it need different methods.
+// The code uses three names for checkpoints:
+//
+//   - A store's "mark" is its own current checkpoint.
+//   - The "floor" is the target's checkpoint before the merge.
+//   - plan.checkpoint is the checkpoint that the source offers, and to which the target can move.
+//
+// A store remembers less about the ads up to its checkpoint than about those beyond it, so the two parts are merged differently.
 //
 // Beyond its checkpoint, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are therefore
 // merged one by one, at positions that fit between those of the target's own ads (place.go, room.go). Two stores that have each merged
@@ -19,8 +23,9 @@
 // step. It loads the source's newer content at the position of the offered checkpoint, deletes what the source no longer has, and moves
 // its own checkpoint to the offered one.
 //
-// The target loads no postings if it has already applied the same ads. That is the case if the source is ahead only because the source has
-// skipped a gap. If the target has borrowed ranges, and lacks only the entries of some ads, it loads only the postings of those ads.
+// A catch-up loads no postings if the target has already applied the same ads as the source. That happens if the source is ahead only
+// because it has skipped a gap. Similarly, if a target with borrowed ranges lacks only the entries of some ads, it loads only the postings
+// of those ads.
 //
 // A target that has no room for the content does not catch up. It records the ads of the source's tail as borrowed ranges, without their
 // content. The pool then copies the missing ranges to other indexers.

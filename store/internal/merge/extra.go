@@ -44,8 +44,8 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 		}
 		search := &extraSearch{after: a.Stop.Pos}
 		search.filled = slices.DeleteFunc(slices.Clone(a.Spans), func(s rows.Span) bool { return !s.Filled })
-		// Setting search.After tells other stores that the holder has content up to its checkpoint at the handoff (a.Stop). That is untrue
-		// if all of the holder's content is in search.filled, so the field stays undefined in that case.
+		// search.After tells other stores that the holder has content up to its checkpoint at the handoff (a.Stop). Set it unless the
+		// holder has only filled spans and no ranges, in which case that claim would be false.
 		if len(a.Ranges) > 0 || len(search.filled) == 0 {
 			search.After = a.Stop.Ad
 		}

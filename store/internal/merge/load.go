@@ -120,9 +120,9 @@ func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
 	// Add 1, because content that the source has copied is stored one position above the ledger entries of its ads.
 	floor := p.source.Floor + 1
 	if !p.expected.Takes {
-		// After a copy or a merge, the source can have old content at positions up to FloorContent, where that content seems newer than
-		// the target's checkpoint. The target would then delete its own replica of that content as obsolete. A target that accepts content
-		// loads it again, but this target would lose it.
+		// Raise the threshold to FloorContent. After a copy or a merge, the source can have old content at positions up to there, where it
+		// seems newer than the target's checkpoint. Mistaking it for new content would make the target delete its own replica as obsolete.
+		// That is harmless for a target that accepts content, which loads it again, but this target would lose it.
 		floor = max(floor, p.source.FloorContent)
 	}
 	return r.First > floor && !p.hasContent

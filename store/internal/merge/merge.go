@@ -81,11 +81,12 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
-	// The scan finds unconfirmed content by its ledger entries. A range that the target has copied (a rows.Span) may have no entries,
-	// because a copy omits the entries of the ads that a walk has yet to read.
+	// The scan below finds unconfirmed content by its ledger entries, so it can miss a range that the target has copied (a rows.Span).
+	// Such a span may have no entries, because a copy omits those of the ads that a walk has yet to read.
 	//
-	// The source may never have had such a range. That is possible if the source has skipped or rejected ads, or if the range is on an
-	// abandoned branch. In those cases, the range counts as unconfirmed, unless the scan finds that the source has applied one of its ads.
+	// Therefore, first collect the copied spans that the source may never have had, because it has skipped or rejected ads, or because the
+	// span is on an abandoned branch. Each of these spans counts as unconfirmed, unless the scan finds that the source has applied one of
+	// its ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {

@@ -26,8 +26,10 @@ type newerRows struct {
 	done, pending, gaps uint64
 }
 
-// countNewer counts the rows that follow an ad. The rows must be sorted by position. If the rows include a fork, countNewer returns the
-// zero value, which tolerates no new ads. The reason is that a walk along another branch can reach the ads of the plan, and change them.
+// countNewer counts the rows that follow an ad. The rows must be sorted by position.
+//
+// If the rows include a fork, countNewer returns the zero value, which tolerates no new ads, because a walk along another branch can reach
+// the ads of the plan and change them.
 func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
 	n, previous := newerRows{after: after}, after.Ad
 	for _, row := range sorted {
@@ -46,8 +48,8 @@ func countNewer(after rows.AdRef, sorted []tailRow) newerRows {
 	return n
 }
 
-// tolerateNewerAds sets p.newer if the target has read the newest ad of the plan. Every walk from a newer head then stops at that ad,
-// and so cannot change the ads of the plan.
+// tolerateNewerAds sets p.newer, which lets the merge continue while the target ingests newer ads. It does so only if the target has
+// already read the newest ad of the plan. Every walk from a newer head then stops at that ad, and so cannot change the ads of the plan.
 func (p *plan) tolerateNewerAds() {
 	var newest step
 	if p.checkpoint != nil {

@@ -24,9 +24,12 @@ type oldSpan struct {
 	end rows.Position
 }
 
-// positionOldSpans sets p.oldSpans. If an old span may be newer than the offered checkpoint, the source may never have had its content, so
-// the merge deletes nothing below the epoch. The source's tail is not merged if the positions of both an old span and a borrowed range are
-// unknown, because the span may then precede or follow the ads of that tail.
+// positionOldSpans sets p.oldSpans, and restricts the merge where an old span makes it unsafe:
+//
+//   - If the span may be newer than the offered checkpoint, the source may never have had its content. The merge then deletes nothing
+//     below the epoch.
+//   - If the positions of both the span and a borrowed range are unknown, the span may precede or follow the ads of the source's tail.
+//     That tail is then not merged.
 func (m *merge) positionOldSpans(p *plan) error {
 	own, epoch := p.before.Assignment, p.before.Progress.Epoch
 	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }

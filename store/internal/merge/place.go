@@ -135,9 +135,10 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 	return complete
 }
 
-// positionSkipped is used if the target accepts no content. It gives positions to the ads in p.passed that the target does not know. Like
-// a walk, it numbers them downward from the next newer ad, because a later takeover or copy relies on their order. Ads that share a
-// position at the source also share one at the target.
+// positionSkipped gives positions to the ads in p.passed that the target does not know. It is called if the target accepts no content, and
+// so skips those ads. Their positions must still follow the order of the chain, because a later takeover or copy relies on it. Like a
+// walk, positionSkipped therefore numbers the ads downward from the next newer ad. Ads that share a position at the source also share one
+// at the target.
 func (p *plan) positionSkipped() {
 	slices.SortFunc(p.passed, func(a, b step) int { return cmp.Compare(b.Pos, a.Pos) })
 	newer := *p.checkpoint
@@ -153,9 +154,9 @@ func (p *plan) positionSkipped() {
 	}
 }
 
-// hasRoomAfter reports whether a piece of unknown ads is known to belong between position pos and the target's next row. It implements the
-// cases 2 and 3 in the comment of layout.place. afterGap is true if the piece starts with a gap. shared has the positions of the ads that
-// both stores know.
+// hasRoomAfter reports whether a piece (a series of consecutive ads that the target does not know) certainly belongs between position pos
+// and the target's next ad or gap. It checks only the order, by the cases 2 and 3 in the comment of layout.place. afterGap is true if the
+// piece starts with a gap. shared has the positions of the ads that both stores know.
 func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.Position]bool) bool {
 	newer := l.above(pos)
 	if len(newer) == 0 {

@@ -37,8 +37,9 @@ type plan struct {
 	expected storeapi.ChainSummary
 	newer    newerRows
 	layout   layout
-	// floor is the position from which the target catches up. A target that accepts content needs everything after the end of its own
-	// content (see contentEndOf). Any other target needs only the removals after its checkpoint, Progress.Mark.
+	// floor is the position from which the target catches up. If the target accepts content, floor is the end of its own content (see
+	// contentEndOf), because it needs everything after that. Otherwise, floor is its checkpoint (Progress.Mark), because it needs only the
+	// removals that it has not applied yet.
 	floor       rows.Position
 	incarnation uint64
 
@@ -58,8 +59,9 @@ type plan struct {
 	passed     []step
 	// loadsAfter is the position above which the catch-up can replace the target's content. It normally equals the field floor.
 	loadsAfter rows.Position
-	// hasContent is true if the target has already applied or borrowed the ads up to the offered checkpoint, apart from those in the field
-	// unfetched. The target then loads postings only for the unfetched ads, and its existing content keeps its positions.
+	// hasContent is true if the catch-up need not load the content up to the offered checkpoint, because the target has already applied or
+	// borrowed those ads. The ads in plan.unfetched are the exception, and the target loads postings only for them. Its existing content
+	// keeps its positions.
 	hasContent bool
 	// unfetched describes the ads whose entries the target could not fetch. It maps each ad's position at the source to its position at
 	// the target.
@@ -153,8 +155,8 @@ func (m *merge) readOwnState(p *plan) error {
 			return err
 		}
 		if p.source.Checkpoint != nil && !sameCheckpoint(summary, p.source.Target) {
-			// The target has changed since the source described the chain, so p.source.Floor is no longer the target's checkpoint. Content
-			// that the target has stored beyond that outdated checkpoint would seem to have been removed.
+			// The target has changed since the source described the chain, so p.source.Floor is no longer the target's checkpoint. The
+			// merge must not continue, because it would mistake the content that the target has stored since then for removed content.
 			return errChanged
 		}
 		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
@@ -241,10 +243,10 @@ func (p *plan) catchUpObstacle() string {
 	own, request := p.before.Assignment, p.before.Requests
 	startsElsewhere := len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From
 	needsWholeChain := request.Fill != nil || own.HasFilledSpans() || startsElsewhere || p.floor == 0
-	// After a catch-up, the target does not remember the removals that its checkpoint has passed. An ad in the reprocessing queue
-	// (Progress.Again) could then bring back removed content. If that queue is not empty, a catch-up is therefore possible only if it
-	// drops the queue. It does so if the ads were queued because their content had been skipped (request.Skipped), or only to apply their
-	// removals (request.Follow).
+	// A catch-up must leave none of the ads that it passes in the target's reprocessing queue (Progress.Again). The target does not
+	// remember the removals that its checkpoint has passed, so a queued ad could bring back removed content. The catch-up can drop the
+	// queued ads if they were queued because their content had been skipped (request.Skipped), or only to apply their removals
+	// (request.Follow). Any other queue is an obstacle.
 	dropsQueue := request.All == nil && (request.Skipped != nil || request.Follow != nil)
 	switch {
 	case p.source.From.Defined() && needsWholeChain:
@@ -289,8 +291,9 @@ func (m *merge) planCatchUp(p *plan) error {
 			shared[s.pos] = true
 		}
 		if s.known && s.pos <= p.floor && s.Pos > p.source.Floor {
-			// At the target, the ad is at or before the checkpoint (p.floor). The source has read the ad later, and has given it a
-			// position beyond that checkpoint. The ad's content therefore seems new, and the catch-up loads it again.
+			// The stores disagree about the order. The target has the ad at or before its checkpoint (p.floor). The source has read the ad
+			// later, and has given it a position after that same checkpoint (p.source.Floor). The ad's content therefore seems new, and
+			// the catch-up loads it again. Extend FloorContent and loadsAfter to cover the ad.
 			p.source.FloorContent = max(p.source.FloorContent, s.Pos+1)
 			p.loadsAfter = min(p.loadsAfter, s.pos-1)
 		}
@@ -342,8 +345,9 @@ func (m *merge) planCatchUp(p *plan) error {
 	return nil
 }
 
-// findUnfetched sets p.unfetched, so that the target can load only the ads whose entries it could not fetch. This matters if the target
-// has borrowed ranges, because it may have no room for all content between its checkpoint and the offered one.
+// findUnfetched sets p.unfetched to the ads whose entries the target could not fetch, and that the source has applied. The catch-up can
+// then load only those ads, instead of all content between the target's checkpoint and the offered one. This applies only to a target with
+// borrowed ranges, which may have no room for all of that content.
 //
 // The map stays empty if the source cannot select the content of individual ads, or if the target may have missed a removal.
 func (m *merge) findUnfetched(p *plan, passed []step) error {

@@ -71,9 +71,10 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
 		return false
 	}
-	// Off-chain content and the content of p.oldSpans are stored at the lowest positions. Such content seems to precede the record's
-	// removal, although it can be newer than the target's checkpoint (p.floor). Keep it if the source may have content for the record that
-	// this merge does not load (p.continued), because nothing would replace it.
+	// The publisher has removed the record and added it again, so the target's older generations are normally obsolete. However, off-chain
+	// content and the content of p.oldSpans only seem old: they are stored at the lowest positions, but can be newer than the target's
+	// checkpoint (p.floor). Keep such a generation if the source may have content for the record that this merge does not load
+	// (p.continued), because nothing would replace it.
 	isOffChain := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
 	mayFollowFloor := slices.ContainsFunc(p.oldSpans, func(s oldSpan) bool {
 		return s.HasContentAt(gen.Last) && (s.end == 0 || s.end > p.floor)

@@ -56,9 +56,9 @@ func (p *plan) flagBorrowed() {
 	p.planLoans()
 }
 
-// planLoans sets p.loans, so that the target borrows the ads that it lacks and that the source has borrowed. The source cannot supply
-// their content. However, the target's borrowed ranges show the pool what its replica lacks, and the pool copies those ranges from the
-// indexers that have them. A target without room also borrows the ads that the source has stored.
+// planLoans sets p.loans to the ranges of the source's tail that the target starts to borrow. The target borrows an ad that it lacks if
+// the merge cannot supply the ad's content, either because the source has itself only borrowed the ad, or because the target has no room
+// for it. The borrowed ranges show the pool what the target's replica lacks, and the pool copies them from the indexers that have them.
 func (p *plan) planLoans() {
 	if !p.expected.Takes {
 		return
