@@ -43,9 +43,9 @@ type link struct {
 	keeper int
 	// loans is set only for an open range. It lists the borrowed ranges: the sections that the indexer has not stored itself.
 	loans []interval
-	// isAbandoned is true for a range on an abandoned branch. Such a range must be a link, because an indexer that has not noticed the
-	// fork can have ranges that adjoin it, and a path needs it to reach them. The search for holes ignores the link, because the link's
-	// start would otherwise appear to be the newest advertisement of a hole.
+	// isAbandoned is true for a range on an abandoned branch. Such a range stays in the graph because an indexer that has not noticed the
+	// fork can have ranges that adjoin it, and a path can reach those ranges only through this link. The search for holes ignores the
+	// link, because it would otherwise mistake the link's start for the newest advertisement of a hole.
 	isAbandoned bool
 }
 
@@ -157,9 +157,9 @@ func (c *Chain) addLinks(parts []Part, i int, withOpen bool) {
 			continue
 		}
 		if c.isFolded(r.From) && p.IsRewind(r) {
-			// r is the empty range that leads from an abandoned branch back to the fork point, and its start is now an alias of that fork
-			// point (see foldBranches). If indexers disagree about the fork point, the two ends of r would differ, and a link between
-			// them would seem to have content.
+			// Add no link for a rewind, which is the empty range that leads from an abandoned branch back to the fork point. foldBranches
+			// has made its start an alias of the fork point, so both of its ends are normally the same. If indexers disagree about the
+			// fork point, the ends differ, and a link between them would claim content that the indexer does not have.
 			continue
 		}
 		l := link{interval: c.intervalOf(r), part: i, keeper: keeper, isAbandoned: p.IsAbandoned(r)}

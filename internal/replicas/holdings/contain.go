@@ -49,8 +49,8 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	case !result.Enough() && !c.hasAllPieces(wanted):
 		return result
 	case !c.hasUnnoticedBranches(wanted):
-		// Pieces need this check too, because an indexer that has missed a fork can report that the abandoned branch precedes the
-		// current one.
+		// This check applies even if hasAllPieces has found enough replicas. That function trusts the reported order of advertisements,
+		// and an indexer that has missed a fork can wrongly report that the abandoned branch precedes the current one.
 		return Result{Cause: OtherBranch}
 	case !result.Enough():
 		return Result{Replicas: wanted}
@@ -66,8 +66,8 @@ func (r *Replica) isEmptyHolder() bool {
 	if r.Role != admin.RoleHolder || r.Plain || listsContent {
 		return false
 	}
-	// r.Top normally indicates content beyond the checkpoint, but is ignored here. It can be nonzero for a holder without content,
-	// because it also covers the removals that the holder has applied beyond its checkpoint.
+	// The test below deliberately ignores r.Top. A nonzero Top normally means that the indexer has content beyond its checkpoint. However,
+	// Top also covers the removals that a holder has applied beyond its checkpoint, so it can be nonzero without any content.
 	hasEmptyLayout := r.Layout != nil && r.Layout.Complete && len(r.Layout.Runs)+len(r.Layout.Uncounted) == 0
 	return r.Above == 0 && hasEmptyLayout
 }
@@ -111,8 +111,9 @@ func newComparison(others []Replica, needed Replica, scope Scope, buf []extent) 
 	return c
 }
 
-// isUnmeasured reports whether c.needed belongs to an owner that froze with a backlog, so that its report does not say where its content
-// ends. That matters only for the scope ReportedContent.
+// isUnmeasured reports whether the comparison is impossible because the report of c.needed does not say where its content ends. That is
+// the case for an owner that froze with a backlog of advertisements. Only the scope ReportedContent relies on the report to list all
+// content, so the result is false for the other scopes.
 func (c *comparison) isUnmeasured() bool {
 	n := &c.needed
 	hasBacklog := n.tail.truncated || len(n.tail.missing) > 0
@@ -154,8 +155,11 @@ func (c *comparison) hasUnexaminedFailures(r *extent) bool {
 	return own.canExamine && digest != "" && !examined
 }
 
-// countBodies counts how many replicas the other indexers have of the ranges of c.needed, up to the limit. For a deletion, it counts only
-// replicas of the whole chain, apart from unobtainable ranges in which c.needed has no content.
+// countBodies counts how many replicas the other indexers have of the body of c.needed, up to the limit. The body is the content in a
+// replica's ranges, as opposed to its tail and its off-chain content; see extent.go.
+//
+// If c.needed is to be deleted (scope AllContent), it is not enough that the others cover its ranges. A replica then counts only if it has
+// the whole chain, apart from unobtainable ranges in which c.needed has no content.
 func (c *comparison) countBodies(limit int) int {
 	if c.hasNoBody() && !c.involvesSpans() {
 		return limit
@@ -179,9 +183,9 @@ func (c *comparison) countBodies(limit int) int {
 	return max(whole, limit)
 }
 
-// parts returns a Part for each of c.others, followed by Parts whose content does not count and that only show the order of
-// advertisements. For a deletion, it omits the order that c.needed shows, because that evidence would be deleted together with the
-// replica.
+// parts returns a Part for each of c.others, at the same index. These are followed by Parts for c.leaving and c.needed, whose content does
+// not count and which only show the order of advertisements. If c.needed is to be deleted (scope AllContent), its Part is omitted, because
+// its evidence of the order would be deleted together with the replica.
 func (c *comparison) parts() []Part {
 	parts := make([]Part, 0, len(c.others)+len(c.leaving)+1)
 	for i := range c.others {
@@ -200,9 +204,14 @@ func (c *comparison) parts() []Part {
 	return parts
 }
 
-// involvesSpans reports whether one of the other indexers may have borrowed or skipped advertisements beyond the checkpoint of c.needed.
-// Such an indexer counts those advertisements as applied without storing them. Its count then proves that the tail of c.needed is stored
-// somewhere only if the ranges of the other indexers also cover the whole chain.
+// involvesSpans reports whether the tail of c.needed may include advertisements that another indexer has borrowed or skipped. That is
+// possible in two cases:
+//
+//   - c.needed has spans, which a later owner may have borrowed.
+//   - c.needed has a tail, and another indexer has borrowed ranges, or is an unfrozen owner that has taken the chain over.
+//
+// An indexer counts borrowed and skipped advertisements as applied, although it does not store them. Its count alone is therefore no proof
+// that the tail is stored somewhere. The ranges of the other indexers must also cover the whole chain.
 func (c *comparison) involvesSpans() bool {
 	return len(c.needed.body.spans) > 0 || c.needed.tail.applied > 0 && slices.ContainsFunc(c.others, func(r extent) bool {
 		hasTakenOver := len(r.body.ranges) > 0 && r.body.ranges[len(r.body.ranges)-1].From != ""
@@ -210,15 +219,17 @@ func (c *comparison) involvesSpans() bool {
 	})
 }
 
-// hasNoBody reports whether c.needed has no checkpoint, so that any content it has is in its tail. It is always false for a deletion.
+// hasNoBody reports whether c.needed has no body (no content in ranges; see extent.go), so that only its tail has to be compared. That is
+// the case if it has no checkpoint, and is either an owner or a holder with a tail. The result is always false if c.needed is to be
+// deleted (scope AllContent).
 func (c *comparison) hasNoBody() bool {
 	n := &c.needed
 	mayHaveTail := n.state != held || n.tail.applied > 0
 	return c.scope != AllContent && !n.hasCheckpoint() && mayHaveTail
 }
 
-// endsWithRanges reports whether c.needed is known to have no content beyond its ranges. For lookups, the other indexers then have to
-// cover only those ranges, not the whole chain.
+// endsWithRanges reports whether c.needed is known to have no content beyond its ranges. The other indexers then have to cover only those
+// ranges instead of the whole chain, unless the scope is AllContent; see countBodies.
 func (c *comparison) endsWithRanges() bool {
 	t := &c.needed.tail
 	return t.top == 0 && !t.overtaken && !t.unreported
@@ -232,8 +243,9 @@ func (c *comparison) part(r *extent) Part {
 	return p
 }
 
-// ranges returns the ranges that r has reported. If they may cross a fork, a comparison for a deletion does not use them as evidence of
-// the order of advertisements. Comparisons with the other scopes still do.
+// ranges returns the ranges that r has reported. A range that crosses a fork starts and ends on different branches, so it is misleading as
+// evidence of the order of advertisements. If r may have such a range and c.needed is to be deleted (scope AllContent), the result has
+// Forked set, which excludes that evidence. Comparisons with the other scopes still use it.
 func (c *comparison) ranges(r *extent) Part {
 	p := r.part()
 	p.Forked = c.scope == AllContent && p.MayCrossFork()
@@ -263,8 +275,9 @@ func (c *comparison) reachesEnd(r *extent) bool {
 	case c.hasNoBody() || c.hasMatchedLists(r):
 		return true
 	case c.needed.state == held && hasOnlySpans && c.hasAsMany(r):
-		// c.needed is a holder whose only content is spans, so its checkpoint does not show where its content ends. The checkpoint may
-		// even be beyond a gap at which r is stuck, so the numbers of applied advertisements are compared instead of the heights.
+		// c.needed is a holder whose only content is spans, so its checkpoint does not show where its content ends. That checkpoint may
+		// even be beyond a gap at which r is stuck, and r would then never reach its height. It is therefore enough that r has applied as
+		// many advertisements as c.needed.
 		return true
 	case r.body.empty:
 		return false
@@ -272,8 +285,9 @@ func (c *comparison) reachesEnd(r *extent) bool {
 	return r.foreign || c.height(r)+r.tolerance >= c.needed.endHeight()
 }
 
-// height returns the height of r's checkpoint. Estimates and forks can make that height too low, so the result is raised to the height of
-// c.needed if other evidence shows that r has reached the end of the ranges of c.needed. It is never raised for a deletion.
+// height returns the height of r's checkpoint. The reported height can be too low, because of an estimate or a fork, and r would then seem
+// to be behind. If other evidence shows that r has reached the end of the ranges of c.needed, the result is therefore at least the height
+// of c.needed. This correction is not made if c.needed is to be deleted (scope AllContent).
 func (c *comparison) height(r *extent) uint64 {
 	if c.scope != AllContent && (c.hasSameCheckpoint(r) || c.hasLeftBranch(r) || c.hasLastContent(r)) {
 		return max(r.body.height, c.needed.body.height)
@@ -319,9 +333,11 @@ func (c *comparison) isOnSameBranch(r *extent) bool {
 	return r.answers.Has(r.end, n.end) || c.endsBeforeTakeover(r)
 }
 
-// endsBeforeTakeover reports whether c.needed is a holder whose content precedes the advertisement at which r took the chain over. That
-// also proves that the two are on the same branch. The usual proof, that r has an advertisement of the holder, may never become
-// available: r has not read the advertisements before its takeover, and a holder with a full disk never advances to a newer one.
+// endsBeforeTakeover reports whether c.needed is a holder whose content precedes the advertisement at which r took the chain over. If so,
+// the two are on the same branch.
+//
+// The usual proof of that is r's confirmation that it has an advertisement of the holder, but r may never be able to give it. r has not
+// read the advertisements before its takeover, and a holder with a full disk never advances to a newer one.
 func (c *comparison) endsBeforeTakeover(r *extent) bool {
 	n := &c.needed
 	if c.precedesTakeover(n.end.Ad, r) {

@@ -75,9 +75,11 @@ type tail struct {
 	top uint64
 	// newestHeight is the height of the newest applied advertisement before the first unread section, or 0.
 	newestHeight uint64
-	// overtaken is true if the indexer had a tail when it handed the publisher over. Its checkpoint may since have passed that tail,
-	// which is still outside its ranges. unreported is true if the assigner has built the report. Such a report never shows an overtaken
-	// tail, so the indexer may have one although overtaken is false.
+	// overtaken is true if the indexer had a tail when it handed the publisher over. The content of that tail stays outside the indexer's
+	// ranges, even if the checkpoint has since passed it.
+	//
+	// unreported is true if the assigner has built the report. Such a report never shows an overtaken tail, so the indexer may have one
+	// although overtaken is false.
 	overtaken, unreported bool
 	// unread lists the newest advertisement of each unread section of the chain. pending lists the pending advertisements, oldest first.
 	// missing is unread followed by pending. The lists are incomplete if truncated is true.
@@ -98,9 +100,10 @@ type lists struct {
 	//   - retried: those that it has failed to fetch, and is still retrying.
 	//   - tail: those that a holder has applied beyond its ranges.
 	givenUp, retried, tail string
-	// examined holds the digests (givenUp or retried) of other indexers' lists that this indexer has looked up in its ledger. If this
-	// indexer has any of the listed advertisements, it reports their content as off-chain, so the comparison of off-chain content covers
-	// them. canExamine is false if the indexer's release is too old to examine lists.
+	// examined holds the digests of the other indexers' givenUp and retried lists that this indexer has examined. To examine a list, it
+	// looks up each listed advertisement in its ledger, and reports the content of those that it has as off-chain. The comparison of
+	// off-chain content then detects that the other indexer lacks them. canExamine is false if the indexer's release is too old to examine
+	// lists.
 	examined   []string
 	canExamine bool
 	// matched holds the digest (lists.tail) of each holder's tail that this indexer has applied completely.

@@ -25,8 +25,8 @@ type Part struct {
 	LacksContent bool
 	// OffChain lists the names of the indexer's off-chain content, as returned by OffChainNames.
 	OffChain []string
-	// Forked is true if a range may start on one branch of the chain and end on another. The Part is then not used as evidence of the
-	// order of advertisements.
+	// Forked is true if one of the ranges may start on one branch of the chain and end on another. The start of such a range is not an
+	// ancestor of its end, so the Part is not used as evidence of the order of advertisements.
 	Forked bool
 	// Zone is set if the caller counts zones instead of indexers. All Parts with the same Zone together count as at most one replica of
 	// any advertisement.
@@ -60,7 +60,9 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 	return c.replicasAt(position{after: []end{c.ends[wanted.From]}}, limit)
 }
 
-// countWholeChains is a shortcut for the usual case, in which replicas do not span indexers.
+// countWholeChains is a shortcut for Copies in the usual case, in which each indexer stores the whole chain as one open range. It counts
+// the indexers that have reached the given height, up to the limit. isKnown is false if the shortcut does not apply, because an indexer
+// has other ranges or the caller counts zones.
 func countWholeChains(parts []Part, height uint64, limit int) (n int, isKnown bool) {
 	for _, p := range parts {
 		isWhole := len(p.Ranges) == 1 && p.Ranges[0] == admin.Range{} && len(p.Borrowed)+len(p.Spans) == 0

@@ -19,8 +19,8 @@ import (
 type Hole struct {
 	// Top is the hole's newest advertisement.
 	Top string
-	// Keepers are the indexers that have Top in the worst case. That case is an order of the advertisements that agrees with the reports,
-	// and in which Top has too few replicas.
+	// Keepers are the indexers that have Top in the worst case. The reports may allow several orders of the advertisements, and which
+	// indexers have Top depends on the order. The worst case is an order in which Top has too few replicas.
 	Keepers []int
 	// Possible are the indexers that may have Top, including the Keepers. Growing are those that may have Top in their open range.
 	Possible, Growing []int
@@ -68,7 +68,8 @@ func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
 	older := c.olderThan(top)
 	at := position{upTo: []end{top}, after: c.older[top]}
 	for _, l := range c.links {
-		// An abandoned range only seems to end at top, which is then its fork point. Its start does not precede top.
+		// The start of a range that ends at top is older than top, unless the range is abandoned. An abandoned range only seems to end at
+		// top, because foldBranches has made its real end an alias of the fork point.
 		if l.to == top && !l.isAbandoned {
 			at.after = append(slices.Clip(at.after), l.from)
 		}

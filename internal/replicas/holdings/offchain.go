@@ -49,8 +49,9 @@ func (p Part) IsAbandoned(r admin.Range) bool {
 	return false
 }
 
-// IsRewind reports whether r, one of p's ranges, is a rewind: an empty range that leads from an abandoned branch back to the fork point.
-// It is also true of the range that marks a rewind, which starts and ends at the same advertisement.
+// IsRewind reports whether r, one of p's ranges, is a rewind or the marker of one. A rewind is an empty range that leads from an abandoned
+// branch back to the fork point. Its marker is the range just before it, which starts and ends at the same advertisement. For example, if
+// the abandoned branch ends at L and the fork point is F, the marker leads from L to L, and the rewind from L to F.
 func (p Part) IsRewind(r admin.Range) bool {
 	return r.To != "" && r.From == r.To || slices.Contains(p.rewinds(), r)
 }
@@ -65,8 +66,9 @@ func (p Part) rewinds() (rewinds []admin.Range) {
 	return rewinds
 }
 
-// abandonedTakeover returns the advertisement at which the indexer has taken the publisher over, and the fork point, if the chain has
-// since forked before that takeover. The abandoned branch then starts in the ranges of an earlier owner, which may not know that.
+// abandonedTakeover reports whether the indexer took the publisher over at an advertisement that is now on an abandoned branch, because
+// the fork point is older than the takeover. If so, it returns both advertisements. The abandoned branch then starts in the ranges of an
+// earlier owner, which may not have noticed the fork.
 func (p Part) abandonedTakeover() (takeover, forkPoint string, found bool) {
 	for _, r := range p.Ranges {
 		if !p.IsRewind(r) && !p.IsAbandoned(r) {
@@ -111,8 +113,9 @@ func forkPoints(parts []Part) map[string]string {
 	for _, p := range parts {
 		rewinds = append(rewinds, p.rewinds()...)
 	}
-	// Rewinds show fork points too, but are less reliable: an indexer that could not learn the fork point has rewound to an older
-	// advertisement. Ignore a rewind if its branch is already known to start at an advertisement to which some indexer has rewound.
+	// The end of a rewind is a fork point too, but is less reliable: an indexer that could not learn the fork point has rewound to an
+	// older advertisement. A rewind is therefore used only if nothing is known yet about the start of its branch, or if no indexer has
+	// rewound to the known start (root). If some indexer has, root is kept as the fork point.
 	for _, r := range rewinds {
 		root := rootOf(parents, r.From)
 		if root == r.From || !slices.ContainsFunc(rewinds, func(other admin.Range) bool { return other.To == root }) {
@@ -244,8 +247,9 @@ func FindOffChainHole(parts []Part, source int, name string, wanted int) (h OffC
 // indexers that show no sign of a fork. Such indexers have normally not read the new branch yet, so their ranges do not cross the fork.
 // Because that is not certain, a result of false does not prove that there are enough replicas.
 //
-// It takes no such evidence from a Part whose content does not count. The drain of that indexer waits for proof, so it would never end if
-// the indexer's own report prevented the copy.
+// The weaker evidence is not taken from a Part whose content does not count, such as that of an indexer that is being drained. A drain
+// ends only once FindOffChainHole proves that there are enough replicas. If the drained indexer's own report made the content seem
+// replicated, the content would not be copied, and the drain would wait for ever.
 func SeemsToLackOffChain(parts []Part, source int, name string, wanted int) bool {
 	isIgnored := func(p Part) bool { return p.LacksContent || len(p.OffChain)+len(p.rewinds()) > 0 || p.MayCrossFork() }
 	_, isShort := findOffChainHole(parts, slices.DeleteFunc(slices.Clone(parts), isIgnored), source, name, wanted)
@@ -334,7 +338,8 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 // advertisements of r on another indexer.
 func (c *Chain) narrowHole(r interval, keepers []int, abandoned map[end]bool) (top string, stops []string) {
 	others := slices.DeleteFunc(slices.Clone(c.links), func(l link) bool { return slices.Contains(keepers, l.keeper) })
-	// The loop below moves the hole's newest advertisement back, but must not move it to a fork point. The copy would then store
+	// The loop below shortens the hole. While another indexer has a range that ends at the hole's newest advertisement, the start of that
+	// range becomes the newest advertisement. That start must not be a fork point, because a copy of the hole would then store
 	// advertisements of the current branch again.
 	isForkPoint := func(e end) bool {
 		return e == genesis || slices.ContainsFunc(c.links, func(l link) bool { return l.to == e && !abandoned[e] })

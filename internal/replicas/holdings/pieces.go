@@ -55,8 +55,12 @@ func (c *comparison) supply() supply {
 	return s
 }
 
-// reach returns the advertisements that a path from start can reach without using the ranges of the omitted indexers. The result maps
-// each advertisement to the last move of such a path. A move back to an ancestor is represented by a piece that belongs to no indexer.
+// reach returns the advertisements that can be reached from start, or from the start of the chain, by a series of steps. Each step goes
+// either forward from the start of a piece to its end, or back from an advertisement to a known ancestor. The pieces of the omitted
+// indexers are not used. If an advertisement is reached, the remaining indexers have everything after start, up to that advertisement.
+//
+// The result maps each reached advertisement to the step that led to it, so the caller can retrace the steps. A step back is represented
+// by a piece that belongs to no indexer (piece.of is nil).
 func (s supply) reach(start string, omitted []*extent) map[string]piece {
 	reached := map[string]piece{"": {Range: admin.Range{From: start}}, start: {}}
 	queue := []string{start, ""}
@@ -78,8 +82,11 @@ func (s supply) reach(start string, omitted []*extent) map[string]piece {
 }
 
 // findShortage reports whether some section of the range r has fewer than the wanted number of replicas. If so, it also returns the
-// indexers that have that section. omitted lists the indexers that the calling levels of the recursion already assume to have the
-// section.
+// indexers that have that section.
+//
+// It first looks for pieces that cover r once. For each indexer that supplies one of them, it then calls itself with that indexer added to
+// omitted, to check that r is also covered without it. omitted thus lists the indexers that are already counted as replicas of the
+// section, and is nil in the outermost call.
 func (s supply) findShortage(r admin.Range, wanted int, omitted []*extent) (keepers []*extent, found bool) {
 	if len(omitted) >= wanted {
 		return nil, false
@@ -129,9 +136,9 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 // isHeldWithoutPieces reports whether the indexer is a holder that lists no closed range with content.
 func (e *extent) isHeldWithoutPieces() bool { return e.state == held && len(e.pieces()) == 0 }
 
-// isDivided reports whether some replica of the chain spans several indexers. Only such chains are compared by the sequences of ads that
-// each indexer lists (admin.Layout.Runs). Other chains are compared by their tails. That is more reliable, because a listed sequence does
-// not show whether it includes an abandoned branch.
+// isDivided reports whether some replica of the chain spans several indexers. hasAllPieces normally accepts only such chains, and other
+// chains are compared by their tails. Tails are the more reliable evidence, because the pieces include the sequences of ads that each
+// indexer lists (admin.Layout.Runs), and such a sequence does not show whether it includes an abandoned branch.
 func (c *comparison) isDivided() bool {
 	hasPart := func(e extent) bool {
 		return len(e.body.spans)+len(e.body.borrowed) > 0 || len(e.body.ranges) > 0 && e.body.ranges[0].From != ""
@@ -148,8 +155,9 @@ func (c *comparison) countGrowing() (n int) {
 	return n
 }
 
-// countInformedChains counts the replicas of the whole chain whose owners could learn no further removal from c.needed, up to the limit.
-// An owner meets that condition in each of these cases:
+// countInformedChains counts the replicas of the whole chain that would lose no removal if c.needed were deleted, up to the limit. A
+// replica counts if its owner is informed, which means that it could learn no further removal from c.needed. An owner is informed in each
+// of these cases:
 //
 //   - It has read at least as many advertisements as c.needed has applied, on the same branch.
 //   - It has merged all that it can from other members, and has no way to read further. It has none if the chain continues only in the
@@ -230,8 +238,8 @@ func (s supply) newestMissing(r admin.Range, omitted []*extent) string {
 		older := s.order.upTo(top)
 		i := slices.IndexFunc(pieces, func(p piece) bool {
 			if p.To == top && p.of.filled {
-				// p is a partial copy of r: an earlier fill stored only the newest advertisements of r. No report shows where p.From is
-				// in the order of advertisements, so the check below would not recognize that p covers top.
+				// p is a partial copy of r: an earlier fill stored only the newest advertisements of r. Accept p without the check below.
+				// That check requires p.From to be a known ancestor of top within r, and no report shows where p.From is in the order.
 				return true
 			}
 			return p.From != top && older[p.From] && s.order.upTo(p.To)[top] && s.order.upTo(p.From)[r.From]

@@ -24,7 +24,9 @@ func PrefixHeight(others []Replica, needed Replica) (height uint64) {
 		for ad, at := range e.layout.Heights {
 			note(ad, at)
 		}
-		// A holder reports the end of its ranges as its checkpoint, but the height of the newest advertisement that it has processed.
+		// Use the height of the checkpoint too, unless the indexer is a holder. A holder's checkpoint and height can belong to different
+		// advertisements: the checkpoint is the end of its ranges, but the height is that of the newest advertisement that it has
+		// processed.
 		if e.state != held && e.body.exact {
 			note(e.body.checkpoint, e.body.height)
 		}

@@ -11,8 +11,9 @@ import "slices"
 //     an older one. Owners apply advertisements in the same order, so this evidence is wrong only if the publisher has withheld different
 //     blocks from each.
 
-// needsSuccessor reports whether c.needed can have content that its ranges do not show. Ranges cannot prove that other indexers have such
-// content, so an owner that is not frozen must have it.
+// needsSuccessor reports whether c.needed can have content that its ranges do not show: a tail, or advertisements that it has ingested as
+// an owner since its report (scope ConfirmedContent). Ranges cannot prove that other indexers have such content. A replica then counts
+// only if it has a successor, which is an unfrozen owner that has the tail; see countSuccessors.
 func (c *comparison) needsSuccessor() bool {
 	return c.needed.tail.applied > 0 || c.scope == ConfirmedContent && c.needed.state != held
 }
@@ -57,7 +58,9 @@ func (c *comparison) missesOlderAd(r *extent) bool {
 //   - r has found each advertisement of the holder's tail in its ledger.
 //   - The holder has looked up the advertisements that r is missing.
 //
-// For a deletion, r must also have read as many advertisements as the holder has applied, because any of them may be a removal.
+// In the second case, r must also have read as many advertisements as the holder has applied. If the holder is to be deleted (scope
+// AllContent), that is required in both cases, because any of those advertisements may be a removal. r must then also have the newest
+// advertisement that the holder has applied beyond a gap.
 func (c *comparison) hasMatchedLists(r *extent) bool {
 	if c.needed.state != held {
 		return false
@@ -84,9 +87,9 @@ func (c *comparison) mayDifferInOrder(r *extent) bool {
 		// because hasTail then checks whether c.needed has any of those.
 		return r.tail.reading || r.tail.truncated
 	}
-	// If r is stuck at a gap within a span of c.needed, r can still reach an equal count by applying newer advertisements. If c.needed is
-	// a holder, missesAnsweredAd would not detect that, because frontends ask only owners about the advertisements that others are
-	// missing.
+	// Equal counts can mislead if r is stuck at a gap within a span of c.needed: r lacks the advertisements in the gap, but can make up
+	// the number by applying newer ones. missesAnsweredAd detects that if c.needed is an owner, because frontends ask owners about the
+	// advertisements that others are missing. They do not ask holders, so the counts are no evidence if c.needed is a holder.
 	hasGap := len(r.tail.missing) > 0 || r.end.Beyond != ""
 	mayStopInSpan := n.state == held && len(n.body.spans) > 0 && hasGap
 	// If r.tail.uncounted is set, r may have skipped advertisements while it was frozen, and still has to fetch them. Treat that as a
@@ -117,9 +120,11 @@ func (c *comparison) hasAsMany(r *extent) bool {
 	return applied+r.tolerance >= c.needed.processed()
 }
 
-// hasNewestBeforeGaps reports whether r has reached the height of the newest advertisement that c.needed has applied, among those before
-// the first section that c.needed has not read. If r has a tail but does not report its height, the result is true unless r has applied
-// something beyond a gap.
+// hasNewestBeforeGaps reports whether r has applied an advertisement that is at least as high as c.needed.tail.newestHeight. That is the
+// height of the newest advertisement that c.needed has applied before its first unread section.
+//
+// If r has a tail but does not report the height of that tail, r is assumed to meet the condition, unless it has applied something beyond
+// a gap.
 func (c *comparison) hasNewestBeforeGaps(r *extent) bool {
 	unmeasured := r.tail.applied > 0 && r.tail.newestHeight == 0 && r.end.Beyond == ""
 	return unmeasured || max(c.height(r), r.tail.newestHeight) >= c.needed.tail.newestHeight
@@ -137,9 +142,12 @@ func (c *comparison) missesAnsweredAd(r *extent) bool {
 	return slices.ContainsFunc(r.tail.missing, func(ad string) bool { return c.needed.answers.HasMissing(r.end.Indexer, ad) })
 }
 
-// missesListedAd reports whether the two reports show that c.needed has applied an advertisement that is still pending at r. c.needed
-// must have applied an advertisement if it has read it, and does not list it as pending. It has read the advertisement unless that can be
-// newer than everything that c.needed has read.
+// missesListedAd reports whether the two reports show that c.needed has applied an advertisement that is still pending at r. If c.needed
+// has read an advertisement and does not list it as pending, it must have applied it. A pending advertisement of r is known to have been
+// read by c.needed in each of these cases:
+//
+//   - Its number in the chain (see rank) does not exceed the number of advertisements that c.needed has read.
+//   - c.needed is known to have read a newer one, for example because both indexers list that one as pending.
 //
 // If c.needed has unread sections that differ from r's, the result is false, because the numbers of advertisements that the two have read
 // are then not comparable.
@@ -179,8 +187,9 @@ func (c *comparison) rank(r *extent, pending int) uint64 {
 	return r.read() - uint64(len(t.pending)-1-pending)
 }
 
-// isStuckAtNewerGap reports whether c.needed has content between two unread sections of the chain that r cannot reach, because r's walk
-// is stuck at the newer section.
+// isStuckAtNewerGap reports whether r cannot reach some content of c.needed that lies between two gaps, which are unread sections of the
+// chain. A walk reads the chain backward, so if r's walk is stuck at the newer gap, r gets nothing between the two. r then has not
+// discovered the older gap either, and does not list it as missing, although both indexers have the same checkpoint.
 func (c *comparison) isStuckAtNewerGap(r *extent) bool {
 	n := &c.needed
 	listsSeveralGaps := len(n.tail.unread) > 1 && !n.tail.truncated

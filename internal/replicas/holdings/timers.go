@@ -52,8 +52,9 @@ const (
 	// checks this every UnreplicatedEvery.
 	UnreplicatedAfter = 10 * time.Second
 	UnreplicatedEvery = 2 * time.Second
-	// WatchedFor is how long the age of an advertisement keeps growing after an assigner has last polled the indexer. The age then stops
-	// growing, because without polls, no assigner would record that the indexer has the only replica of the advertisement.
+	// WatchedFor is how long after an assigner's last poll an indexer keeps counting the age of its advertisements, which is compared with
+	// ReportedAfter and RelayedAfter. The age then stops growing until the next poll. Otherwise, an advertisement could be reported as
+	// indexed because of its age, although no assigner could record that this indexer has its only replica.
 	WatchedFor = 2 * time.Second
 )
 

@@ -39,12 +39,15 @@ func ObtainableCopies(parts []Part, limit int) int {
 	return n
 }
 
-// countBesideUnobtainable counts the replicas of a chain that lack only unobtainable ranges, and have all content of the holder c.needed.
-// The holder need not have listed all of its content. Whatever it has not listed is a tail, which is newer than its last range. The others
-// must therefore have each listed range, and the whole chain after the last one.
+// countBesideUnobtainable counts the replicas of a chain that are complete apart from unobtainable ranges, and that have all content of
+// c.needed. It returns 0 unless c.needed is a holder.
+//
+// The holder's report may not list all of its content. The unlisted content is a tail, and so is newer than the holder's last range. It is
+// therefore enough that the others have each listed range, and the whole chain after the last one.
 func (c *comparison) countBesideUnobtainable(parts []Part, limit int) int {
 	n := &c.needed
-	// An unfinished fill is unlisted content too, but can be anywhere in the chain.
+	// All unlisted content must be newer than the last range. That is not guaranteed during a fill (n.filling), because the content of an
+	// unfinished fill is unlisted too, and can be anywhere in the chain.
 	isBounded := n.state == held && len(n.body.ranges) > 0 && !n.filling && !n.mayHaveForked()
 	if !isBounded || len(unobtainableTops(parts)) == 0 {
 		return 0
