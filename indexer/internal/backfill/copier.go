@@ -107,7 +107,8 @@ type Copier struct {
 	forkFailures sync.Map
 	// unavailable tracks the assigned publishers for which PublisherUnavailable is true. Only Run uses it.
 	unavailable *changetrack.Subset
-	// planned has, by publisher, the newest requested ad of each transfer that the last call of planCopy has considered. Only Run uses it.
+	// planned records the transfers that the last call of planCopy has considered. It maps the publisher of each to the newest ad that the
+	// transfer requests (copies.Part.Top), so that untilNewBackfill can recognize new transfers. Only Run uses it.
 	planned map[peer.ID]cid.Cid
 	// sourceWaits has, by publisher, the transfers that wait for a source to catch up; see lagging.go. Only Run uses it.
 	sourceWaits    map[peer.ID]sourceWait

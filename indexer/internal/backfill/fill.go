@@ -154,8 +154,10 @@ func (c *Copier) isReprocessingStuck(publisher peer.ID) bool {
 	return cannotFetchSkipped || c.walkGap(publisher).Ad.Defined()
 }
 
-// mayReprocessingBlock reports whether the reprocessing of a chain is stuck, or has yet to fetch skipped ads. Unlike isReprocessingStuck,
-// it stays true while an unreliable publisher responds briefly, and while a restarted walk for skipped ads returns to its gap.
+// mayReprocessingBlock reports whether the reprocessing of a chain is stuck, or may get stuck because it has yet to fetch skipped ads.
+// expireUnfilled uses it to decide whether a declined range must stay declined. isReprocessingStuck is not suitable for that, because it
+// is temporarily false whenever an unreliable publisher responds, and while a restarted walk for skipped ads has not reached its gap
+// again.
 func (c *Copier) mayReprocessingBlock(publisher peer.ID) bool {
 	request, _, err := c.cfg.Store.Revisit(publisher)
 	return err != nil || request.Skipped || c.walkGap(publisher).Ad.Defined()
@@ -194,10 +196,12 @@ func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Orde
 	return c.cfg.Handover.SkipAhead(takeover, order, info)
 }
 
-// mayMergeNow returns the publishers for which a failed merge is worth repeating. That is the case if the source of that merge is among
-// the members in offers, and has since changed its ranges or other state that a merge depends on (ChainSummary.Other).
+// mayMergeNow returns the publishers for which an earlier merge has failed, but might succeed now because its source has changed. A source
+// has changed if its ranges, or other state that a merge depends on (ChainSummary.Other), differ from those at the time of the failure.
+// Only the members that have made one of the offers are checked.
 //
-// A merge is better than skipping ahead, because a merge also applies the removals that this indexer has missed.
+// The caller refuses to skip ahead for these publishers. A merge is better, because it also applies the removals that this indexer has
+// missed.
 func (c *Copier) mayMergeNow(ctx context.Context, offers map[peer.ID]memberOffer) map[peer.ID]bool {
 	find, sources := c.cfg.PoolMap.Members(), make(map[peer.ID]string)
 	for _, o := range offers {

@@ -10,8 +10,9 @@ import (
 )
 
 // This file delays a copy whose source has read less of the chain than this indexer. Such a source may still have content that the
-// publisher has removed. If this indexer copied that content, lookups would return it until this indexer had read the removals again. The
-// pool would not wait for that: it reports a removal as indexed once the source has applied it too.
+// publisher has removed. If this indexer copied that content, its lookups would return the content until it had read the removals a second
+// time. Meanwhile, the pool could already report such a removal as indexed. It does so as soon as the source has applied the removal,
+// because this indexer counts as having applied it before the copy.
 //
 // A copy therefore waits for a source that is catching up. The wait risks no content. A source can catch up only while the publisher
 // responds, so the content could be fetched from the publisher if the source failed.

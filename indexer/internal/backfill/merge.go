@@ -45,8 +45,8 @@ type stall struct {
 	// growing is true if the replica has changed within stalledAfter.
 	growing bool
 	stuck   stuckCheckpoint
-	// merged has, for each member, the summary that the member had before the last merge from it. That merge is not repeated until this
-	// indexer's replica or the member's replica changes.
+	// merged maps each member whose replica has been merged to that member's summary just before the merge. It prevents pointless
+	// repetition: the indexer merges from the member again only after one of the two replicas has changed.
 	merged map[peer.ID]storeapi.ChainSummary
 	status MergeStatus
 	// obstacle is the reason why the replicas still differ after the last merge. It is empty if the merge has reported no such reason.
@@ -63,8 +63,8 @@ type MergeStatus struct {
 	// Exhausted is true if the last round of merges has not changed the replica; see admin.Layout.Merged.
 	Exhausted bool
 
-	// The fields mark and above are the replica's checkpoint, and the number of processed ads beyond that checkpoint, at the time when
-	// Exhausted was set. Exhausted is valid only while both are unchanged.
+	// mark and above record the replica's progress at the time when Exhausted was set: its checkpoint, and the number of processed ads
+	// beyond that checkpoint. Exhausted is valid only while the replica still has the same progress.
 	mark  cid.Cid
 	above uint64
 	// tried has the summaries of the other members at the time of the failed merges. It is set only with Stranded.
@@ -195,7 +195,8 @@ func (c *Copier) publishStatuses() {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
-	// A full store cannot merge even a chain without content, because a merge records every advertisement in the ledger.
+	// Attempt no merge while the store is full. Even the merge of a chain without content needs space, because it records every
+	// advertisement in the ledger.
 	if storeapi.Of(c.cfg.Store).Inventory.Quota().Full() {
 		return nil, next
 	}
@@ -298,9 +299,10 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
 		s.obstacle = r.Obstacle
-		// If this owner reports MergeStatus.Stranded, the assigner makes it skip ahead to another owner's checkpoint, and it misses the
-		// removals up to that checkpoint. A completely full disk (a budget of 0) does not justify that loss, because the condition is
-		// temporary: the indexer will either get room again, or freeze and hand the publisher off.
+		// Decide whether to report the obstacle as MergeStatus.Stranded. That has a cost: the assigner makes a stranded owner skip ahead
+		// to another owner's checkpoint, and the owner misses the removals up to that checkpoint. If the disk is completely full (a budget
+		// of 0), the owner waits instead, because that condition is temporary. The indexer will either get room again, or freeze and hand
+		// the publisher off.
 		switch {
 		case r.Obstacle == storeapi.NoRoom && budget == 0:
 			s.awaitsRoom = true

@@ -18,7 +18,8 @@ import (
 )
 
 // Costs decides whether content is copied from another indexer or fetched from its publishers. A copy scans the source indexer's whole
-// index, so fetching is faster for a small part of a large index.
+// index, so fetching is faster for a small part of a large index. With the defaults, content is fetched if the source has more than 50
+// million postings, and the content is less than 1/64 of them.
 type Costs struct {
 	LargeSource uint64 // the number of postings above which an index is large
 	SourceReads uint64 // the number of postings that are scanned in the time that fetching one multihash takes; not 0
@@ -35,8 +36,9 @@ const (
 	keepWaiting
 	// endEmpty ends a transfer of off-chain content, because no member has any that this indexer lacks.
 	endEmpty
-	// narrow replaces a request for all older ads by a request for one range, because the publisher has lost one of those ads. The
-	// original request could never complete, whereas a range can start after the lost ad, so that the newer ads count as stored.
+	// narrow replaces a request for all older ads by a request for one range with the same newest ad. It is chosen if the publisher has
+	// lost one of the older ads. The original request must reach the start of the chain, so it could never complete. A range may start
+	// just after the lost ad, so the indexer can complete it, and the ads after the lost one then count as stored.
 	narrow
 	// decline ends the transfer, so that the assigner chooses another indexer for it.
 	decline
@@ -165,9 +167,9 @@ func (c *Copier) dropSlowCopies(sources []Source, mayFetch func(peer.ID) bool) (
 func (c *Copier) situationOf(p copies.Part) situation {
 	// The error is ignored, because an unreadable store will also make the chosen action fail, and that failure is reported.
 	request, _, _ := c.cfg.Store.Revisit(p.Publisher)
-	// A gap in the reprocessing walk means that this transfer is stuck only if the walk is fetching the transfer. That is not the case if
-	// the transfer is being copied (request.Copied), or if the walk belongs to a resync (request.All). A resync reports its gap
-	// separately, and an operator decides whether to skip that gap.
+	// The walk that reprocesses a chain also fetches its transfers, so a gap in that walk can block this transfer. The gap counts only if
+	// the walk is really fetching the transfer. It is not if the transfer is being copied (request.Copied), or if the walk belongs to a
+	// resync (request.All). A resync reports its gap separately, and an operator decides whether to skip that gap.
 	isFetching := !request.Copied && !request.All
 	transfer, _ := c.bulk().TransferOf(p.Publisher)
 	return situation{
@@ -204,9 +206,9 @@ func (c *Copier) perform(a action, p copies.Part) (err error) {
 	return nil
 }
 
-// forbiddenContent returns the publishers that have a provider whose advertisements the policy now rejects. A fetch would omit that
-// provider's content, whereas a copy keeps it. findable is the subset of those publishers for which lookups still return the content of
-// such a provider.
+// forbiddenContent finds the publishers for which a fetch would store less content than a copy. forbidden has each publisher with a
+// provider whose advertisements the policy now rejects: a fetch would omit that provider's content, whereas a copy keeps it. findable is
+// the subset for which the omission would change the results of lookups, because they still return that provider's content.
 func (c *Copier) forbiddenContent(wanted []copies.Part) (forbidden, findable map[peer.ID]bool) {
 	forbidden, findable = make(map[peer.ID]bool), make(map[peer.ID]bool)
 	providers, _ := c.cfg.Store.ProvidersByPublisher() // the error is ignored, because health reports an unreadable store

@@ -73,8 +73,9 @@ func (c *Copier) walkGap(publisher peer.ID) storeapi.ReprocessingGap {
 
 // requestEnded reports whether the store no longer wants a copy of the chain section p.
 //
-// It also returns true if the indexer has given up the publisher since p was requested, and has then become its owner again. Even an
-// identical request then counts as a new one, because the running copy would miss the changes from the time without a role.
+// It also returns true if the indexer has lost its role for the publisher since p was requested, and has then become its owner again. The
+// store may then have an identical request, but the running copy cannot serve it: the copy would miss the changes that the publisher made
+// while the indexer had no role.
 func (c *Copier) requestEnded(p copies.Part) bool {
 	if _, _, err := c.cfg.Store.Revisit(p.Publisher); err != nil {
 		// The store is recovering from a failure, and cannot read its requests. Assume that the copy is still wanted.

@@ -28,12 +28,15 @@ const (
 	// A copy also leaves 1/slackDivisor of the capacity unused, because the copied content needs extra space until the store has compacted
 	// it.
 	slackDivisor = 32
-	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements. Together with
-	// the slack, that must be less than the tenth at which health asks for more machines. Otherwise, an indexer of a healthy pool could be
-	// too full for an empty one of the same size to replace it.
+	// If the request has KeepsRoom, a copy also leaves 1/ingestDivisor of the capacity for new advertisements.
+	//
+	// 1/ingestDivisor + 1/slackDivisor must be less than 1/10. Health asks for more machines only when less than a tenth of the space is
+	// left, so an indexer of a healthy pool can be nine tenths full. An empty indexer of the same size must be able to copy that much, or
+	// it could not replace the full one.
 	ingestDivisor = 16
-	// A merge may always use 1/smallMergeDivisor of the room. Otherwise, a nearly full owner that has missed a few ads would have to skip
-	// ahead, which would divide its replica among several indexers.
+	// A merge may always use 1/smallMergeDivisor of the room, even if the reserves above would leave it less. Otherwise, a nearly full
+	// owner that has missed a few ads could not merge them. It would have to skip ahead to another owner's checkpoint instead, which would
+	// divide its replica among several indexers.
 	smallMergeDivisor = 4
 	// The room must grow by 1/minRoomDivisor of the capacity before a declined range is tried again.
 	minRoomDivisor = 64
@@ -135,9 +138,10 @@ func mergeBudget(space diskwatch.Space) int64 {
 	return max(copyBudget(space, false), space.Room/smallMergeDivisor)
 }
 
-// limitToRoom reduces a planned copy to what fits. sourceBytes is the size of the source's whole store. If no entry of cp.Parts fits,
-// limitToRoom declines each one, or has it fetched from the publisher instead. mayFetch reports whether the publisher can supply the same
-// content as a copy.
+// limitToRoom reduces a planned copy to what fits. If nothing fits, it chooses one of three actions for each entry of cp.Parts that is too
+// large: fetch it from the publisher, copy it without the safety margin, or decline it.
+//
+// sourceBytes is the size of the source's whole store. mayFetch reports whether the publisher can supply the same content as a copy.
 func (c *Copier) limitToRoom(ctx context.Context, cp *copies.Copy, sourceBytes int64, mayFetch func(peer.ID) bool) error {
 	space := c.cfg.Space()
 	cp.Room = space.Room
@@ -187,15 +191,17 @@ func isMostlyEmpty(space diskwatch.Space) bool { return space.Room >= space.Capa
 func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []copies.Part) error {
 	var loaded []storeapi.UnfinishedCopy
 	for _, p := range parts {
-		// Record the room from the start of the copy. If the current room were recorded, the deletion below would make the room grow, and
-		// the indexer would try the same copy again.
+		// Decline the part with the room that the indexer had before the copy (cp.Room). A declined range is tried again once the room has
+		// grown beyond the recorded value. With the current room, the deletion below would trigger that, and the same copy would start
+		// again.
 		if err := c.decline(p, cp.Room/int64(len(parts)), cp.Room); err != nil {
 			return err
 		}
-		// The loaded content is deleted by its position. Off-chain content (p.OnlyLeft) has the same position as the content of earlier
-		// copies, so it cannot be deleted without deleting that content too.
+		// DropUnfinished finds the loaded content by its position, so the part must have a position of its own. Off-chain content
+		// (p.OnlyLeft) has none: it shares its position with the content of earlier copies, which would be deleted too.
 		hasOwnPosition := !p.OnlyLeft && p.Pos != 0
-		// If the copy has stored ledger entries, keep its content, because the ledger would otherwise list ads whose content is gone.
+		// Delete the content only if the copy has stored no ledger entries yet. Otherwise, the ledger would list ads whose content is
+		// gone.
 		if hasOwnPosition && !cp.HasLedger {
 			loaded = append(loaded, storeapi.UnfinishedCopy{Publisher: p.Publisher, Top: p.Top, Pos: p.Pos})
 		}

@@ -123,8 +123,9 @@ func (c *Copier) sortSources(all []Source) {
 	})
 }
 
-// partsBehind counts the offered sections of whose chains the source has read less than this indexer. After copying such a section, this
-// indexer must fetch the removals that the source has not read from the publisher.
+// partsBehind counts the offered sections for which the source is behind, which means that it has read less of the chain than this
+// indexer. Such a section costs extra work: after the copy, this indexer must ask the publisher for the removals that the source has not
+// read.
 func (s Source) partsBehind() (n int) {
 	for _, p := range s.Parts {
 		if p.Behind {

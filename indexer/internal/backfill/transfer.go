@@ -16,8 +16,9 @@ import (
 
 const (
 	// A copy from another indexer counts as stalled after maxCopyAttempts attempts without progress. A stalled copy is abandoned
-	// immediately if a third indexer has the content too. Otherwise, the copier waits for as long as the copy had run before it stalled,
-	// so that a copy with more progress to lose gets more time. maxCopyStall limits that wait.
+	// immediately if a third indexer has the content too. Otherwise, the copier keeps retrying for as long as the copy had run before it
+	// stalled, but at most for maxCopyStall. For example, a copy that stalls after 10 minutes is retried for another 10 minutes. A copy
+	// with more progress to lose thus gets more time.
 	maxCopyAttempts = 4
 	maxCopyStall    = time.Hour
 )
