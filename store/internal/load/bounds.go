@@ -15,11 +15,15 @@ import (
 // ledger entry, but three events give the content and the entry different positions:
 //
 //   - A reset of the progress gives the ads new positions, and leaves their content at or below Progress.Epoch.
-//   - A merge loads content at the checkpoint to which it moves the mark. Assignment.Merges records that. For the merges of older
-//     releases, the only sign is that the heights of the positions in between are unknown.
-//   - A backfill by copy loads content at the end of the range that it adds. Ads that the store had read keep their positions.
+//   - A merge advances the checkpoint, and loads all content at the position of the new checkpoint. Assignment.Merges records that.
+//     Older releases did not record merges. The only sign of their merges is that the positions between the old and the new checkpoint
+//     have no known heights.
+//   - A backfill by copy loads all content at the end of the range that it adds, but the ledger entries of ads that the store had
+//     already read keep their positions.
 
-// contentBounds selects generations by their positions.
+// contentBounds selects content by its position. The unit of selection is a generation (rows.Generation): the postings that one publisher
+// has added to a record between two removals. A generation extends from the position of its oldest ad to that of its newest, and is
+// selected if it overlaps the interval [first, last].
 type contentBounds struct {
 	first, last rows.Position
 	// If epoch is not 0, all content at or below it is selected too.
@@ -39,9 +43,11 @@ func (b contentBounds) has(oldest, newest uint64) bool {
 	return from <= b.last && to >= b.first || b.epoch != 0 && from <= b.epoch || slices.Contains(b.rangeEnds, from)
 }
 
-// contentOfCopy returns the bounds of a copied span. The copy is at the span's last position, but a resync stores what it restores at the
-// positions of the ledger entries. That content is omitted until the checkpoint has passed the span, because until then it may be waiting
-// for a removal that the copy already reflects.
+// contentOfCopy returns the bounds of the content of a copied span. The copy has stored all of its content at span.Last. A later resync
+// can add content at the lower positions of the span, because it stores what it restores at the positions of the ledger entries.
+//
+// The bounds include those lower positions only once the checkpoint has reached span.Last. Until then, the store may not have applied all
+// removals to the restored content, so that content could include something that is already removed from the copy.
 func contentOfCopy(known *state.Publisher, span rows.Span) contentBounds {
 	if span.Last > known.Progress.Mark.Pos {
 		return contentBounds{first: span.Last, last: span.Last}
@@ -49,9 +55,11 @@ func contentOfCopy(known *state.Publisher, span rows.Span) contentBounds {
 	return contentBounds{first: span.First, last: span.Last}
 }
 
-// restoredBetweenSlots returns a function that selects the content between slots that belongs to no span. A resync has stored it there,
-// because its walk gives the ads of a slot descending positions. Those do not tell to which span an ad belongs, so every span that has a
-// slot must offer all such content. It may be the only content of the span, after an operator has deleted the rest.
+// restoredBetweenSlots returns a function that selects the content that a resync has stored between slots, at positions that belong to no
+// span. The copied ads of a span share one slot, but the walk of a resync gives each of them its own position, in descending order.
+//
+// Those positions do not show to which span an ad belongs, so a copy of any span that has a slot must include all such content. It cannot
+// be left out, because it may be the only content of the span, after an operator has deleted the rest.
 func restoredBetweenSlots(t *state.Tx, pub peer.ID) (func(oldest, newest uint64) bool, error) {
 	known := t.Publisher(pub)
 	area := known.Assignment.SlotArea(known.Progress.Epoch)
@@ -120,8 +128,9 @@ func possibleCopyEnds(t *state.Tx, pub peer.ID, pos rows.Position) (ends []rows.
 	return positions[next:end], nil
 }
 
-// backfillEndsWithin returns the positions at which a backfill may have loaded content whose ledger entries are among those of a span.
-// Such entries share a position, which therefore does not show whether an ad belongs to the span.
+// backfillEndsWithin finds the backfills whose ledger entries may lie within the positions of a span, and returns the positions of their
+// content. A backfill loads its content at the end of its range, and gives all of its new ledger entries one shared position just below
+// that. If the shared position is within the span, it does not show whether an ad belongs to the span or to the backfill.
 func backfillEndsWithin(t *state.Tx, pub peer.ID, span rows.Span) (ends []rows.Position, _ error) {
 	known := t.Publisher(pub)
 	a := known.Assignment
@@ -144,7 +153,8 @@ func backfillEndsWithin(t *state.Tx, pub peer.ID, span rows.Span) (ends []rows.P
 	return ends, nil
 }
 
-// copyEndsWithin is like backfillEndsWithin for the copies of other spans, whose ledger entries share a slot.
+// copyEndsWithin finds the other copied spans whose slot lies within the positions of span, and returns the positions of their content.
+// The ledger entries that share such a slot cause the same ambiguity as those of a backfill; see backfillEndsWithin.
 func copyEndsWithin(a rows.Assignment, span rows.Span) (ends []rows.Position) {
 	for _, other := range a.Spans {
 		if other.Copied && other.Slot != span.Slot && span.Has(other.Slot) {
@@ -176,8 +186,10 @@ func abandonedSlots(known *state.Publisher) (positions []rows.Position) {
 	return positions
 }
 
-// skipAbandonedTail returns the lowest position that a copy of the interval [first, last] needs. If the interval leads from an abandoned
-// tail to the new branch, that is the start of the new branch. The tail is an off-chain part, which the pool copies separately.
+// skipAbandonedTail returns the lowest position that a copy of the interval [first, last] needs. That is normally first. However, the
+// interval may start in a tail that the publisher has abandoned in a fork, and continue on the new branch. The result is then the start of
+// the new branch, because the abandoned tail is an off-chain part, which the pool copies separately. The tail is not skipped if its
+// positions may also hold content of the current branch.
 func skipAbandonedTail(known *state.Publisher, first, last rows.Position) rows.Position {
 	a, next := known.Assignment, known.Runs.NextOnChain(first)
 	if next > last || !known.Runs.WasBypassed(first) {
@@ -185,7 +197,8 @@ func skipAbandonedTail(known *state.Publisher, first, last rows.Position) rows.P
 	}
 	// A backfill or a merge may have given an abandoned position to ads that precede the fork point.
 	mayBeShared := !a.InPlace || a.MergedUpTo(first) != 0
-	// A store chooses the position of a copy before it has read the ads, so a copy among the abandoned positions may be of the new branch.
+	// A copied span among the abandoned positions may belong to the new branch, because a store chooses the position of a copy before it
+	// has read the copy's ads.
 	isCopyBetween := func(s rows.Span) bool { return s.Copied && first <= s.Last && s.Last < next }
 	if mayBeShared || slices.ContainsFunc(a.Spans, isCopyBetween) {
 		return first
@@ -205,14 +218,17 @@ func ContentEnd(t *state.Tx, pub peer.ID, pos rows.Position) (rows.Position, err
 	return end, err
 }
 
-// isInPlace reports whether only resets and the recorded merges have separated content from its ledger entries.
+// isInPlace reports whether the content of each ad is at the position of the ad's ledger entry, apart from two exceptions that the store
+// can locate: content from before a reset of the progress, and content of the merges in Assignment.Merges.
 func isInPlace(p *state.Publisher) bool {
 	return p.Assignment.InPlace && !hasUnplacedParts(p)
 }
 
-// hasUnplacedParts reports whether the store has off-chain content that may lie within any of its ranges, without belonging to their ads.
-// Unlike Assignment.HasPartsWithoutRange, it ignores the parts that NameUnserved creates. Such a part only names ads of the chain, and
-// their content stays where it was.
+// hasUnplacedParts reports whether the store has off-chain content without a range, such as an import. Such content may lie at the
+// positions of any range, although it does not belong to the ads of that range.
+//
+// Unlike Assignment.HasPartsWithoutRange, it ignores the parts that NameUnserved creates. Such a part is only a name for some ads of the
+// chain, and their content stays where it was.
 func hasUnplacedParts(p *state.Publisher) bool {
 	ranges := slices.Collect(maps.Values(p.Assignment.Abandoned(p.Runs)))
 	return slices.ContainsFunc(p.Runs.LeftNames(), func(name rows.ChainID) bool {

@@ -135,8 +135,9 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	// Only removals up to since can be missing. The store remembers the later ones, and has applied them while it loaded the copy.
 	missedRemovals := p.Behind && since.Pos > top.Pos
 	if missedRemovals && w.Follow != nil {
-		// It is unknown whether the existing request's lower bound or the source's mark is older, so the request is extended back to
-		// the start of the chain.
+		// The store already has a request to reapply removals (w.Follow), which must now also reach back to the source's checkpoint
+		// (p.Mark). It is unknown whether that checkpoint or the request's lower bound is older, so extend the request to the start of the
+		// chain.
 		w.Follow = &rows.FollowRequest{Since: w.Follow.Since}
 	}
 	if err := errors.Join(chains.EndFill(t, pub, span), t.SetRequests(pub, w)); err != nil || !missedRemovals {
@@ -145,8 +146,9 @@ func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef
 	return chains.AddRequests(t, pub, rows.RequestFollow(since, rows.AdRef{Ad: p.Mark}))
 }
 
-// moveEndToSlot moves the ledger entry of the last ad of a copy to the copy's slot, if an earlier copy has recorded that ad. The position
-// of the entry decides which removals count as newer than the copy; see chains.SpansReflecting.
+// moveEndToSlot handles a copied range whose last ad, end, is already in the ledger at the slot of an earlier copy. It moves that ledger
+// entry to the slot of the new copy, because the position of the entry decides which removals count as newer than the new copy; see
+// chains.SpansReflecting.
 func moveEndToSlot(t *state.Tx, pub peer.ID, end cid.Cid, slot rows.Position) error {
 	a := t.Publisher(pub).Assignment
 	prior, known, err := chains.LedgerEntry(t, pub, end)
@@ -166,8 +168,8 @@ func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
 	if err != nil || hasRead || a.Role != rows.RoleOwner || span.Last <= t.Progress(pub).Mark.Pos {
 		return err
 	}
-	// If a source has shortened a range, the ad at the cut is known only by its ledger key. A walk would not recognize that ad, so it
-	// cannot be an end of a loan.
+	// Record no loan if either end of the span is a cut, which is an ad at which a source has shortened a range (see Store.Cut). Such an
+	// ad is known only by its ledger key and not by its CID, so a walk would not recognize it as an end of the loan.
 	_, startsAtCut := storeapi.KeyOfAd(span.From)
 	_, endsAtCut := storeapi.KeyOfAd(span.To)
 	overlaps := slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.To == span.To || l.From == span.From })
@@ -178,8 +180,9 @@ func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
 	return t.Assign(a)
 }
 
-// firstAboveGaps returns the value of Span.First for a span whose start the store has not read. The result is above the nearest unread
-// section below the end of the span, because the ads before that section may be older than the span.
+// firstAboveGaps returns the value of Span.First for a span whose start the store has not read. It looks for the nearest unread section of
+// the chain below the end of the span. The span's start may be in that section, so the ads below the section may be older than the span.
+// The result is therefore the position just above the section, or span.First if there is no such section.
 func firstAboveGaps(t *state.Tx, pub peer.ID, span rows.Span) (rows.Position, error) {
 	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
 	for _, scan := range scans {
@@ -190,13 +193,14 @@ func firstAboveGaps(t *state.Tx, pub peer.ID, span rows.Span) (rows.Position, er
 	return span.First, err
 }
 
-// unplacedTail is the distance from Progress.Epoch at which a backfill continues if its newest ad has no known position.
-// It is small compared with the 2^32 positions that a takeover leaves free, so the ad sorts below the ads that the store
-// has. It still leaves room for the longest chain walk.
+// unplacedTail is the maximum distance above Progress.Epoch of the position that continueBackfill chooses for the newest missing ad, if
+// that ad precedes an older range of this store and has no known position. The distance is small compared with the 2^32 positions that a
+// takeover leaves free, so the ad sorts below the ads that the store has. It still leaves room for the longest chain walk.
 const unplacedTail rows.Position = 1 << 28
 
-// continueBackfill makes w request the ads that are still missing after a copy, and sets a.Tail to the position of the
-// newest of them. The copied part starts just after the ad from, and a must already include it.
+// continueBackfill prepares the next step of a backfill after a copy that has not reached the start of the chain. It sets w.Fill to a
+// request for the older ads that are still missing, and a.Tail to the position of the newest of them. The argument from is the ad just
+// before the copied part. The caller must already have added that part to the assignment a.
 func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Requests, from cid.Cid) error {
 	epoch := t.Progress(a.Publisher).Epoch
 	copiedTop := t.Requests(a.Publisher).Fill.Top.Pos
@@ -336,7 +340,8 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 	})
 }
 
-// endsOldSpan reports whether a ledger key is that of the last ad of a span of an earlier epoch, unless the running copy ends there too.
+// endsOldSpan reports whether a ledger key belongs to the last ad of an old span, which is a span that the store got before its current
+// epoch. It returns false if that ad is also the last ad of the running copy.
 func endsOldSpan(t *state.Tx, pub peer.ID, key []byte) bool {
 	isAd := func(ad cid.Cid) bool { return bytes.Equal(t.State.KeySecret.LedgerKey(ad), key) }
 	endsThere := func(s rows.Span) bool { return s.Last <= t.Progress(pub).Epoch && isAd(s.To) }

@@ -172,8 +172,9 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	return removed, err
 }
 
-// wasRemoved reports whether a provider has been removed since the load started. A removal gives the provider a new
-// peer number, and numbers are allocated in order, so the provider's current number shows when it was last removed.
+// wasRemoved reports whether a provider has been removed since the load started. A removal gives the provider a new peer number, and
+// numbers are allocated in ascending order. The removal therefore happened during the load if the provider's current number differs from
+// its original one, and was not yet allocated when the load started (l.peers).
 func (l *loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)

@@ -101,8 +101,9 @@ func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pau
 		// Content from before a reset is not at the positions of its ledger entries, so no ad can be chosen to divide it.
 		return cid.Undef, nil
 	}
-	// The cut must be below the part's newest ad. The part can select content beyond that ad, so find the newest content that is at
-	// one of the part's own ads.
+	// The cut must be below the part's newest content, so that the shortened part is not empty. all[0] may not be that content, because
+	// part.Has can also select content beyond the part's newest ad. Use the newest content that is at the position of one of the part's
+	// own ads.
 	newest := slices.IndexFunc(all, func(c content) bool { return part.HasAd(uint64(c.last)) })
 	sum := uint64(0)
 	for _, next := range all {

@@ -32,8 +32,9 @@ type sample struct {
 	shared []postings.Posting // the postings whose hash occurs more than once, sorted by hash
 	unique uint64             // the number of other postings
 
-	// uniqueByID counts the unique postings of each record ID in the fraction countedPart of the index, and counted is
-	// their sum. countedPart is less than part if the index has too many records.
+	// uniqueByID counts the unique postings of each record ID, and counted is the sum of those counts. To limit memory, the counting stops
+	// once the map has sampleLimits.records entries. countedPart is the fraction of the index that was read until then, so it can be less
+	// than part.
 	uniqueByID  map[uint64]uint32
 	counted     uint64
 	countedPart float64
@@ -52,9 +53,12 @@ type providerCounts struct {
 	protocols protocols.Set
 }
 
-// estimate returns the provider's counts. They are exact if the sample is the whole index. Otherwise the advertised
-// number of postings is more precise than the sample, so it is used unless it exceeds the sample's estimate by three
-// standard errors.
+// estimate returns the provider's counts. They are exact if the sample is the whole index.
+//
+// Otherwise, there are two sources for the number of postings. The advertised number has no sampling error, so it is preferred, but it is
+// too high if a context has listed a multihash more than once. The number extrapolated from the sample has a standard error of about
+// sqrt(advertised/s.countedPart). It is used only if the advertised number exceeds it by more than three standard errors, because chance
+// is unlikely to explain such a difference.
 func (p *providerCounts) estimate(s *sample) storeapi.Count {
 	unique := float64(p.unique) / s.countedPart
 	slots := unique + float64(p.shared)/s.part

@@ -15,9 +15,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// This file selects the content of one range of a chain. A store has its content in sections: its adjoining ranges, its spans, and the
-// runs of ads that it has applied beyond its checkpoint. A selection is a part of one section. The selection may include more content
-// than the requested range has, but it includes a ledger entry only together with the content.
+// This file selects the content and the ledger entries that another store needs to copy one range of a chain. A store has its content in
+// sections, each of which is a contiguous part of the chain: a series of adjoining ranges, a span, or a run of ads that the store has
+// applied beyond its checkpoint. A selection comes from a single section. It may include more content than the requested range has, but it
+// never includes the ledger entry of an ad without that ad's content.
 
 // section is a contiguous part of a chain that the store has.
 type section struct {
@@ -29,7 +30,8 @@ type section struct {
 	unplaced bool
 	// abandoned is true if the section is an off-chain part.
 	abandoned bool
-	// otherCopies lists the content positions of other copies whose ledger entries are among those of a span.
+	// otherCopies is set only for a span. If other copies have put ledger entries within the positions of the span, it lists the positions
+	// at which those copies have stored their content.
 	otherCopies []rows.Position
 }
 
@@ -129,8 +131,8 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 			return s, true, nil
 		}
 	}
-	// A range that ends at the ad also takes precedence over one that only includes it. Ranges can overlap, because an empty range can
-	// have been extended over another.
+	// Search the ranges. Several of them can include the ad, because an empty range can have been extended over another. As in spanOf, a
+	// range that ends at the ad takes precedence over one that only includes it.
 	var including section
 	for first, last := range a.Stretches(abandoned) {
 		s, err := sectionOfRanges(t, a, a.Ranges[first:last+1], a.Preceding(first))
@@ -151,7 +153,8 @@ func sectionOf(t *state.Tx, pub peer.ID, ad cid.Cid) (_ section, found bool, err
 // spanOf returns the span that includes an ad. If known is true, entry is the ad's ledger entry.
 func spanOf(t *state.Tx, pub peer.ID, ad cid.Cid, entry rows.Ledger, known bool) (_ rows.Span, found bool, _ error) {
 	spans := t.Publisher(pub).Assignment.Spans
-	// The two parts of a divided copy have the same positions, so a span that ends at the ad takes precedence.
+	// Prefer a span that ends at the ad. The position of the ad may not identify the span: if a copied span has been split, both halves
+	// keep the positions of the whole.
 	if i := slices.IndexFunc(spans, func(s rows.Span) bool { return t.State.KeySecret.SameAd(s.To, ad) }); i >= 0 {
 		s, err := chains.Narrowed(t, pub, spans[i])
 		return s, true, err
@@ -175,15 +178,18 @@ func isKnownToInclude(known *state.Publisher, s rows.Span, entry rows.Ledger) bo
 	return s.Includes(entry) && (s.Copied && entry.Pos == s.Slot || !isMerged && !isOnOtherBranch)
 }
 
-// mayBeIncomplete reports whether the store may lack content up to an ad that has left the chain, although its position is within a range.
-// An unfreeze does not fetch the skipped ads of an abandoned branch, and a checkpoint does not wait for its unfinished ones.
+// mayBeIncomplete reports whether the store may lack some content up to the ad of a ledger entry, although the entry's position is within
+// one of its ranges. That can happen on an abandoned branch, in two ways:
+//
+//   - The ad was skipped or is unfinished. An unfreeze does not fetch the skipped ads of an abandoned branch.
+//   - The checkpoint moved to the new branch without waiting for the unfinished ads of the abandoned one; see rows.Runs.WasBypassed.
 func mayBeIncomplete(known *state.Publisher, entry rows.Ledger) bool {
 	isProcessed := entry.Verdict == rows.Applied || entry.Verdict == rows.Superseded || entry.Verdict == rows.Rejected
 	return !isProcessed && known.Runs.HasLeft(entry.Pos, known.Progress.Mark.Pos) || known.Runs.WasBypassed(entry.Pos)
 }
 
-// sectionOfRanges returns the section that consists of the adjoining ranges in run. The section's positions start just above the
-// position of the ad in the parameter preceding.
+// sectionOfRanges returns the section that consists of the adjoining ranges in run. The argument preceding is the ad whose position is
+// just below the section; see Assignment.Preceding. It is undefined if there is no such ad.
 func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range, preceding cid.Cid) (s section, err error) {
 	s.inRanges = true
 	s.From, s.To = run[0].From, run[len(run)-1].To
