@@ -37,16 +37,16 @@ func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error
 		return err
 	}
 	for _, p := range slices.Collect(maps.Values(m.active)) {
-		if err := m.commit(p); err != nil {
+		if err := m.commit(ctx, p); err != nil {
 			return err
 		}
 	}
 	return m.s.ChangeNow("finish the merge", func(*state.Tx) error { return nil })
 }
 
-func (m *merge) commit(p *plan) error {
+func (m *merge) commit(ctx context.Context, p *plan) error {
 	if len(p.moved) > 0 {
-		return m.makeRoom(p)
+		return m.makeRoom(ctx, p)
 	}
 	gaps := m.gapsByKey(p)
 	if p.checkpoint != nil {

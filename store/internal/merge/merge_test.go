@@ -234,6 +234,44 @@ func TestMergeInsertsAnAbandonedBranch(t *testing.T) {
 	}
 }
 
+// Making room for an abandoned branch queues applied ads again. Lookups must not see their history while the target repeats them.
+func TestMovedAdsChangeNoContent(t *testing.T) {
+	const lost, abandoned = 1, 3
+	all := newChain(
+		change{add, 0}, change{add, 0}, change{add, 0}, change{add, 0},
+		change{add, 1}, change{remove, 1}, change{add, 1}, change{remove, 1}, change{add, 1},
+	)
+	older, newer := all[:abandoned+1], slices.Concat(all[:abandoned], all[abandoned+1:])
+	read := func(r *replica, chain []testAd) {
+		r.chain = chain
+		r.walk(len(chain)-1, len(chain)-1-lost)
+		r.chain = all
+		r.applyPending(func() bool { return true })
+	}
+	source, target := newReplica(t, all), newReplica(t, all)
+	source.syncTo(0)
+	read(source, older)
+	read(source, newer)
+	target.syncTo(0)
+	read(target, newer)
+
+	want := slices.Sorted(maps.Keys(target.content()))
+	if result := target.tryMerge(source, true); result.Err == nil {
+		t.Fatalf("got %+v, want a merge that only makes room", result)
+	}
+	moved, err := target.Backlog(publisher, 0, len(all))
+	target.must(err)
+	for _, ad := range moved {
+		target.apply(ad.AdRef)
+		if got := slices.Sorted(maps.Keys(target.content())); !slices.Equal(got, want) {
+			t.Errorf("after ad %d, got the content of the ads %v, want %v", target.indexOf(ad.Ad), got, want)
+		}
+	}
+	target.merge(source, true)
+	target.check(source.applied())
+	target.verify()
+}
+
 func TestMergeRespectsThePolicy(t *testing.T) {
 	chain := newChain(change{add, 0}, change{add, 1})
 	source, target := newReplica(t, chain), newReplica(t, chain)

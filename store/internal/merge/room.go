@@ -1,10 +1,13 @@
 package merge
 
 import (
+	"context"
 	"errors"
 	"slices"
 
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -18,6 +21,9 @@ import (
 // This file makes room for the abandoned branch at the target. It queues the ads 2 and 3 as pending again, at higher positions, and leaves
 // their content in place. The next merge can then insert a and b. That merge also supplies 2 and 3, unless the target has fetched them
 // from the publisher by then.
+//
+// Records remember the positions of their removals, and those positions move too. Otherwise, a queued ad would be newer than a removal
+// that follows it in the chain, and would bring removed content back until that removal had been applied again.
 
 // branchRoom is the number of free positions that suffices for any branch that can be merged.
 const branchRoom = 8 * minGap
@@ -71,11 +77,20 @@ func (p *plan) mayRequeue() bool { return p.expected.Takes && p.before.Progress.
 
 // makeRoom moves the ads in p.moved to higher positions, and ends the plan with errMadeRoom, so that the merge is repeated. It starts with
 // the newest ad, so that the positions still follow the order of the chain after each transaction.
-func (m *merge) makeRoom(p *plan) error {
+func (m *merge) makeRoom(ctx context.Context, p *plan) error {
 	publisher := p.source.Publisher
-	err := updateEach(m, p, p.moved, func(t *state.Tx, s step) error {
+	removed, err := m.findMovedRemovals(ctx, p)
+	if err != nil {
+		return err
+	}
+	err = updateEach(m, p, p.moved, func(t *state.Tx, s step) error {
 		from := s.pos
 		s.pos += branchRoom
+		if record, isRemoval := removed[from]; isRemoval {
+			if err := records.MoveRemoval(t, record, publisher, s.pos); err != nil {
+				return err
+			}
+		}
 		if err := chains.Requeue(t, publisher, from, rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}); err != nil {
 			return err
 		}
@@ -83,4 +98,18 @@ func (m *merge) makeRoom(p *plan) error {
 	})
 	m.abandon(p, errMadeRoom)
 	return err
+}
+
+// findMovedRemovals scans the records for those whose newest removal is among the ads in p.moved. It returns their IDs, by the position of
+// that removal.
+func (m *merge) findMovedRemovals(ctx context.Context, p *plan) (map[rows.Position]uint64, error) {
+	newest, oldest := p.moved[0].pos, p.moved[len(p.moved)-1].pos
+	removed := make(map[rows.Position]uint64)
+	visit := func(_ engine.Reader, id uint64, rec rows.Record) error {
+		if pos := rec.SeenList.Of(p.source.Publisher).Removed; oldest <= pos && pos <= newest {
+			removed[pos] = id
+		}
+		return nil
+	}
+	return removed, m.scanRecords(ctx, visit, m.pause)
 }

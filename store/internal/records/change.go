@@ -64,7 +64,9 @@ func (c *Change) effect(w Written, e Effect) error {
 	switch {
 	case e.Kind == EffectNone:
 		return nil
-	case e.Kind == EffectRemove:
+	case e.Kind == EffectRemove && (c.Again || !c.superseded):
+		// A superseded removal is skipped, because the newer one has already removed all that precedes it. After MoveRemoval, content at a
+		// lower position can even be newer. A reprocessed removal always applies, because it may concern content that was copied since.
 		return c.remove()
 	case c.superseded:
 		return nil

@@ -29,6 +29,18 @@ func MergeRemoval(t *state.Tx, ad Ad, spared []rows.Span) error {
 	return c.ChangeRecord(Written{}, Effect{Kind: EffectRemove, Verdict: rows.Applied})
 }
 
+// MoveRemoval raises the position at which a record remembers a publisher's newest removal. It removes no content.
+func MoveRemoval(t *state.Tx, id uint64, publisher peer.ID, to rows.Position) error {
+	rec, exists, err := recordOf(t, id)
+	if err != nil || !exists {
+		return err
+	}
+	seen := rec.SeenList.Of(publisher)
+	seen.Last, seen.Removed = max(seen.Last, to), max(seen.Removed, to)
+	rec.SeenList.Set(seen)
+	return writeRecord(t, id, rec)
+}
+
 // MergeContent returns the ID for the postings of an ad, or 0 if a newer ad has removed its record. If overlaps is true, the
 // number of postings includes those that the publisher's older ads have added to the record.
 func MergeContent(t *state.Tx, ad Ad, postings uint64, overlaps bool) (id uint64, err error) {
