@@ -234,12 +234,13 @@ func TestMergeInsertsAnAbandonedBranch(t *testing.T) {
 	}
 }
 
-// Making room for an abandoned branch queues applied ads again. Lookups must not see their history while the target repeats them.
+// Making room for an abandoned branch queues applied ads again. While the target repeats them, no removed content may return, no live
+// content may disappear, and no borrowed content may be stored.
 func TestMovedAdsChangeNoContent(t *testing.T) {
-	const lost, abandoned = 1, 3
+	const lost, abandoned, borrowed = 1, 3, 9
 	all := newChain(
 		change{add, 0}, change{add, 0}, change{add, 0}, change{add, 0},
-		change{add, 1}, change{remove, 1}, change{add, 1}, change{remove, 1}, change{add, 1},
+		change{add, 1}, change{remove, 1}, change{add, 1}, change{remove, 1}, change{add, 1}, change{add, 2},
 	)
 	older, newer := all[:abandoned+1], slices.Concat(all[:abandoned], all[abandoned+1:])
 	read := func(r *replica, chain []testAd) {
@@ -252,10 +253,18 @@ func TestMovedAdsChangeNoContent(t *testing.T) {
 	source.syncTo(0)
 	read(source, older)
 	read(source, newer)
-	target.syncTo(0)
+	target.must(target.TakeOver([]store.Takeover{{
+		Publisher: publisher, From: "previous owner", Mark: store.AdRef{Ad: all[0].cid, Pos: 1 << 32}, Height: 1,
+		Spans: []store.Range{{From: all[borrowed-1].cid, To: all[borrowed].cid}},
+	}})[0])
 	read(target, newer)
 
-	want := slices.Sorted(maps.Keys(target.content()))
+	check := func(when string, want ...int) {
+		if got := slices.Sorted(maps.Keys(target.content())); !slices.Equal(got, want) {
+			t.Errorf("%s, got the content of the ads %v, want %v", when, got, want)
+		}
+	}
+	check("before the merge", 2, 8)
 	if result := target.tryMerge(source, true); result.Err == nil {
 		t.Fatalf("got %+v, want a merge that only makes room", result)
 	}
@@ -263,12 +272,10 @@ func TestMovedAdsChangeNoContent(t *testing.T) {
 	target.must(err)
 	for _, ad := range moved {
 		target.apply(ad.AdRef)
-		if got := slices.Sorted(maps.Keys(target.content())); !slices.Equal(got, want) {
-			t.Errorf("after ad %d, got the content of the ads %v, want %v", target.indexOf(ad.Ad), got, want)
-		}
+		check(fmt.Sprint("after ad ", target.indexOf(ad.Ad)), 2, 8)
 	}
 	target.merge(source, true)
-	target.check(source.applied())
+	check("after the second merge", 2, abandoned, 8)
 	target.verify()
 }
 

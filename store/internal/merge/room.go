@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -91,6 +93,9 @@ func (m *merge) makeRoom(ctx context.Context, p *plan) error {
 				return err
 			}
 		}
+		if err := moveLoans(t, publisher, from); err != nil {
+			return err
+		}
 		if err := chains.Requeue(t, publisher, from, rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}); err != nil {
 			return err
 		}
@@ -98,6 +103,23 @@ func (m *merge) makeRoom(ctx context.Context, p *plan) error {
 	})
 	m.abandon(p, errMadeRoom)
 	return err
+}
+
+// moveLoans moves the borrowed ranges that start at the given position, so that the target does not store their ads when it repeats them.
+// All newer ads of those ranges must already have moved.
+func moveLoans(t *state.Tx, publisher peer.ID, first rows.Position) error {
+	a := t.Publisher(publisher).Assignment
+	startsThere := func(l rows.Loan) bool { return l.First == first }
+	if !slices.ContainsFunc(a.Loans, startsThere) {
+		return nil
+	}
+	a.Loans = slices.Clone(a.Loans)
+	for i, l := range a.Loans {
+		if startsThere(l) {
+			a.Loans[i].First, a.Loans[i].Last = l.First+branchRoom, l.Last+branchRoom
+		}
+	}
+	return t.Assign(a)
 }
 
 // findMovedRemovals scans the records for those whose newest removal is among the ads in p.moved. It returns their IDs, by the position of
