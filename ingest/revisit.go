@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -358,7 +359,7 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, ad cid.Cid, 
 		return nil
 	case rv.isWithinRange(ad):
 		return rv.endRange(s, ad)
-	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.mustComplete(s):
+	case rv.isResyncAtSkippedAd(s, ad), shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.mustComplete(s):
 		return rv.end(s, fmt.Errorf("given up at %s: %w", ad, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
@@ -375,6 +376,16 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, ad cid.Cid, 
 func (rv *revisit) mustComplete(s *session) bool {
 	isResync := rv.request.All && s.i.cfg.Store.Condition().LostShare == 0
 	return isResync || rv.request.Skipped || rv.request.Fill
+}
+
+// isResyncAtSkippedAd reports whether the walk serves only a resync, and an operator has already skipped the given ad. Reporting that ad
+// as a gap would ask for the same decision again, and would block the copies of other ranges until then.
+func (rv *revisit) isResyncAtSkippedAd(s *session, ad cid.Cid) bool {
+	if !rv.request.All || rv.request.Skipped || rv.request.Fill || rv.request.Follow {
+		return false
+	}
+	state, known, err := s.i.cfg.Store.AdState(ad)
+	return err == nil && known && state.Verdict == store.Rejected && strings.HasPrefix(state.Reason, rejected.Skipped)
 }
 
 // hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest

@@ -115,6 +115,29 @@ func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	}
 }
 
+// A resync that waited for a second skip would keep the indexer from copying other ranges of the chain, and so would block a drain.
+func TestResyncEndsAtAnAdThatWasSkippedBefore(t *testing.T) {
+	c, ads := longChain(t, 4)
+	lost := ads[1]
+	c.lose(lost)
+	n := openNode(t, vfs.NewMem(), c)
+	n.know(c)
+	n.notify(c, c.head)
+	n.untilGapAt(c, lost)
+	succeed(t, n.i.Skip(c.id(), lost, "it is lost"))
+	n.untilApplied(c, c.head)
+
+	succeed(t, n.i.Sync(c.id(), SyncOptions{Resync: true}))
+	n.until("the resync has ended", func() bool {
+		_, isRequested, err := n.store.Revisit(c.id())
+		return err == nil && !isRequested
+	})
+	if gap := n.i.reprocessing().Gap(c.id()); gap.Ad.Defined() {
+		t.Errorf("the resync reports a gap at %s, want none", gap.Ad)
+	}
+	n.wantFound(testMultihashes(t, "2", 10), "2")
+}
+
 // TestResyncDoesNotRestoreRemovedContent removes a context while a resync is still walking back towards the ad that added it. The context's
 // content must stay removed after the resync.
 func TestResyncDoesNotRestoreRemovedContent(t *testing.T) {
