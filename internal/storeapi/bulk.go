@@ -65,7 +65,7 @@ type Bulk interface {
 	// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
 	PartTo(publisher peer.ID, lastAd, checkpoint cid.Cid, offChainOnly bool) (p ChainPart, ok bool, err error)
 	// SectionTo is like PartTo, but also finds content beyond the store's ranges. The section starts after the nearest of the stops, if it
-	// includes one. The result has no older content and no off-chain parts.
+	// includes one. The result has no older content, and is off-chain only if the requested section is.
 	SectionTo(publisher peer.ID, lastAd, checkpoint cid.Cid, stops []cid.Cid) (p ChainPart, ok bool, err error)
 	// NameOffChain gives a unique name to each part of the publisher's off-chain content that has none. A store that copies
 	// such a part also gets its name, so that the pool can count the replicas of the part. The names are durable when
@@ -90,7 +90,8 @@ type Bulk interface {
 	// caller must load the content with a Loader, and then call [Bulk.Filled]. Otherwise the ingester fetches the
 	// content by walking the chain. FillByCopy does nothing if the request no longer exists.
 	FillByCopy(publisher peer.ID, lastAd cid.Cid, byCopy bool) error
-	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps existing entries.
+	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps an existing entry if the store has that
+	// advertisement's content, and otherwise only the entry's position.
 	AddLedger(entries []LedgerRow) error
 	// Filled tells the store that a section of a publisher's chain has been copied and is durable. The section is
 	// described by p, and ends at lastAd. The last two arguments identify the checkpoint that this store had when it

@@ -36,7 +36,7 @@ type Unfilled struct {
 // field, because Indexer is part of the exported API.
 func SetFills(ix *Indexer, refused []peer.ID) { ix.fills, ix.refusedFills = true, refused }
 
-// FillOf returns the request of a Backfill step that asks for a single range, and nil for all other steps.
+// FillOf returns the request of a Backfill step that asks for a single range or for skipping ahead, and nil for all other steps.
 func FillOf(s Step) *fill.Request { return s.fill }
 
 // fillsRanges reports whether publisher p is repaired one range at a time.

@@ -148,7 +148,7 @@ func (t *tally) setUnprovenQuota() {
 	}
 }
 
-// isStale reports whether publisher p has an owner, but has never served an advertisement and has no stored announce.
+// isStale reports whether some indexer has publisher p, but p has never served an advertisement and has no stored announce.
 func (t *tally) isStale(p peer.ID) bool {
 	cs := t.placements[p]
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
