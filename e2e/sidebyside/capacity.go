@@ -27,8 +27,11 @@ const (
 	// The pools take turns, so that their ratios stay valid on a noisy host.
 	turnsPerRun = 3
 	turnTime    = 1500 * time.Millisecond
-	crowdTime   = 20 * time.Second // long enough to amortize the new connections
+	crowdTime   = 8 * time.Second // long enough to amortize the new connections
 )
+
+// moderateConns lists the connections per machine among which a pool has its best rate.
+var moderateConns = []int{usualConns, 4 * usualConns}
 
 // poolShape describes a pool of signpost serve.
 type poolShape struct {
@@ -53,10 +56,11 @@ var poolShapes = map[string]poolShape{
 type measuredPool struct {
 	*run
 	poolShape
-	ingestCPU             time.Duration
-	lookupCPU, lookupTime time.Duration
-	complete, incomplete  int             // lookups with usualConns connections
-	alone, crowded        *rig.LoadResult // with one connection, and in the overload
+	ingestCPU     time.Duration
+	lookupMicros  []float64       // the CPU time per complete lookup in each turn
+	crowdedShares []float64       // the rate of each overload, relative to the best rate just before it
+	incomplete    int             // lookups in the turns and overloads
+	alone         *rig.LoadResult // with one connection
 }
 
 // measureCapacity measures the CPU time of ingest and lookups in pools of signpost serve, and prints a table.
@@ -99,7 +103,7 @@ func (o *options) measureCapacity(ctx context.Context) error {
 	if err := forEachPool(ctx, slices.Repeat(pools, turnsPerRun*o.runs), (*measuredPool).takeTurn); err != nil {
 		return err
 	}
-	if err := forEachPool(ctx, pools, (*measuredPool).overload); err != nil {
+	if err := forEachPool(ctx, slices.Repeat(pools, o.runs), (*measuredPool).overload); err != nil {
 		return err
 	}
 	o.printCapacity(pools)
@@ -170,38 +174,49 @@ func (p *measuredPool) measureLatency(ctx context.Context) (err error) {
 	return err
 }
 
-func (p *measuredPool) takeTurn(ctx context.Context) error {
-	cpu, err := p.measureCPU(ctx, "lookups", func() (cpuTimes, error) {
-		result, err := p.load(p.system.find, usualConns).Run(ctx, turnTime)
+// send sends lookups on the given number of connections to each machine, and also returns their CPU time.
+func (p *measuredPool) send(ctx context.Context, name string, conns int, d time.Duration) (*rig.LoadResult, time.Duration, error) {
+	var result *rig.LoadResult
+	cpu, err := p.measureCPU(ctx, name, func() (_ cpuTimes, err error) {
+		result, err = p.load(p.system.find, conns).Run(ctx, d)
 		if err != nil {
 			return nil, err
 		}
-		p.lookupTime += result.Elapsed
-		p.complete += result.Count(rig.Complete)
 		p.incomplete += result.Count(rig.Inconclusive) + result.Count(rig.Refused)
 		return p.system.cpuSince(nil)
 	})
-	p.lookupCPU += cpu
-	return err
+	return result, cpu, err
 }
 
-// overload sends lookups on many connections. It then stops the pool, whose recovery could disturb the next measurement.
+func (p *measuredPool) takeTurn(ctx context.Context) error {
+	result, cpu, err := p.send(ctx, fmt.Sprint("lookups", len(p.lookupMicros)+1), usualConns, turnTime)
+	if err != nil {
+		return err
+	}
+	p.lookupMicros = append(p.lookupMicros, micros(cpu)/float64(result.Count(rig.Complete)))
+	return nil
+}
+
+// overload measures the best rate, and then the rate with many connections.
 func (p *measuredPool) overload(ctx context.Context) error {
-	defer p.stop()
 	if p.crowd == 0 {
 		return nil
 	}
-	_, err := p.measureCPU(ctx, "overload", func() (_ cpuTimes, err error) {
-		p.crowded, err = p.load(p.system.find, p.crowd).Run(ctx, crowdTime)
+	best := 0.0
+	for _, conns := range moderateConns {
+		result, _, err := p.send(ctx, fmt.Sprint("connections", conns), conns, turnTime)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		return p.system.cpuSince(nil)
-	})
-	return err
+		best = max(best, result.PerSecond(rig.Complete))
+	}
+	result, _, err := p.send(ctx, "overload", p.crowd, crowdTime)
+	if err != nil {
+		return err
+	}
+	p.crowdedShares = append(p.crowdedShares, result.PerSecond(rig.Complete)/best)
+	return nil
 }
-
-func (p *measuredPool) microsPerLookup() float64 { return micros(p.lookupCPU) / float64(p.complete) }
 
 // printCapacity prints the measurements, relative to one machine of the first pool.
 func (o *options) printCapacity(pools []*measuredPool) {
@@ -213,17 +228,16 @@ func (o *options) printCapacity(pools []*measuredPool) {
 		if strings.HasPrefix(p.name, otherPrefix) {
 			label += ", other binary"
 		}
-		lookupCost := p.microsPerLookup() / first.microsPerLookup()
+		lookupCost := median(p.lookupMicros) / median(first.lookupMicros)
 		ingestCost := float64(p.ingestCPU) / float64(first.ingestCPU)
-		kept, incomplete := "–", p.incomplete
-		if p.crowded != nil {
-			kept = fmt.Sprintf("%.0f %%", 100*p.crowded.PerSecond(rig.Complete)*p.lookupTime.Seconds()/float64(p.complete))
-			incomplete += p.crowded.Count(rig.Inconclusive) + p.crowded.Count(rig.Refused)
+		kept := "–"
+		if len(p.crowdedShares) > 0 {
+			kept = fmt.Sprintf("%.0f %%", 100*median(p.crowdedShares))
 		}
 		fmt.Printf("| %s | %.0f µs (%.2f) | %.1f | %.2f µs | %.1f | %d µs | %s | %d |\n", label,
-			p.microsPerLookup(), lookupCost, float64(p.machines-p.down)/lookupCost,
+			median(p.lookupMicros), lookupCost, float64(p.machines-p.down)/lookupCost,
 			micros(p.ingestCPU)/float64(p.workload.Entries(p.workload.Backlog)), float64(p.machines)/ingestCost,
-			p.alone.Percentile(rig.Complete, 50).Microseconds(), kept, incomplete)
+			p.alone.Percentile(rig.Complete, 50).Microseconds(), kept, p.incomplete)
 	}
 	fmt.Printf("\nCPU: %s.\n", rig.Processor())
 }
