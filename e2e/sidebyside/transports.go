@@ -3,14 +3,20 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	cryptorand "crypto/rand"
+	"crypto/rsa"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -23,7 +29,9 @@ import (
 // This file implements the -transports flag. It measures the CPU time of the lookups that Kubo and Helia make, including that of a proxy.
 
 const (
+	// transportConns is the number of connections to each machine.
 	transportConns = 32
+	transportTurn  = 750 * time.Millisecond
 	// lookupsPerVisit is the number of lookups on the connection of a browser.
 	lookupsPerVisit = 4
 	// hitPercent is the share of lookups that find something, as in production.
@@ -34,6 +42,21 @@ const (
 const (
 	noTLS  = "none"
 	ownTLS = "built in"
+	ownRSA = "built in, RSA-2048" // all others use ECDSA with P-256
+)
+
+// fronts lists the ways to terminate TLS that are measured, by the name of the system.
+var fronts = map[string][]string{
+	"serve":               {noTLS, ownTLS, ownRSA, "haproxy", "nginx"},
+	otherPrefix + "serve": {noTLS, ownTLS},
+	"serve3":              {ownTLS},
+	"reference":           {"haproxy"},
+}
+
+// The files with a certificate and its key.
+const (
+	ecdsaFile = "ecdsa.pem"
+	rsaFile   = "rsa.pem"
 )
 
 // clientKind describes how a client uses connections. Each has one request in flight per connection.
@@ -59,7 +82,7 @@ type endpoint struct {
 	usesHTTP2 atomic.Bool
 }
 
-// measureTransports measures serve and, if it is among the systems, the reference implementation, and prints a table.
+// measureTransports measures the systems that have fronts, and prints a table.
 func (o *options) measureTransports(ctx context.Context) error {
 	w, err := mix.Uniform(o.seed, 24, 5, 5000)
 	if err != nil {
@@ -70,30 +93,27 @@ func (o *options) measureTransports(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	keyPair := filepath.Join(dir, "server.pem")
-	roots, err := issueCertificate(keyPair)
+	roots, err := issueCertificates(dir)
 	if err != nil {
 		return err
 	}
 	rig.Client.Transport.(*http.Transport).TLSClientConfig = &tls.Config{RootCAs: roots}
 
-	frontsByKind := map[string][]string{"serve": {noTLS, ownTLS, "haproxy", "nginx"}, "reference": {"haproxy"}}
 	var endpoints []*endpoint
 	for _, s := range o.setups(workload{}) {
-		fronts := frontsByKind[s.kind]
-		if s.name == otherPrefix+"serve" {
-			fronts = []string{noTLS, ownTLS}
-		}
-		for _, front := range fronts {
+		for _, front := range fronts[s.name] {
 			name := fmt.Sprint(s.name, "-", len(endpoints)+1)
 			r := &run{options: o, setup: s, name: name, workload: w, system: &system{dir: filepath.Join(dir, name)}}
 			defer r.stop()
 			e := &endpoint{run: r, front: front, micros: make(map[clientKind][]float64)}
-			if err := e.start(ctx, keyPair); err != nil {
+			if err := e.start(ctx, dir); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
 			endpoints = append(endpoints, e)
 		}
+	}
+	if len(endpoints) == 0 {
+		return errors.New("-transports requires serve, serve3 or reference among the -systems")
 	}
 	for _, kind := range slices.Repeat(clientKinds, turnsPerRun*o.runs) {
 		for _, e := range endpoints {
@@ -106,9 +126,9 @@ func (o *options) measureTransports(ctx context.Context) error {
 	return nil
 }
 
-// issueCertificate writes a certificate for 127.0.0.1 and its key to a file, and returns the roots that verify it.
-func issueCertificate(keyPair string) (*x509.CertPool, error) {
-	rootsPath := filepath.Join(filepath.Dir(keyPair), rootsFile)
+// issueCertificates writes ecdsaFile and rsaFile for 127.0.0.1 to dir, and returns the roots that verify them.
+func issueCertificates(dir string) (*x509.CertPool, error) {
+	rootsPath := filepath.Join(dir, rootsFile)
 	ca, err := rig.NewAuthority(rootsPath)
 	if err != nil {
 		return nil, err
@@ -119,11 +139,21 @@ func issueCertificate(keyPair string) (*x509.CertPool, error) {
 	}
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(encoded)
-	return roots, ca.WriteKeyPair("127.0.0.1", keyPair)
+	ecdsaKey, err := ecdsa.GenerateKey(elliptic.P256(), cryptorand.Reader)
+	if err != nil {
+		return nil, err
+	}
+	rsaKey, err := rsa.GenerateKey(cryptorand.Reader, 2048)
+	if err != nil {
+		return nil, err
+	}
+	return roots, errors.Join(
+		ca.WriteKeyPair("127.0.0.1", ecdsaKey, filepath.Join(dir, ecdsaFile)),
+		ca.WriteKeyPair("127.0.0.1", rsaKey, filepath.Join(dir, rsaFile)))
 }
 
 // start starts the system, and waits until it has ingested the workload and is idle.
-func (e *endpoint) start(ctx context.Context, keyPair string) (err error) {
+func (e *endpoint) start(ctx context.Context, certificateDir string) (err error) {
 	if err := os.MkdirAll(e.system.data(""), 0o700); err != nil {
 		return err
 	}
@@ -131,8 +161,17 @@ func (e *endpoint) start(ctx context.Context, keyPair string) (err error) {
 	if err != nil {
 		return err
 	}
-	if e.front == ownTLS {
-		err = e.system.startServe(ctx, e.setup.binary, 1, fmt.Sprintf("--tls-cert %[1]s --tls-key %[1]s", keyPair))
+	keyPair := filepath.Join(certificateDir, ecdsaFile)
+	if e.front == ownRSA {
+		keyPair = filepath.Join(certificateDir, rsaFile)
+	}
+	isBuiltIn := strings.HasPrefix(e.front, ownTLS)
+	if isBuiltIn {
+		machines := 1
+		if e.setup.kind == "serve3" {
+			machines = 3
+		}
+		err = e.system.startServe(ctx, e.setup.binary, machines, fmt.Sprintf("--tls-cert %[1]s --tls-key %[1]s", keyPair))
 	} else {
 		e.kind = "mix" // so that the reference gets its frontend
 		err = e.startSystem(ctx)
@@ -140,7 +179,7 @@ func (e *endpoint) start(ctx context.Context, keyPair string) (err error) {
 	if err != nil {
 		return err
 	}
-	if e.front != noTLS && e.front != ownTLS {
+	if e.front != noTLS && !isBuiltIn {
 		if err := e.system.startProxy(ctx, e.front, keyPair); err != nil {
 			return err
 		}
@@ -155,10 +194,10 @@ func (e *endpoint) takeTurn(ctx context.Context, kind clientKind, roots *x509.Ce
 		return nil
 	}
 	var count atomic.Int64
-	cpu, err := e.measureCPU(ctx, "lookups", func() (cpuTimes, error) {
-		end := time.Now().Add(turnTime)
+	cpu, err := e.measureCPU(ctx, fmt.Sprint("lookups", slices.Index(clientKinds, kind)+1), func() (cpuTimes, error) {
+		end := time.Now().Add(transportTurn)
 		group, ctx := errgroup.WithContext(ctx)
-		for range transportConns {
+		for _, base := range slices.Repeat(e.system.find, transportConns) {
 			transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: kind.offersHTTP2}
 			if kind.resumes {
 				transport.TLSClientConfig.ClientSessionCache = tls.NewLRUClientSessionCache(1)
@@ -168,7 +207,7 @@ func (e *endpoint) takeTurn(ctx context.Context, kind clientKind, roots *x509.Ce
 				defer client.CloseIdleConnections()
 				rnd := rand.New(rand.NewPCG(rand.Uint64(), 0)) // a repeated sequence would hit the index's cache
 				for n := 1; time.Now().Before(end); n++ {
-					if err := e.lookUp(ctx, client, rnd); err != nil {
+					if err := e.lookUp(ctx, client, base, rnd); err != nil {
 						return err
 					}
 					count.Add(1)
@@ -189,13 +228,13 @@ func (e *endpoint) takeTurn(ctx context.Context, kind clientKind, roots *x509.Ce
 }
 
 // lookUp sends one lookup to the Delegated Routing API, and checks whether it finds a provider.
-func (e *endpoint) lookUp(ctx context.Context, client *http.Client, rnd *rand.Rand) error {
+func (e *endpoint) lookUp(ctx context.Context, client *http.Client, base string, rnd *rand.Rand) error {
 	mh := e.workload.Multihash(e.workload.RandomKey(rnd))
 	isStored := rnd.IntN(100) < hitPercent
 	if !isStored {
 		slices.Reverse(mh[2:])
 	}
-	url := string(rig.AppendCID([]byte(e.system.find[0]+"/routing/v1/providers/"), mh))
+	url := string(rig.AppendCID([]byte(base+"/routing/v1/providers/"), mh))
 	resp, body, err := rig.GetWith(ctx, client, url, "application/x-ndjson")
 	if err != nil {
 		return err

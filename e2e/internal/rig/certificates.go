@@ -1,6 +1,7 @@
 package rig
 
 import (
+	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -13,7 +14,7 @@ import (
 	"time"
 )
 
-// Authority is the certificate authority of servers that use HTTPS. All certificates share its key.
+// Authority is the certificate authority of servers that use HTTPS.
 type Authority struct {
 	key  *ecdsa.PrivateKey
 	cert *x509.Certificate
@@ -35,29 +36,34 @@ func NewAuthority(file string) (*Authority, error) {
 	return &Authority{key, cert}, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600)
 }
 
-// serverConfig returns the TLS configuration of a server at an IP address.
-func (a *Authority) serverConfig(ip string) (*tls.Config, error) {
+// issue returns a certificate for an IP address and a key, in DER form.
+func (a *Authority) issue(ip string, key crypto.Signer) ([]byte, error) {
 	cert := newCertificate(ip)
 	cert.IPAddresses = []net.IP{net.ParseIP(ip)}
-	der, err := x509.CreateCertificate(rand.Reader, cert, a.cert, a.key.Public(), a.key)
+	return x509.CreateCertificate(rand.Reader, cert, a.cert, key.Public(), a.key)
+}
+
+// serverConfig returns the TLS configuration of a server at an IP address. The server shares the authority's key.
+func (a *Authority) serverConfig(ip string) (*tls.Config, error) {
+	der, err := a.issue(ip, a.key)
 	if err != nil {
 		return nil, err
 	}
 	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: a.key}}}, nil
 }
 
-// WriteKeyPair issues a certificate for an IP address, and writes it and its key to one PEM file.
-func (a *Authority) WriteKeyPair(ip, file string) error {
-	config, err := a.serverConfig(ip)
+// WriteKeyPair issues a certificate for an IP address and a key, and writes both to one PEM file.
+func (a *Authority) WriteKeyPair(ip string, key crypto.Signer, file string) error {
+	cert, err := a.issue(ip, key)
 	if err != nil {
 		return err
 	}
-	key, err := x509.MarshalPKCS8PrivateKey(a.key)
+	private, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return err
 	}
-	pair := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: config.Certificates[0].Certificate[0]})
-	pair = append(pair, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...)
+	pair := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert})
+	pair = append(pair, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})...)
 	return os.WriteFile(file, pair, 0o600)
 }
 
