@@ -183,22 +183,22 @@ func (c *Chain) index() {
 	}
 }
 
-// position describes the section of the chain that a search examines. An advertisement is in the section if it is newer than every end in
-// position.after, and not newer than any end in position.upTo.
-type position struct {
+// section describes the part of the chain that a search examines. An advertisement is in the section if it is newer than every end in
+// section.after, and not newer than any end in section.upTo.
+type section struct {
 	after, upTo []end
 	omitted     []int   // the indexers or zones (link.keeper) that are assumed to store the section; paths must avoid them
 	lent        []*link // the open ranges that are assumed to have borrowed the section; paths must avoid them too
 }
 
-func (p position) excludes(l *link) bool {
-	return slices.Contains(p.omitted, l.keeper) || slices.Contains(p.lent, l)
+func (s section) excludes(l *link) bool {
+	return slices.Contains(s.omitted, l.keeper) || slices.Contains(s.lent, l)
 }
 
 // Replicas returns the number of replicas of the whole chain, up to the limit.
-func (c *Chain) Replicas(limit int) int { return c.replicasAt(position{}, limit) }
+func (c *Chain) Replicas(limit int) int { return c.replicasAt(section{}, limit) }
 
-func (c *Chain) replicasAt(at position, limit int) int {
+func (c *Chain) replicasAt(at section, limit int) int {
 	for n := range limit {
 		c.steps = 0
 		if _, isShort := c.findShortage(at, n+1); isShort {
@@ -210,7 +210,7 @@ func (c *Chain) replicasAt(at position, limit int) int {
 
 // findShortage reports whether an advertisement in the given section of the chain may have fewer than the wanted number of replicas. If
 // so, it also returns the indexers or zones (link.keeper) that have the advertisement in that case.
-func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bool) {
+func (c *Chain) findShortage(at section, wanted int) (keepers []int, isShort bool) {
 	if len(at.omitted) >= wanted {
 		return nil, false
 	}
@@ -247,7 +247,7 @@ func (c *Chain) findShortage(at position, wanted int) (keepers []int, isShort bo
 // hasSeparatePaths reports whether n paths, including the given one, cross a section of the chain independently: no two of them use the
 // same indexer or zone, and none uses an open range with borrowed content. Such paths prove n replicas. This is a shortcut for the usual
 // case, and can return false although the paths exist.
-func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
+func (c *Chain) hasSeparatePaths(at section, path []*link, n int) bool {
 	for _, l := range path {
 		if len(l.loans) > 0 {
 			return false
@@ -261,9 +261,9 @@ func (c *Chain) hasSeparatePaths(at position, path []*link, n int) bool {
 	return found && c.hasSeparatePaths(at, next, n-1)
 }
 
-// findPath returns the links of a shortest path across a section of the chain. The path is empty if the section can contain no
-// advertisement.
-func (c *Chain) findPath(at position) (path []*link, found bool) {
+// findPath returns the links of a shortest path across a section of the chain. The path is empty if the bounds of the section leave no
+// advertisement between them.
+func (c *Chain) findPath(at section) (path []*link, found bool) {
 	c.search++
 	c.queue = c.queue[:0]
 	for _, start := range at.after {

@@ -57,7 +57,7 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 		return n
 	}
 	c := NewChain(parts, height)
-	return c.replicasAt(position{after: []end{c.ends[wanted.From]}}, limit)
+	return c.replicasAt(section{after: []end{c.ends[wanted.From]}}, limit)
 }
 
 // countWholeChains is a shortcut for Copies in the usual case, in which each indexer stores the whole chain as one open range. It counts
@@ -89,7 +89,7 @@ func copiesOfClosedRange(parts []Part, wanted admin.Range, limit int) int {
 	}
 	r := c.intervalOf(wanted)
 	c.index()
-	return c.replicasAt(position{after: []end{r.from}, upTo: []end{r.to}}, limit)
+	return c.replicasAt(section{after: []end{r.from}, upTo: []end{r.to}}, limit)
 }
 
 // all returns the ranges and the spans. The caller must not modify the result.

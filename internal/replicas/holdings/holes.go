@@ -66,7 +66,7 @@ func (c *Chain) Holes(wanted int) []Hole {
 // holeAt reports whether the advertisement at an end may have fewer than the wanted number of replicas.
 func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
 	older := c.olderThan(top)
-	at := position{upTo: []end{top}, after: c.older[top]}
+	at := section{upTo: []end{top}, after: c.older[top]}
 	for _, l := range c.links {
 		// The start of a range that ends at top is older than top, unless the range is abandoned. An abandoned range only seems to end at
 		// top, because foldBranches has made its real end an alias of the fork point.
@@ -97,9 +97,9 @@ func (c *Chain) holeAt(top end, wanted int) (_ Hole, isShort bool) {
 	return h, true
 }
 
-// Stops returns the advertisements at which an indexer must stop when it fills a hole from the top backward, the newest first. They are
-// the advertisements at which the hole may start, and those at which the indexer's existing content ends. isTarget selects the Parts
-// whose content the fill must not store again.
+// Stops returns the advertisements at which the fill of a hole must stop. A fill works backward from the hole's newest advertisement. It
+// must stop where the hole may start, and where content ends that must not be stored again. That is the content of the Parts for which
+// isTarget returns true. The result is sorted from newest to oldest.
 func (c *Chain) Stops(h Hole, isTarget func(part int) bool) (stops []string) {
 	isStop := make([]bool, len(c.ads))
 	for e, n := range c.surplus() {

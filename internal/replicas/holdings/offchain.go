@@ -174,7 +174,7 @@ func (c *comparison) hasUnnoticedBranches(wanted int) bool {
 			continue
 		}
 		chain, _ := newAbandonedChain(parts)
-		at := position{after: []end{chain.endAt(r.From), chain.endAt(point)}, upTo: []end{chain.endAt(r.To)}}
+		at := section{after: []end{chain.endAt(r.From), chain.endAt(point)}, upTo: []end{chain.endAt(r.To)}}
 		chain.index()
 		if chain.replicasAt(at, wanted) < wanted {
 			return false
@@ -273,7 +273,7 @@ func findOffChainHole(parts, hints []Part, source int, name string, wanted int) 
 		}
 	}
 	c.index()
-	keepers, isShort := c.findShortage(position{after: []end{needed.from}, upTo: []end{needed.to}}, wanted)
+	keepers, isShort := c.findShortage(section{after: []end{needed.from}, upTo: []end{needed.to}}, wanted)
 	if !isShort {
 		return h, false
 	}
@@ -318,15 +318,15 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 		if p.Layout == nil {
 			continue
 		}
-		for _, section := range p.Layout.Runs {
+		for _, run := range p.Layout.Runs {
 			switch {
-			case !abandoned[c.ends[section.To]]:
+			case !abandoned[c.ends[run.To]]:
 			case len(p.abandoned()) > 0:
-				c.addPrecedence(section.From, section.To)
+				c.addPrecedence(run.From, run.To)
 			case !p.LacksContent && !p.MayCrossFork():
-				// The indexer has not noticed the fork, so one of its ranges may start before the fork point. The section is the part of
+				// The indexer has not noticed the fork, so one of its ranges may start before the fork point. The run is the part of
 				// that range that is on the abandoned branch.
-				c.links = append(c.links, link{interval: c.intervalOf(section), part: i, keeper: keeperOf(parts, i)})
+				c.links = append(c.links, link{interval: c.intervalOf(run), part: i, keeper: keeperOf(parts, i)})
 			}
 		}
 	}

@@ -136,9 +136,11 @@ func (c *comparison) hasAllPieces(wanted int) bool {
 // isHeldWithoutPieces reports whether the indexer is a holder that lists no closed range with content.
 func (e *extent) isHeldWithoutPieces() bool { return e.state == held && len(e.pieces()) == 0 }
 
-// isDivided reports whether some replica of the chain spans several indexers. hasAllPieces normally accepts only such chains, and other
-// chains are compared by their tails. Tails are the more reliable evidence, because the pieces include the sequences of ads that each
-// indexer lists (admin.Layout.Runs), and such a sequence does not show whether it includes an abandoned branch.
+// isDivided reports whether some replica of the chain spans several indexers.
+//
+// The comparison by closed ranges in this file is normally used only if that is the case. It is less reliable than the comparison of
+// tails, because it also trusts the sequences of ads that each indexer lists (admin.Layout.Runs). Such a sequence does not show whether
+// it includes an abandoned branch.
 func (c *comparison) isDivided() bool {
 	hasPart := func(e extent) bool {
 		return len(e.body.spans)+len(e.body.borrowed) > 0 || len(e.body.ranges) > 0 && e.body.ranges[0].From != ""

@@ -30,7 +30,7 @@ const (
 	Behind            // the indexer has applied fewer advertisements
 	OtherBranch       // it is not known to be on the same branch of the chain
 	OffChain          // it lacks content that the publisher does not serve
-	Uncompared        // it has given up fetching advertisements, and the compared replica has not yet checked whether it has them
+	Uncompared        // it has rejected advertisements that it could not fetch, which the needed replica may have
 	Damaged           // its store may have lost content
 	Unknown           // the reports do not show whether it has the content
 	Incomplete        // it lacks older ranges of the chain

@@ -113,9 +113,11 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 	})
 }
 
-// replacesOlderContent reports whether the content that the target had for a record before the merge is obsolete. That is the case if all
-// of the source's content for the record is newer than the target's checkpoint (p.source.Floor). The publisher must then have removed the
-// record, and added it again.
+// replacesOlderContent reports whether the content that the target had for a record before the merge is obsolete. That is the case if the
+// source has only content that is newer than the target's checkpoint. The source would still have the older content, unless the publisher
+// had removed the record and then added it again.
+//
+// The comparison uses the source's positions, in which the target's checkpoint is at p.source.Floor.
 func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
 	// Add 1, because content that the source has copied is stored one position above the ledger entries of its ads.
 	floor := p.source.Floor + 1

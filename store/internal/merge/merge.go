@@ -82,11 +82,11 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 		return nil
 	}
 	// The scan below finds unconfirmed content by its ledger entries, so it can miss a range that the target has copied (a rows.Span).
-	// Such a span may have no entries, because a copy omits those of the ads that a walk has yet to read.
+	// A copy writes no ledger entry for an ad that a walk has yet to read, so such a span may have no ledger entries at all.
 	//
-	// Therefore, first collect the copied spans that the source may never have had, because it has skipped or rejected ads, or because the
-	// span is on an abandoned branch. Each of these spans counts as unconfirmed, unless the scan finds that the source has applied one of
-	// its ads.
+	// Therefore, first collect the copied spans that the source may never have had. The source may lack a span if the source has skipped
+	// or rejected ads, or if the span is on an abandoned branch. Each of these spans counts as unconfirmed, unless the scan finds that
+	// the source has applied one of the span's ads.
 	unproven := make(map[*plan][]rows.Span)
 	for _, p := range m.catchingUp() {
 		for _, span := range p.before.Assignment.Spans {

@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
-// Position is the sequence number of an advertisement in its publisher's chain.
+// Position orders the advertisements of a publisher's chain within one store. Positions increase along the chain, with gaps.
 type Position = storeapi.Position
 
 // MaxPosition is the highest position an ad may have.

@@ -83,7 +83,9 @@ type Assignment struct {
 	// there were no such ads. Otherwise, Above[0] is any one of them, and Above[1] is the newest, which may be the same ad. Older releases
 	// stored only Above[0].
 	Above []cid.Cid
-	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
+	// Lacks is obsolete. Older releases used it to list content that is missing from Ranges. Opening the store migrates and clears it; see
+	// roles/lacks.go.
+	Lacks []Lack
 
 	// Claimed is true if Spans includes all content that the store had beyond its checkpoint when ingestion stopped. Claimed has no
 	// meaning if the field Above is empty.
