@@ -53,6 +53,8 @@ const (
 	maxBurst = time.Second
 	// localAnswersPerRefusal limits the prompt refusals of a localQueue. They cost nearly as much as answers from the page cache.
 	localAnswersPerRefusal = 4
+	// catchUpInterval is how often a localQueue looks for requests in the kernel while no lookup waits. Each check wakes other threads.
+	catchUpInterval = 20 * time.Millisecond
 )
 
 // localQueue is a queue for lookups that read the backend in this process. It is safe for concurrent use.
@@ -65,6 +67,7 @@ type localQueue struct {
 	batch     int32                     // the number of finished lookups from which their places are freed
 	finished  atomic.Int32              // finished lookups that still have their place
 	busySince atomic.Pointer[time.Time] // nil if the last lookup did not have to wait
+	caughtUp  time.Time                 // when poller.CatchUp last returned; owned by the goroutine that ends a batch
 }
 
 func newLocalQueue(running int, metrics *finderMetrics) *localQueue {
@@ -98,10 +101,20 @@ func (q *localQueue) Leave() {
 	if q.finished.Add(1) != q.batch {
 		return
 	}
+	if q.busySince.Load() == nil && time.Since(q.caughtUp) < catchUpInterval {
+		q.freeFinished()
+		return
+	}
 	go func() {
 		poller.CatchUp()
-		for range q.finished.Swap(0) {
-			q.queue.turns.Leave()
-		}
+		q.caughtUp = time.Now()
+		q.freeFinished()
 	}()
+}
+
+// freeFinished frees the places of the finished lookups, and starts the next batch.
+func (q *localQueue) freeFinished() {
+	for range q.finished.Swap(0) {
+		q.queue.turns.Leave()
+	}
 }
