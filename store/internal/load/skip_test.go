@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -52,5 +53,32 @@ func TestSkipAheadNeedsTheOrderOfAnUnreadCheckpoint(t *testing.T) {
 	to := storeapi.ReadPoint{Ad: c[2].Ad, Height: 2}
 	if err := load.On(ownerWithGap(t, c)).SkipAhead("pub", to, storeapi.Order{}, storetest.Time); !errors.Is(err, storeapi.ErrUnplaced) {
 		t.Errorf("got error %v, want %v", err, storeapi.ErrUnplaced)
+	}
+}
+
+// If the store called a skipped ad older than its takeover, a new owner would assume a fork there, and would claim the ads in between.
+func TestSkippedAdIsNoForkPointForAnOlderCheckpoint(t *testing.T) {
+	const takeover, skipped, newest = 2, 6, 10
+	c := newTestChain(newest)
+	for _, role := range []rows.Role{rows.RoleOwner, rows.RoleHolder} {
+		s := openMember(t, vfs.NewMem())
+		at := rows.AdRef{Ad: c[takeover].Ad, Pos: rows.ResetStride}
+		storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", Time: storetest.Time, Mark: at, Height: takeover}})...)
+		head := rows.AdRef{Ad: c[newest].Ad, Prev: c[newest-1].Ad, Pos: 2 * rows.ResetStride}
+		storetest.Must(t, chains.On(s).AddScanned("pub", []rows.AdRef{head}, 0, &rows.Scan{Next: head.Prev, Pos: head.Pos - 1}))
+		bulk := load.On(s)
+		storetest.Must(t, bulk.SkipAhead("pub", storeapi.ReadPoint{Ad: head.Ad, Height: newest}, storeapi.Order{}, storetest.Time))
+		storetest.Must(t, bulk.AddForkPoint("pub", storeapi.ReadPoint{Ad: c[skipped].Ad}))
+		if role == rows.RoleHolder {
+			_, err := roles.On(s).CloseRoles([]peer.ID{"pub"}, storetest.Time)
+			storetest.Must(t, err)
+		}
+
+		for checkpoint, want := range map[int]cid.Cid{takeover: cid.Undef, newest: c[skipped].Ad} {
+			got, err := bulk.FindForkPoint("pub", c[checkpoint].Ad, []cid.Cid{c[skipped].Ad})
+			if err != nil || got.Ad != want {
+				t.Errorf("role %d, checkpoint at ad %d: got the fork point %v and error %v, want %v", role, checkpoint, got.Ad, err, want)
+			}
+		}
 	}
 }

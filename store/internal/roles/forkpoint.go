@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -45,12 +46,22 @@ func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) 
 		if !known || entry.Pos >= newer.Pos || entry.Pos > p.Progress.Mark.Pos {
 			continue
 		}
+		if entry.Pos < p.Progress.Epoch+resetStride && mayHaveSkippedAfter(p, newer.Pos) {
+			continue
+		}
 		place := p.Runs.At(entry.Pos)
 		if place.Height > 0 || isOnChainWithoutHeights(p, entry.Pos) || isCopiedFromChain(p, entry.Pos, abandoned) {
 			return storeapi.ReadPoint{Ad: ad, Chain: place.Chain, ChainHeight: place.Height}, nil
 		}
 	}
 	return storeapi.ReadPoint{}, nil
+}
+
+// mayHaveSkippedAfter reports whether the store may have skipped ahead without reading the ads that follow the position pos. If it later
+// copies such ads, or learns of a fork among them, they get positions below its takeover, although they are newer than the ad at pos.
+func mayHaveSkippedAfter(p *state.Publisher, pos rows.Position) bool {
+	// A holder has no Tail if its newest range was empty at the handoff. That range started where the holder has stopped.
+	return pos < cmp.Or(p.Assignment.Tail, p.Assignment.Stop.Pos)
 }
 
 // isOnChainWithoutHeights reports whether the ad at pos is on the current branch of a chain whose heights are unknown, as they are after
