@@ -291,15 +291,17 @@ func findOffChainHole(parts, hints []Part, source int, name string, wanted int) 
 // newAbandonedChain returns a graph of the closed ranges in parts, and the set of ends at which abandoned ranges stop. The caller must
 // call c.index before a search.
 //
-// The graph records the order of advertisements only within abandoned branches. If it had the full order, a range that starts on an
-// abandoned branch and ends on another branch would seem to include the rest of the abandoned branch.
+// The graph records the order of advertisements only within abandoned branches, and just before them. If it had the full order, a range
+// that starts on an abandoned branch and ends on another branch would seem to include the rest of the abandoned branch.
 func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	c, abandoned = newChain(), make(map[end]bool)
+	startsAbandoned := make(map[string]bool)
 	for i, p := range parts {
 		for _, name := range slices.Sorted(maps.Keys(p.abandoned())) {
 			r := p.abandoned()[name]
 			c.addPrecedence(r.From, r.To)
 			abandoned[c.endAt(r.To)] = true
+			startsAbandoned[r.From] = true
 		}
 		for _, r := range p.all() {
 			if !p.LacksContent && r.To != "" && !p.IsRewind(r) {
@@ -309,9 +311,11 @@ func newAbandonedChain(parts []Part) (c *Chain, abandoned map[end]bool) {
 	}
 	for i, p := range parts {
 		// A span that starts on an abandoned branch also ends on that branch, so it shows the order there. That holds even if its indexer
-		// is too full to notice the fork, and so does not report the span as abandoned.
+		// is too full to notice the fork, and so does not report the span as abandoned. A span that ends where an abandoned range starts
+		// shows which other ranges start early enough to include that range.
 		for _, span := range p.Spans {
-			if abandoned[c.ends[span.From]] && !p.MayCrossFork() {
+			adjoinsBranch := abandoned[c.ends[span.From]] || startsAbandoned[span.To]
+			if adjoinsBranch && !p.MayCrossFork() {
 				c.addPrecedence(span.From, span.To)
 			}
 		}

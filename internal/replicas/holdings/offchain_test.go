@@ -88,6 +88,17 @@ func TestSpanAcrossTheForkPointCountsAlthoughItsIndexerHasMissedTheFork(t *testi
 	}
 }
 
+func TestTailAcrossTheForkPointCountsAlthoughItsOwnerIsStuck(t *testing.T) {
+	holder := forkedParts("xF-L")[0]
+	holder.Ranges, holder.Spans = spans("-1"), spans("2-F F-L")
+	for tail, want := range map[string]int{"2-L": 2, "3-L": 1} {
+		owner := Part{Ranges: spans("1-"), Layout: &admin.Layout{Runs: spans(tail)}}
+		if got := OffChainCopies([]Part{holder, owner}, 0, 2); got != want {
+			t.Errorf("with the tail %s: got %d replicas of the abandoned range, want %d", tail, got, want)
+		}
+	}
+}
+
 func TestDrainingIndexerDoesNotPreventTheCopyOfABranch(t *testing.T) {
 	// The draining indexer has missed the fork, and reports that L precedes N, which is on the current branch.
 	draining := Part{Ranges: spans("N-9"), Spans: spans("F-L"), Layout: &admin.Layout{Order: []string{"F", "L", "N", "9"}}}
