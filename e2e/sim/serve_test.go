@@ -37,6 +37,9 @@ const (
 	// allows readyAnywayWithin.
 	readyWithin       = time.Minute
 	readyAnywayWithin = 4*time.Minute + 5*time.Second
+	// readyAfterStall is how long the manual lets a machine wait without progress. A machine that joins a full pool may get only the rest
+	// of a chain, and then waits in vain for the content of the frozen machines.
+	readyAfterStall = 45 * time.Second
 )
 
 // serveFlags are the flags that differ between the machines of a pool.
@@ -231,6 +234,8 @@ func (m *machine) awaitReady() {
 	m.w.locked(func() {
 		if slices.ContainsFunc(m.w.publishers, func(p *publisher) bool { return len(p.only) > 0 }) {
 			limit = readyAnywayWithin
+		} else if m.w.shape.hasCapacity() {
+			limit += readyAfterStall
 		}
 	})
 	for start := time.Now(); m.proc != nil && !m.passesHealthCheck(); time.Sleep(100 * time.Millisecond) {
