@@ -45,6 +45,7 @@ func (ix *Indexer) restartPool() restart.Pool {
 		Members:  ix.otherMembers,
 		Coverage: ix.admin.Coverage,
 		Held:     func() bool { return ix.disk.Frozen().By == admin.FrozenByMaintenance },
+		Copying:  ix.copier.IsCopying,
 		Allowed:  ix.policy.Replicates,
 		HTTP:     httpclients.Member(ix.cfg.host),
 		Log:      ix.log,

@@ -216,6 +216,9 @@ func (c *Copier) awaitBatch(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
+// IsCopying reports whether the indexer is copying content from another member.
+func (c *Copier) IsCopying() bool { return c.progress.Load() != nil }
+
 // Progress returns the progress of all running copies, both outgoing and incoming.
 func (c *Copier) Progress() []admin.Copy {
 	all := c.served.Served()

@@ -46,6 +46,8 @@ type Pool struct {
 	Coverage func(context.Context) (admin.Coverage, error)
 	// Held reports whether this indexer is frozen for maintenance.
 	Held func() bool
+	// Copying reports whether this indexer is copying content from another member.
+	Copying func() bool
 	// Allowed reports whether this indexer's policy lets it catch up with a publisher.
 	Allowed func(peer.ID) bool
 	HTTP    *http.Client
@@ -67,7 +69,8 @@ func (p Pool) CatchUp(ctx context.Context) {
 		s = p.survey(ctx)
 	}
 	// The targets stay fixed, because a replica of a busy publisher may never be level with another.
-	targets := s.contentOfReadyMembers()
+	allTargets := s.contentOfReadyMembers()
+	targets := slices.Clone(allTargets)
 	start, progressedAt, progress := time.Now(), time.Now(), uint64(0)
 	wasBehind := false
 	for s.own.canIngest() {
@@ -81,7 +84,7 @@ func (p Pool) CatchUp(ctx context.Context) {
 			return
 		}
 		wasBehind = true
-		if current := s.own.progress(targets); current != progress {
+		if current := s.own.progress(allTargets); current != progress || p.Copying() {
 			progress, progressedAt = current, time.Now()
 		}
 		if time.Since(progressedAt) >= stalledAfter || time.Since(start) >= catchUpWithin {

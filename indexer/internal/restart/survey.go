@@ -62,12 +62,16 @@ func (m member) isReady() bool   { return m.state == ready }
 func (m member) isAbsent() bool  { return m.state == absent }
 func (m member) canIngest() bool { return !m.isAbsent() && !m.header.Frozen && !m.header.Unwritable }
 
-// progress returns a number that changes whenever the member reads or applies an advertisement of one of the targets' publishers.
+// progress returns a number that changes whenever the member gets closer to one of the targets by reading or applying an advertisement.
+// Advertisements that are newer than a target do not count, because a busy publisher would then hide that the member has stalled.
 func (m member) progress(targets []holdings.Replica) (sum uint64) {
 	for _, target := range targets {
-		if r, ok := m.replicas[target.Publisher]; ok {
-			sum += holdings.Walked(r.CoveredPublisher) + holdings.Progress(r.CoveredPublisher)
+		r, ok := m.replicas[target.Publisher]
+		if !ok {
+			continue
 		}
+		sum += min(holdings.Walked(r.CoveredPublisher), holdings.Walked(target.CoveredPublisher))
+		sum += min(holdings.Progress(r.CoveredPublisher), holdings.Progress(target.CoveredPublisher))
 	}
 	return sum
 }
