@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,6 +45,8 @@ type run struct {
 	checker    *rig.Checker
 	rnd        *rand.Rand
 	phasesCPU  time.Duration // of the backlog and, in the production mix, the first live phase
+
+	reportedHeads map[*rig.Publisher]cid.Cid // the heads that awaitHeads has seen
 }
 
 // measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call the
@@ -213,34 +216,46 @@ func (r *run) ingestAll(ctx context.Context) error {
 }
 
 // awaitHeads waits until the system reports the head of every chain. It queries the system only while no blocks are
-// being fetched, so that the queries add little to the measured CPU time.
+// being fetched, so that the queries add little to the measured CPU time. It asks about each provider separately, because
+// a long list of all providers can be 30 seconds old.
 func (r *run) awaitHeads(ctx context.Context) error {
 	if r.system.isFloor() { // it fetches an advertisement before it acknowledges the announce
 		return nil
 	}
+	if r.reportedHeads == nil {
+		r.reportedHeads = make(map[*rig.Publisher]cid.Cid)
+	}
+	awaited := slices.DeleteFunc(slices.Clone(r.publishers.All), func(p *rig.Publisher) bool {
+		return p.Health == mix.Dead || r.reportedHeads[p] == r.publishers.HeadOf(p)
+	})
 	return rig.Poll(ctx, rig.Patience, "all chains to be ingested", func() (bool, error) {
 		if !r.publishers.Quiet() {
 			return false, nil
 		}
-		resp, body, err := rig.Get(ctx, r.system.providers.Pick()+"/providers", "application/json")
-		if err != nil || resp.StatusCode != http.StatusOK {
-			return false, err
-		}
-		var providers []struct{ LastAdvertisement cid.Cid }
-		if err := json.Unmarshal(body, &providers); err != nil {
-			return false, fmt.Errorf("decode /providers: %w", err)
-		}
-		reported := make(map[cid.Cid]bool)
-		for _, p := range providers {
-			reported[p.LastAdvertisement] = true
-		}
-		for _, p := range r.publishers.All {
-			if p.Health != mix.Dead && !reported[r.publishers.HeadOf(p)] {
-				return false, nil
+		for ; len(awaited) > 0; awaited = awaited[1:] {
+			p := awaited[0]
+			head, err := r.reportedHead(ctx, p)
+			if err != nil || head != r.publishers.HeadOf(p) {
+				return false, err
 			}
+			r.reportedHeads[p] = head
 		}
 		return true, nil
 	})
+}
+
+// reportedHead returns the newest advertisement of a publisher that the system reports, or cid.Undef if it reports none.
+func (r *run) reportedHead(ctx context.Context, p *rig.Publisher) (cid.Cid, error) {
+	path := "/providers/" + p.ID.String()
+	resp, body, err := rig.Get(ctx, r.system.providers.Pick()+path, "application/json")
+	if err != nil || resp.StatusCode != http.StatusOK {
+		return cid.Undef, err
+	}
+	var provider struct{ LastAdvertisement cid.Cid }
+	if err := json.Unmarshal(body, &provider); err != nil {
+		return cid.Undef, fmt.Errorf("decode %s: %w", path, err)
+	}
+	return provider.LastAdvertisement, nil
 }
 
 // measureMix runs the backlog, two phases that publish in real time, and then a phase with only lookups. The first live
