@@ -318,7 +318,9 @@ func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
 			case known:
 				continue
 			case requests.Follow != nil && endsOldSpan(t, e.Publisher, key):
-				continue // the walk must give this ad its own position, which shows the removals that the old span has yet to get
+				// This ad ends a span from an earlier epoch. Omit its entry, so that the walk gives the ad a position of its own.
+				// chains.SpansReflecting needs that position, because only the removals above it apply to the span.
+				continue
 			case fill == nil:
 			case top.Pos > t.Progress(e.Publisher).Mark.Pos && t.Progress(e.Publisher).Scans > 0:
 				continue // the ad may be in a section that a walk has yet to read, and the entry would stop that walk

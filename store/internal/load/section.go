@@ -354,8 +354,8 @@ func (c Store) Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (cl
 		return false, nil
 	}
 	if a.Role == rows.RoleOwner && (otherIsDivided || hasPieces(a)) {
-		// The keys need no check. Every ad that an owner has applied beyond its ranges is in a run that it can export, and other
-		// stores can also merge that ad.
+		// There is no need to look up each key's ad in the ranges. If an owner has applied an ad outside its ranges, the ad is in a run,
+		// which the owner can export like a range. Other stores can also get such an ad by a merge.
 		return true, nil
 	}
 	if err := c.s.Enter(); err != nil {

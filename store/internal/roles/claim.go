@@ -152,8 +152,8 @@ func hasTail(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner && len(p.Assignment.Above) > 0 && p.Progress.Multihashes > 0
 }
 
-// maxTailAtHandoff is the maximum number of ads in a tail that is recorded as spans, or in a borrowed range that is placed, during a
-// handoff. The limit exists because the assigner waits while those ads are scanned.
+// maxTailAtHandoff limits the number of ads that a handoff scans, because the assigner waits for the scan. An owner that is not frozen
+// does not record a longer tail as spans. The next owner scans at most this many ads of each borrowed range.
 const maxTailAtHandoff = 1 << 16
 
 // claimsAtHandoff reports whether an owner that is not frozen must record its tail as spans when it hands a publisher off. Normally that

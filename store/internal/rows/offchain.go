@@ -197,8 +197,8 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 		if rest[0].Height > 0 || rest[0].lastPos < firstFree {
 			return rs
 		}
-		// If a whole chain was abandoned, its Run starts at position 1. Move that start, so that the Run does not overlap the added
-		// names.
+		// The Runs that store the added names occupy the positions below firstFree. If a whole chain was abandoned, its Run also starts
+		// at position 1, so move its start above them.
 		rest[0].Pos = firstFree
 	}
 	return append(left, rest.makeRoom(len(left))...)
