@@ -46,6 +46,7 @@ func (t *Tracker) load() error {
 	for id, st := range states {
 		e := t.entry(id, now)
 		e.st, e.leftover = rebaseTimes(st, now), leftover[id]
+		e.contactAssumed = false // the store does not record it
 		t.publish(id, e)
 	}
 	for _, a := range announces {

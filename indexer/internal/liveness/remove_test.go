@@ -219,3 +219,17 @@ func TestMemberInheritsOnlyPlausibleSilence(t *testing.T) {
 		t.Errorf("after four hours, the vote is %q and the state %+v, want it hidden but not expired", vote, w.state(dead))
 	}
 }
+
+// The repair of damaged rows can leave a publisher in the store without a state. The indexer then copies the content from other members.
+func TestIndexerWithoutStateInheritsAllSilence(t *testing.T) {
+	t.Parallel()
+	w := openWorldWith(t, t.TempDir(), pollStart, Config{Polling: hourly})
+	dead := w.publish(0)
+	w.tracker.Snapshot() // notices the publisher
+	w.clock = w.clock.Add(time.Second)
+	w.tracker.Reached(dead, errNoResponse)
+	w.tracker.Inherit(dead, 100*time.Hour)
+	if !w.tracker.IsInactive(dead) {
+		t.Errorf("the state is %+v, want the publisher hidden, as it is at the member that has the content", w.state(dead))
+	}
+}

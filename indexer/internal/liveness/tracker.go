@@ -133,7 +133,8 @@ type publisherEntry struct {
 	pollStart   time.Time     // start of the poll in progress; zero if there is none
 	notBefore   time.Time     // no action is started before this time
 
-	// contactAssumed is true if st.Contact is not the time of a real contact, but that of an assignment or a restore.
+	// contactAssumed is true if st.Contact is not the time of a real contact, but that of an assignment, a restore or the creation of
+	// the entry.
 	contactAssumed bool
 
 	// leftover is true if an older release has removed the publisher's content, but has kept its progress or role. The removal must be
@@ -183,12 +184,12 @@ func (t *Tracker) wakeUp() { wait.Wake(t.wake) }
 // Reached as its callback.
 func (t *Tracker) SetSyncer(syncer Syncer) { t.syncs = syncer }
 
-// entry returns a publisher's entry. For an unknown publisher, it creates an entry whose last contact is the given
+// entry returns a publisher's entry. For an unknown publisher, it creates an entry, and assumes a contact at the given
 // time. The caller holds mu.
 func (t *Tracker) entry(id peer.ID, now time.Time) *publisherEntry {
 	e := t.entries[id]
 	if e == nil {
-		e = &publisherEntry{st: store.PublisherState{Contact: now}}
+		e = &publisherEntry{st: store.PublisherState{Contact: now}, contactAssumed: true}
 		t.entries[id] = e
 		t.phases[e.counted]++
 		t.changes.Note(id)
@@ -325,8 +326,8 @@ func (t *Tracker) Assigned(id peer.ID, silent time.Duration) {
 // before it copies that member's content, so that hidden content does not return to lookups.
 //
 // The last contacts of two members with a dead publisher are at most one polling interval apart. Any further silence at the other member
-// is that member's own fault, and is not inherited. An indexer that has not reached the publisher since its assignment or a restore
-// inherits all of it.
+// is that member's own fault, and is not inherited. An indexer that has not reached the publisher since its assignment, a restore
+// or the loss of its state inherits all of it.
 func (t *Tracker) Inherit(id peer.ID, silent time.Duration) {
 	t.mu.Lock()
 	raised := t.raiseSilence(id, silent)
