@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -107,6 +108,24 @@ func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
 		t.Errorf("roles after a restart: %+v, want released publishers to stay released", roles.Publishers)
 	}
 	n.wantFound(map[string]string{}, "released", "kept", "of both")
+}
+
+// TestReleaseDeletesAPendingAnnounce releases a publisher that has announced a head which it does not serve. A stored announce would keep
+// the store from purging the publisher's rows.
+func TestReleaseDeletesAPendingAnnounce(t *testing.T) {
+	t.Parallel()
+	n, a := startNode(t, pooled), newAuthor(t)
+	a.own(n)
+	a.publish("old", "metadata")
+	a.index(n)
+	if err := n.ix.ingester.Announce(t.Context(), a.info, cid.NewCidV1(cid.Raw, mhsOf("made up")[0])); err != nil {
+		t.Fatal(err)
+	}
+	out, err := n.roleClient().Release(t.Context(), []peer.ID{a.info.ID})
+	wantAll(t, out, err)
+	if announces, err := n.ix.store.Announced(); err != nil || len(announces) > 0 {
+		t.Errorf("stored announces after the release: %v, %v; want none", announces, err)
+	}
 }
 
 // TestImportedHeightsFollowAnotherOwner covers an imported replica, which does not know its height (the number of ads in its chain). It

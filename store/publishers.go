@@ -50,7 +50,7 @@ func (s *Store) UpdatePublisherState(publisher peer.ID, updateFn func(*Publisher
 //
 //   - removes each of the given providers as RemoveProvider does, if isGone returns true for all of that
 //     provider's publishers;
-//   - ends the store's role and resets the publisher's progress, as Release does;
+//   - ends the store's role, resets the publisher's progress and deletes its announced head, as Release does;
 //   - clears the publisher's addresses and sets its phase to PhaseRemoved;
 //   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
 func (s *Store) RetirePublisher(

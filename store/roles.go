@@ -99,7 +99,8 @@ func (s *Store) Unassign(publisher peer.ID) error { return s.roles.Unassign(publ
 
 // Release ends the store's role as owner or holder (former owner) of a publisher, and removes the given providers as
 // RetirePublisher does. It resets the publisher's progress, so the chain is fetched from scratch if the publisher is
-// assigned again. The change is durable when Release returns nil. Release reports whether the store knew the publisher.
+// assigned again. It also deletes the publisher's announced head. The change is durable when Release returns nil.
+// Release reports whether the store knew the publisher.
 func (s *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	return s.roles.Release(publisher, providers, gone)
 }

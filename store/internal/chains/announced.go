@@ -70,7 +70,12 @@ func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 		if err != nil || !ok || (head.Defined() && !a.Head.Equals(head)) {
 			return err
 		}
-		t.AnnouncedDeleted(publisher)
-		return t.Delete(rows.Key(&a, publisher))
+		return DeleteAnnounced(t, publisher)
 	})
+}
+
+// DeleteAnnounced deletes a publisher's announced head, if it has one.
+func DeleteAnnounced(t *state.Tx, publisher peer.ID) error {
+	t.AnnouncedDeleted(publisher)
+	return t.Delete(rows.PeerKey(rows.PrefixAnnounced, publisher))
 }

@@ -20,7 +20,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 		if !known {
 			return engine.ErrStop
 		}
-		return release(t, publisher, providers, gone)
+		// No sync will handle a pending announce, and its row would prevent the purge of the publisher's other rows.
+		return errors.Join(release(t, publisher, providers, gone), chains.DeleteAnnounced(t, publisher))
 	})
 	return known && err == nil, err
 }
@@ -79,7 +80,8 @@ func (c *Store) RetirePublisher(
 		if addrs := t.Publisher(publisher).Info.Addrs; len(addrs) > 0 {
 			st.Addrs = addrs
 		}
-		return errors.Join(release(t, publisher, providers, gone), t.SetInfo(publisher, rows.Publisher{}), t.Put(publisher, &st))
+		return errors.Join(release(t, publisher, providers, gone), chains.DeleteAnnounced(t, publisher),
+			t.SetInfo(publisher, rows.Publisher{}), t.Put(publisher, &st))
 	})
 	return st, done && err == nil, err
 }
