@@ -261,7 +261,7 @@ endif
 ifneq ($(OTHER),)
 	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow'; exit 1; }
 	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
-	cd bin/other && $(GO) build -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
+	cd bin/other && GOWORK=off $(GO) build -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
 	rm -rf bin/other
 endif
 	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
