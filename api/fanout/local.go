@@ -48,48 +48,57 @@ func (f *Finder) readLocally(ctx context.Context, l *link, mh multihash.Multihas
 }
 
 const (
-	// A localQueue refuses no lookup for lack of room until lookups have had to wait for this long without a break. A machine works off
-	// the requests that have piled up during a pause much sooner.
+	// A localQueue refuses no lookup for lack of room until it has been congested for this long. A machine works off the requests that
+	// have piled up during a pause much sooner.
 	maxBurst = time.Second
 	// localAnswersPerRefusal limits the prompt refusals of a localQueue. They cost nearly as much as answers from the page cache.
 	localAnswersPerRefusal = 4
-	// catchUpInterval is how often a localQueue looks for requests in the kernel while no lookup waits. Each check wakes other threads.
-	catchUpInterval = 20 * time.Millisecond
+	// A localQueue is congested for congestedFor after a request has waited for longer than toleratedWait, in the kernel or in the queue.
+	toleratedWait = 100 * time.Millisecond
+	congestedFor  = 250 * time.Millisecond
+	// probeInterval is the pause between two measurements of the wait in the kernel. Each measurement wakes other threads.
+	probeInterval = 20 * time.Millisecond
 )
 
 // localQueue is a queue for lookups that read the backend in this process. It is safe for concurrent use.
 //
-// A read from the page cache never blocks, so only one such lookup per thread runs at a time, however many wait in the kernel. A finished
-// lookup therefore keeps its place until the process has read the requests that have arrived in the meantime, as if it had waited for a
-// remote backend. Those requests then wait in the queue, where they are counted, and where clients take turns.
+// A read from the page cache never blocks, so only one such lookup per thread runs at a time, however many wait in the kernel. While the
+// queue is congested, a finished lookup therefore keeps its place until the process has read the requests that have arrived in the
+// meantime, as if it had waited for a remote backend. Those requests then wait in the queue, where they are counted, and where clients take
+// turns. That costs about a third of the machine's throughput, so a short backlog stays in the kernel.
 type localQueue struct {
-	queue     *queue
-	batch     int32                     // the number of finished lookups from which their places are freed
-	finished  atomic.Int32              // finished lookups that still have their place
-	busySince atomic.Pointer[time.Time] // nil if the last lookup did not have to wait
-	caughtUp  time.Time                 // when poller.CatchUp last returned; owned by the goroutine that ends a batch
+	queue      *queue
+	batch      int32                      // the number of finished lookups from which their places are freed
+	finished   atomic.Int32               // finished lookups that still have their place
+	congestion atomic.Pointer[congestion] // the latest one; nil if there was none
+	probed     atomic.Pointer[time.Time]  // when the last probe ended; nil while one is running
 }
+
+// congestion is a period in which requests wait for longer than toleratedWait.
+type congestion struct {
+	first, last time.Time // when the first and the last of these waits ended
+}
+
+// includes reports whether the congestion lasts until the given time. c may be nil.
+func (c *congestion) includes(t time.Time) bool { return c != nil && t.Sub(c.last) < congestedFor }
 
 func newLocalQueue(running int, metrics *finderMetrics) *localQueue {
 	q := newQueue(running, metrics)
 	q.answersPerRefusal = localAnswersPerRefusal
-	return &localQueue{queue: q, batch: int32(max(running/4, 1))}
+	local := &localQueue{queue: q, batch: int32(max(running/4, 1))}
+	local.probed.Store(new(time.Time))
+	return local
 }
 
 // enter is like queue.enter.
 func (q *localQueue) enter(ctx context.Context) (admission, bool) {
-	since := q.busySince.Load()
 	if q.queue.turns.TryEnter() {
-		if since != nil {
-			q.busySince.Store(nil)
-		}
 		return admission{q}, true
 	}
-	if since == nil {
-		since = new(time.Now())
-		q.busySince.Store(since)
-	}
-	admitted, ok := q.queue.wait(ctx, time.Since(*since) < maxBurst)
+	start, c := time.Now(), q.congestion.Load()
+	mayRefuse := c.includes(start) && c.last.Sub(c.first) >= maxBurst
+	admitted, ok := q.queue.wait(ctx, !mayRefuse)
+	q.recordWait(start)
 	if admitted.place != nil {
 		admitted.place = q
 	}
@@ -101,15 +110,41 @@ func (q *localQueue) Leave() {
 	if q.finished.Add(1) != q.batch {
 		return
 	}
-	if q.busySince.Load() == nil && time.Since(q.caughtUp) < catchUpInterval {
-		q.freeFinished()
+	if q.congestion.Load().includes(time.Now()) {
+		go func() {
+			q.catchUp()
+			q.freeFinished()
+		}()
 		return
 	}
-	go func() {
-		poller.CatchUp()
-		q.caughtUp = time.Now()
-		q.freeFinished()
-	}()
+	if last := q.probed.Load(); last != nil && time.Since(*last) >= probeInterval {
+		q.probed.Store(nil)
+		go func() {
+			q.catchUp()
+			q.probed.Store(new(time.Now()))
+		}()
+	}
+	q.freeFinished()
+}
+
+// catchUp returns when the process has read the requests that are waiting in the kernel, and records how long that took.
+func (q *localQueue) catchUp() {
+	start := time.Now()
+	poller.CatchUp()
+	q.recordWait(start)
+}
+
+// recordWait records a wait that has just ended.
+func (q *localQueue) recordWait(start time.Time) {
+	now := time.Now()
+	if now.Sub(start) <= toleratedWait {
+		return
+	}
+	next := &congestion{first: now, last: now}
+	if c := q.congestion.Load(); c.includes(now) {
+		next.first = c.first
+	}
+	q.congestion.Store(next)
 }
 
 // freeFinished frees the places of the finished lookups, and starts the next batch.
