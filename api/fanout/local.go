@@ -71,12 +71,13 @@ type localQueue struct {
 	batch      int32                      // the number of finished lookups from which their places are freed
 	finished   atomic.Int32               // finished lookups that still have their place
 	congestion atomic.Pointer[congestion] // the latest one; nil if there was none
+	stalled    atomic.Pointer[time.Time]  // since when lookups wait without a place being freed; nil if they do not
 	probed     atomic.Pointer[time.Time]  // when the last probe ended; nil while one is running
 }
 
 // congestion is a period in which requests wait for longer than toleratedWait.
 type congestion struct {
-	first, last time.Time // when the first and the last of these waits ended
+	first, last time.Time // when the first and the last of these waits were recorded
 }
 
 // includes reports whether the congestion lasts until the given time. c may be nil.
@@ -95,7 +96,13 @@ func (q *localQueue) enter(ctx context.Context) (admission, bool) {
 	if q.queue.turns.TryEnter() {
 		return admission{q}, true
 	}
-	start, c := time.Now(), q.congestion.Load()
+	start := time.Now()
+	if since := q.stalled.Load(); since != nil {
+		q.recordWait(*since) // if the disk hangs, no wait ends before it times out
+	} else {
+		q.stalled.Store(new(start))
+	}
+	c := q.congestion.Load()
 	mayRefuse := c.includes(start) && c.last.Sub(c.first) >= maxBurst
 	admitted, ok := q.queue.wait(ctx, !mayRefuse)
 	q.recordWait(start)
@@ -134,7 +141,7 @@ func (q *localQueue) catchUp() {
 	q.recordWait(start)
 }
 
-// recordWait records a wait that has just ended.
+// recordWait records that a request has waited since start.
 func (q *localQueue) recordWait(start time.Time) {
 	now := time.Now()
 	if now.Sub(start) <= toleratedWait {
@@ -152,4 +159,5 @@ func (q *localQueue) freeFinished() {
 	for range q.finished.Swap(0) {
 		q.queue.turns.Leave()
 	}
+	q.stalled.Store(nil)
 }

@@ -84,6 +84,21 @@ func TestMachineAloneRefusesLookupsWhileItsDiskHangs(t *testing.T) {
 	})
 }
 
+// Each lookup that runs without a place would block a thread for as long as the disk hangs.
+func TestMachineAloneStopsAdmittingABurstWhileItsDiskHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newAlone(1, "wait 1m")
+		var lookups sync.WaitGroup
+		defer lookups.Wait()
+		for start := time.Now(); time.Since(start) < maxBurst*3/2; time.Sleep(maxBurst / (2 * maxQueued)) {
+			lookups.Go(func() { oneFind(t, f) })
+		}
+		if took, missing := oneFind(t, f); took > maxQueueTime || !slices.Equal(missing, []string{selection.Overloaded}) {
+			t.Errorf("a lookup took %v and lacked %v, want a refusal within %v", took, missing, maxQueueTime)
+		}
+	})
+}
+
 func TestMachineAloneDoesNotWaitForASlowConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newAlone(1, "p/context/metadata")
