@@ -165,7 +165,7 @@ func (p *outgrownPool) replace(m *smallMachine) {
 		return nil
 	})
 	p.runOK("pool", "remove", m.ID)
-	m.Kill()
+	m.Daemon.Kill() // a removed machine exits, and may already have done so
 	p.machines = slices.DeleteFunc(slices.Clone(p.machines), func(other *smallMachine) bool { return other == m })
 }
 
