@@ -99,7 +99,12 @@ func (s *service) listen(flag string) net.Listener {
 	if s.err = checkListen(s.c, flag); s.err != nil {
 		return nil
 	}
-	ln, err := net.Listen("tcp", s.c.String(flag))
+	return s.listenOn(flag, s.c.String(flag))
+}
+
+// listenOn is like listen, but listens on a valid address that replaces the flag's value.
+func (s *service) listenOn(flag, addr string) net.Listener {
+	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		s.err = fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flag, err)
 		return nil
