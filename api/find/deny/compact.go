@@ -30,11 +30,32 @@ const (
 // headerEnd is the line that ends a header.
 const headerEnd = "---"
 
-// inHeader reports whether a line that is not a valid entry could belong to a YAML header. That is true for a YAML key,
-// a list item and an indented line, but not for a misspelled entry.
-func inHeader(line string) bool {
-	word, _ := cutWord(line)
-	return strings.HasSuffix(word, ":") || word == "-" || strings.TrimLeft(line, " \t") != line
+// headerFields lists the keys that the compact format defines for a header.
+var headerFields = []string{"version", "name", "description", "author", "hints"}
+
+// inHeader reports whether a line that is not a valid entry can belong to a YAML header. A header starts with a key. List items and
+// indented lines can only continue one. A mistyped entry must not pass for a line of a header, because it would be ignored.
+func inHeader(line string, isOpen bool) bool {
+	word, rest := cutWord(line)
+	if word == "-" || !strings.HasPrefix(line, word) {
+		return isOpen
+	}
+	key, isKey := strings.CutSuffix(word, ":")
+	if !isKey || slices.Contains(headerFields, key) {
+		return isKey
+	}
+	value, _ := cutWord(rest)
+	return !namesContentOrPeer(key) && !namesContentOrPeer(value) && !isKind(key)
+}
+
+func namesContentOrPeer(word string) bool {
+	_, err := find.ParseKey(word) // a peer ID is a multihash or a CID
+	return err == nil || word != "" && isRule(word)
+}
+
+func isKind(word string) bool {
+	kinds := []find.DenyKind{find.DenyMultihash, "cid", find.DenyDoubleHash, find.DenyProvider, find.DenyContext}
+	return slices.Contains(kinds, find.DenyKind(strings.ToLower(word)))
 }
 
 // checkVersion returns an error if line is a header line that declares an unsupported format version.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -45,9 +46,9 @@ func readFile(name string) (*set, error) {
 	case err != nil:
 		return nil, fmt.Errorf("denylist: %w; restore the file or create it (an empty file denies nothing)", err)
 	case !info.Mode().IsRegular():
-		return nil, fmt.Errorf("denylist %s: not a regular file; name a text file", name)
+		return nil, fmt.Errorf("denylist %s: not a regular file; name a text file", text.Name(name))
 	case info.Size() > fileLimits.bytes:
-		return nil, fmt.Errorf("denylist %s%w", name, tooMuch(fileLimits))
+		return nil, fmt.Errorf("denylist %s%w", text.Name(name), tooMuch(fileLimits))
 	}
 	f, err := os.Open(name)
 	if err != nil {
@@ -56,7 +57,7 @@ func readFile(name string) (*set, error) {
 	defer f.Close()
 	s, err := parse(f, fileLimits)
 	if err != nil {
-		return nil, fmt.Errorf("denylist %s%w", name, err)
+		return nil, fmt.Errorf("denylist %s%w", text.Name(name), err)
 	}
 	return s, nil
 }
@@ -80,8 +81,8 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	lines := bufio.NewScanner(io.TeeReader(limited, hash))
 	lines.Split(scanLines)
 	lines.Buffer(make([]byte, 0, maxEntry), maxLine+2)
-	// headerErr holds the parse error of a line that may belong to a YAML header. The error is discarded if a
-	// line that ends a header follows.
+	// headerErr holds the parse error of a line that may start a YAML header. The error is discarded if the header ends before the
+	// next entry.
 	var headerErr error
 	n, read, from := 0, 0, 0
 	for lines.Scan() {
@@ -103,11 +104,15 @@ func parse(r io.Reader, limits limits) (*set, error) {
 			return nil, fmt.Errorf(":%d: %w", n, err)
 		}
 		err = p.parseLine(n, strings.TrimSpace(text))
+		isEntry := err == nil && text != "" && text[0] != ' ' && text[0] != '#'
+		if isEntry && headerErr != nil {
+			return nil, headerErr
+		}
 		if err == nil || limited.N == 0 {
 			continue
 		}
 		err = fmt.Errorf(":%d: %w", n, err)
-		if !inHeader(text) {
+		if !inHeader(text, headerErr != nil) {
 			return nil, err
 		}
 		if headerErr == nil {
