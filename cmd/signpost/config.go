@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 const (
@@ -45,6 +47,7 @@ func configurableCommand(name string) *cli.Command {
 			return err
 		}
 		c.App.Metadata[metaSettings] = s
+		noteStrayVariables(c.App)
 		signal.Ignore(syscall.SIGPIPE) // unlike other commands, a daemon must survive a closed log pipe
 		return s.Explain(action(s.Ctx))
 	}
@@ -156,9 +159,7 @@ func sectionSettings(c *cli.Context) ([]*settings.Settings, error) {
 }
 
 func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
-	for _, note := range strayVariables(c.App) {
-		fmt.Fprintln(c.App.ErrWriter, note)
-	}
+	noteStrayVariables(c.App)
 	var good []checkedRole
 	for _, s := range all {
 		err := s.Role.Check(s.Ctx)
@@ -187,9 +188,12 @@ type checkedRole struct {
 	Given, Settings int // the number of explicitly set settings, and the total number of settings
 }
 
-// strayVariables returns a note for each environment variable that starts with SIGNPOST_ but matches no setting. Such
+// serviceLink matches the variables that Kubernetes sets for each Service in a namespace.
+var serviceLink = regexp.MustCompile(`_(SERVICE_HOST|PORT)(_|$)`)
+
+// noteStrayVariables prints a note for each environment variable that starts with SIGNPOST_ but matches no setting. Such
 // variables are not errors, because they may belong to another program.
-func strayVariables(app *cli.App) (notes []string) {
+func noteStrayVariables(app *cli.App) {
 	var known []string
 	var walk func([]*cli.Command)
 	walk = func(commands []*cli.Command) {
@@ -201,15 +205,14 @@ func strayVariables(app *cli.App) (notes []string) {
 		}
 	}
 	walk(app.Commands)
-	for _, v := range os.Environ() {
+	for _, v := range slices.Sorted(slices.Values(os.Environ())) {
 		name, _, _ := strings.Cut(v, "=")
-		if strings.HasPrefix(name, settings.EnvPrefix) && !slices.Contains(known, name) {
-			notes = append(notes, fmt.Sprintf(
-				"note: the environment variable %s is not a setting; did you mean %s?", name, settings.Nearest(known, name)))
+		canonical := strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+		if strings.HasPrefix(canonical, settings.EnvPrefix) && !slices.Contains(known, name) && !serviceLink.MatchString(name) {
+			fmt.Fprintf(app.ErrWriter, "note: the environment variable %s is not a setting; did you mean %s?\n",
+				text.Name(name), settings.Nearest(known, canonical))
 		}
 	}
-	slices.Sort(notes)
-	return notes
 }
 
 func runConfigShow(c *cli.Context, all []*settings.Settings) error {
@@ -324,7 +327,8 @@ func checkFlag(c *cli.Context, name string) (err error) {
 		list, err = openDenylist(c, discardLogger, nil)
 		if list.Left() != "" {
 			fmt.Fprintf(c.App.ErrWriter,
-				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n", name, value, list.Left())
+				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n",
+				name, text.Name(value), list.Left())
 		}
 	default:
 		free := value == "" && c.Command.Name == "dev" // signpost dev picks a free port for an empty address

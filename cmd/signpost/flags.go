@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/loglimit"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -250,7 +251,7 @@ func checkDataDir(c *cli.Context) error {
 	}
 	dir := c.String(flagData)
 	if _, err := os.Stat(filepath.Join(dir, "datastore")); err == nil {
-		return misused("--%s %s: this directory belongs to storetheindex; give Signpost its own directory", flagData, dir)
+		return misused("--%s %s: this directory belongs to storetheindex; give Signpost its own directory", flagData, text.Name(dir))
 	}
 	return nil
 }

@@ -154,6 +154,9 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 			if err := checkArgs(c); err != nil {
 				return err
 			}
+			if err := settings.CheckGiven(c, argsAfter(c)); err != nil {
+				return err
+			}
 			if err := settings.ExpandPaths(c); err != nil {
 				return err
 			}

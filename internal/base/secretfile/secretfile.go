@@ -9,12 +9,14 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 const (
@@ -49,11 +51,11 @@ func restrict(file string) error {
 	err = os.Chmod(file, mode.Perm()&^forbiddenMode)
 	switch {
 	case mode&othersRead != 0 && err != nil:
-		return fmt.Errorf("%s: other users can read it; run: chmod 600 %s", file, file)
+		return fmt.Errorf("%s: other users can read it; run: chmod 600 %s", text.Name(file), text.ShellPath(file))
 	case mode&othersRead != 0:
 		slog.Warn("a secret file was readable by other users until now; replace the secret if someone else may have read it", "file", file)
 	case mode&othersWrite != 0 && err != nil:
-		return fmt.Errorf("%s: other users can change it; run: chmod 600 %s", file, file)
+		return fmt.Errorf("%s: other users can change it; run: chmod 600 %s", text.Name(file), text.ShellPath(file))
 	case mode&othersWrite != 0:
 		slog.Warn("a secret file was writable by other users until now; check that it is unchanged", "file", file)
 	}
@@ -66,7 +68,23 @@ func Read(file string) ([]byte, error) {
 	if err := restrict(file); err != nil {
 		return nil, err
 	}
-	return os.ReadFile(file)
+	return readLimited(file)
+}
+
+// maxBytes limits the size of a secret file. The largest secret is an RSA key of a few KiB.
+const maxBytes = 64 << 10
+
+func readLimited(file string) ([]byte, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(io.LimitReader(f, maxBytes+1))
+	if len(content) > maxBytes {
+		return nil, fmt.Errorf("%s: it has more than %d bytes, so it is not a key or a secret", text.Name(file), maxBytes)
+	}
+	return content, err
 }
 
 // ReadOrCreate is like [Read], but if the file does not exist, it first creates the file atomically with the given
@@ -94,7 +112,7 @@ func ReadOrCreate(file string, fresh []byte) ([]byte, error) {
 	if err := durable.SyncDir(filepath.Dir(file)); err != nil {
 		return nil, err
 	}
-	return os.ReadFile(file)
+	return readLimited(file)
 }
 
 // NewIndexSecret returns a random index secret.

@@ -36,6 +36,14 @@ func Shell(value string) string {
 	return "$'" + word.String() + "'"
 }
 
+// ShellPath is like [Shell], but also prevents a command from reading the path as a flag.
+func ShellPath(path string) string {
+	if strings.HasPrefix(path, "-") {
+		path = "./" + path
+	}
+	return Shell(path)
+}
+
 // isPlain reports whether a character needs no quotes in a shell.
 func isPlain(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_./:=@%+", r)

@@ -13,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -71,7 +72,7 @@ type fileValue struct {
 }
 
 // ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose
-// sections are combined. The error lists all problems, each with its line.
+// sections are combined. The error lists the first problems, each with its line.
 func (rs Roles) ReadFile(path string) (*File, error) {
 	raw, text, err := readText(path)
 	if err != nil {
@@ -82,13 +83,13 @@ func (rs Roles) ReadFile(path string) (*File, error) {
 		return nil, Misused("%v", syntaxError(path, raw, text))
 	}
 	f := &File{path: path, roles: rs, lines: strings.Split(string(text), "\n"), sections: make(map[string]map[string]fileValue)}
-	var errs []error
+	var found problems
 	for _, root := range roots {
-		errs = append(errs, f.checkTags(root)...)
-		errs = append(errs, f.readSections(root)...)
+		f.checkTags(root, &found)
+		f.readSections(root, &found)
 	}
-	if len(errs) > 0 {
-		return nil, Misused("%v", errors.Join(errs...))
+	if err := found.err(); err != nil {
+		return nil, err
 	}
 	return f, nil
 }
@@ -113,16 +114,15 @@ var plainTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq
 
 // checkTags rejects YAML tags such as !env or !include in the node n and its descendants. Other programs evaluate such
 // tags, but Signpost does not.
-func (f *File) checkTags(n *yaml.Node) (errs []error) {
+func (f *File) checkTags(n *yaml.Node, found *problems) {
 	if n.Style&yaml.TaggedStyle != 0 && !slices.Contains(plainTags, n.Tag) {
-		errs = append(errs,
-			fmt.Errorf("%s: the YAML tag %s is not supported; write the value itself, in quotes if it begins with an exclamation mark",
+		found.add(
+			fmt.Errorf("%s: the YAML tag %.80s is not supported; write the value itself, in quotes if it begins with an exclamation mark",
 				f.at(n.Line), n.Tag))
 	}
 	for _, child := range n.Content {
-		errs = append(errs, f.checkTags(child)...)
+		f.checkTags(child, found)
 	}
-	return errs
 }
 
 // spansLines reports whether n is an unquoted value that spans several lines. YAML joins such lines, so a setting that
@@ -137,42 +137,43 @@ func (f *File) Has(role string) bool { return f.sections[role] != nil }
 // Text returns the unparsed value of a flag in the section of a role, or "". The items of a list are separated by commas.
 func (f *File) Text(role, flag string) string { return strings.Join(f.sections[role][flag].texts, ",") }
 
-func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", f.path, line) }
+func (f *File) at(line int) string { return fmt.Sprintf("%s:%d", text.Name(f.path), line) }
 
-func (f *File) readSections(root *yaml.Node) (errs []error) {
+func (f *File) readSections(root *yaml.Node, found *problems) {
 	if root.Kind == yaml.ScalarNode && root.Tag == "!!null" { // an empty document
-		return nil
+		return
 	}
 	if root.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s: want sections, such as indexer: with its settings below, indented", f.at(root.Line))}
+		found.add(fmt.Errorf("%s: want sections, such as indexer: with its settings below, indented", f.at(root.Line)))
+		return
 	}
-	for n := 0; n < len(root.Content); n += 2 {
+	for n := 0; n < len(root.Content) && !found.isFull(); n += 2 {
 		key, body := root.Content[n], root.Content[n+1]
 		r, known := f.roles.Named(strings.ToLower(key.Value))
 		switch {
 		case !known:
-			errs = append(errs, fmt.Errorf("%s: unknown section %q; did you mean %q? Sections are %s",
+			found.add(fmt.Errorf("%s: unknown section %.80q; did you mean %q? Sections are %s",
 				f.at(key.Line), key.Value, Nearest(f.roles.Names(), key.Value), strings.Join(f.roles.Names(), ", ")))
 		case f.sections[r.Name] != nil:
-			errs = append(errs, fmt.Errorf("%s: section %s appears twice; merge the two", f.at(key.Line), r.Name))
+			found.add(fmt.Errorf("%s: section %s appears twice; merge the two", f.at(key.Line), r.Name))
 		default:
 			section := make(map[string]fileValue)
 			f.sections[r.Name] = section
-			errs = append(errs, f.readSection(r, body, section)...)
+			f.readSection(r, body, section, found)
 		}
 	}
-	return errs
 }
 
-func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (errs []error) {
+func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue, found *problems) {
 	if body.Kind == yaml.ScalarNode && body.Tag == "!!null" {
-		return nil
+		return
 	}
 	if body.Kind != yaml.MappingNode {
-		return []error{fmt.Errorf("%s: section %s: want settings, such as %s: info", f.at(body.Line), r.Name, "log-level")}
+		found.add(fmt.Errorf("%s: section %s: want settings, such as %s: info", f.at(body.Line), r.Name, "log-level"))
+		return
 	}
 	flags := r.Flags()
-	for n := 0; n < len(body.Content); n += 2 {
+	for n := 0; n < len(body.Content) && !found.isFull(); n += 2 {
 		key, value := body.Content[n], body.Content[n+1]
 		name := strings.ToLower(key.Value)
 		v, err := readValue(flags[name], value)
@@ -189,14 +190,13 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 			err = fmt.Errorf("%s.%s: the value continues on the next line; check the indentation there, or quote the value", r.Name, name)
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", f.at(key.Line), err))
+			found.add(fmt.Errorf("%s: %w", f.at(key.Line), err))
 			continue
 		}
 		v.line = key.Line
 		v.shownAsDefault = strings.Trim(value.LineComment, "# \t") == sourceDefault
 		into[name] = v
 	}
-	return errs
 }
 
 // unknownKey returns the error for an unknown key. The error suggests the most similar key of the same section. If the
@@ -206,7 +206,8 @@ func (f *File) unknownKey(r Role, name string) error {
 		return fmt.Errorf(
 			"%s.%s: a settings file cannot include another one; use --%s or %s", r.Name, name, FlagConfig, Env(FlagConfig)[0])
 	}
-	text := fmt.Sprintf("unknown key %q in section %s; did you mean %q?", name, r.Name, Nearest(slices.Sorted(maps.Keys(r.Flags())), name))
+	nearest := Nearest(slices.Sorted(maps.Keys(r.Flags())), name)
+	text := fmt.Sprintf("unknown key %.80q in section %s; did you mean %q?", name, r.Name, nearest)
 	for _, other := range f.roles {
 		if other.Flags()[name] != nil {
 			return fmt.Errorf("%s It is a key of section %s", text, other.Name)
@@ -244,6 +245,8 @@ func readValue(f cli.Flag, n *yaml.Node) (fileValue, error) {
 
 // Nearest returns the string in the list that is most similar to the given word.
 func Nearest(known []string, word string) string {
+	const maxCompared = 80 // longer than any known word
+	word = word[:min(len(word), maxCompared)]
 	flags := make([]cli.Flag, len(known))
 	for n, k := range known {
 		flags[n] = &cli.StringFlag{Name: k}

@@ -29,7 +29,7 @@ const minKeyLength = 32
 // that is given in place of its file, and a remote location.
 func ExpandPaths(c *cli.Context) error {
 	for _, f := range c.Command.Flags {
-		if pathPlaceholder.MatchString(f.(cli.DocGenerationFlag).GetUsage()) {
+		if pathPlaceholder.MatchString(usageOf(f)) {
 			if err := expandFlag(c, f); err != nil {
 				return Misused("--%s: %v", f.Names()[0], err)
 			}

@@ -5,7 +5,6 @@ package settings
 
 import (
 	"cmp"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -168,9 +168,9 @@ func (s *Settings) applyFile() error {
 		return nil
 	}
 	if len(s.File.sections) > 0 && !s.File.Has(s.Role.Name) {
-		fmt.Fprintf(s.Ctx.App.ErrWriter, "warning: %s has no section %s, so none of its settings apply\n", s.File.path, s.Role.Name)
+		fmt.Fprintf(s.Ctx.App.ErrWriter, "warning: %s has no section %s, so none of its settings apply\n", text.Name(s.File.path), s.Role.Name)
 	}
-	var errs []error
+	var problems problems
 	for _, f := range s.Command.Flags {
 		name := f.Names()[0]
 		v, given := s.File.sections[s.Role.Name][name]
@@ -182,16 +182,15 @@ func (s *Settings) applyFile() error {
 		}
 		where := s.File.at(v.line)
 		for _, text := range v.texts {
-			if err := s.Ctx.Set(name, text); err != nil {
-				errs = append(errs, fmt.Errorf("%s: %s.%s %q: give %s", where, s.Role.Name, name, text, ValueKind(f)))
+			if err := checkLiteral(f, text, fromFile); err != nil {
+				problems.add(fmt.Errorf("%s: %s.%s: %w", where, s.Role.Name, name, err))
+			} else if err := s.Ctx.Set(name, text); err != nil {
+				problems.add(fmt.Errorf("%s: %s.%s %.80q: give %s", where, s.Role.Name, name, text, ValueKind(f)))
 			}
 		}
 		s.sources[name] = where
 	}
-	if len(errs) > 0 {
-		return Misused("%v", errors.Join(errs...))
-	}
-	return nil
+	return problems.err()
 }
 
 // Texts returns the value of f as text: one string per item for a List, and a single string otherwise.
@@ -252,7 +251,7 @@ var namedFlag = regexp.MustCompile(`--([a-z0-9]+(?:-[a-z0-9]+)*)`)
 
 // Misused returns a usage error, which makes the process exit with code 2. The message should name the flag and the
 // remedy.
-func Misused(format string, args ...any) error { return cli.Exit(fmt.Sprintf(format, args...), 2) }
+func Misused(format string, args ...any) error { return cli.Exit(fmt.Errorf(format, args...), 2) }
 
 // UsageError is the OnUsageError handler of all commands.
 func UsageError(c *cli.Context, err error, _ bool) error {
