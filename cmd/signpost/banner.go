@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
@@ -33,7 +34,7 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, "signpost serve: %s, data in %s\n", title, dir)
+	fmt.Fprintf(&b, "signpost serve: %s, data in %s\n", title, text.Name(dir))
 	fmt.Fprintf(&b, "  lookups and announces  %s\n", describeListener(public, member.Address()))
 	fmt.Fprintf(&b, "  pool port              %s\n", member.Address())
 	fmt.Fprintf(&b, "  follows                %s\n", cmp.Or(strings.Join(follow.PublicURLs(n.Follows()), ", "), "no other index"))
@@ -50,7 +51,7 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
 	fmt.Fprintf(&b, "  state                  %s\n", member.Host().Advice.Complete(advice.PoolList.With()))
 	if alone {
-		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", filepath.Join(dir, membership.TokenFile))
+		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", text.Name(filepath.Join(dir, membership.TokenFile)))
 		fmt.Fprintf(&b, "  %s\n", advice.JoinCommand("DIR", member.Address(), quota))
 	}
 	rule := strings.Repeat("=", bannerWidth)

@@ -262,7 +262,7 @@ func (p *devPool) listenAt(port string) net.Listener {
 func (p *devPool) printURLs() {
 	out := p.c.App.ErrWriter
 	find := unlessDefault(flagFind, p.ready.Frontend.HTTP, defaultFindURL)
-	fmt.Fprintf(out, "\nsignpost dev: a pool of %s, data in %s\n", text.Count(len(p.ready.Indexers), "indexer"), p.dir)
+	fmt.Fprintf(out, "\nsignpost dev: a pool of %s, data in %s\n", text.Count(len(p.ready.Indexers), "indexer"), text.Name(p.dir))
 	fmt.Fprintf(out, "  lookups    %s   (signpost find CID%s)\n", p.ready.Frontend.HTTP, find)
 	fmt.Fprintf(out, "  announces  %s   (signpost publish PATH%s%s)\n", p.ready.Assigner.HTTP,
 		unlessDefault(flagAnnounce, p.ready.Assigner.HTTP, defaultAnnounceURL), find)

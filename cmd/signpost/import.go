@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
@@ -101,15 +102,15 @@ func printImported(c *cli.Context, data string, r *importer.Result) error {
 	if r.Equal < r.Sampled {
 		return fmt.Errorf("%d of %d answers differ", r.Sampled-r.Equal, r.Sampled)
 	}
-	start := "signpost indexer --data " + data
+	start := "signpost indexer --data " + text.Shell(data)
 	if file := c.String(flagIndexSecret); file != "" {
-		start += " --" + flagIndexSecret + " " + file
+		start += " --" + flagIndexSecret + " " + text.Shell(file)
 	}
 	if r.AnyPublisher {
 		start += " --" + flagAnyPublisher
 	}
 	for _, arg := range r.Flags {
-		start += " " + arg
+		start += " " + text.Shell(arg)
 	}
 	fmt.Fprintf(c.App.ErrWriter, "now start the indexer: %s\n", start)
 	return nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -46,7 +47,11 @@ func importWith(t *testing.T, config, providerRow string) (output string, start 
 	if code != 0 || !ok {
 		t.Fatalf("import: exit code %d:\n%s%s", code, out, errs)
 	}
-	return out, strings.Fields(advice)
+	words, err := exec.Command("sh", "-c", `printf '%s\n' `+advice).Output()
+	if err != nil {
+		t.Fatalf("a shell cannot read %q: %v", advice, err)
+	}
+	return out, strings.Split(strings.TrimSpace(string(words)), "\n")
 }
 
 // startImported starts an indexer on loopback with the arguments that importWith returned.

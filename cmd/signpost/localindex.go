@@ -66,7 +66,7 @@ func suggestData(c *cli.Context, err error) error {
 	case strings.Contains(said, "--"+flagData):
 		return err
 	case needsTLS && isDefault:
-		remedy = "for signpost serve, add --data " + cmp.Or(localIndexDir(c.Context), "DIR")
+		remedy = "for signpost serve, add --data " + text.Shell(cmp.Or(localIndexDir(c.Context), "DIR"))
 	case needsTLS && at != "":
 		remedy = "for signpost serve, give --data DIR and --admin HOST:PORT, and for another daemon, an https URL"
 	case needsTLS:

@@ -6,6 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -25,7 +26,7 @@ func newTokenCommand() *cli.Command {
 				return err
 			}
 			return show(c, struct{ File string }{path}, func(screen.Layout) string {
-				return "the token is in " + path + "; copy that file to the --" + flagTokenFile + " of every machine\n"
+				return "the token is in " + text.Name(path) + "; copy that file to the --" + flagTokenFile + " of every machine\n"
 			})
 		},
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
@@ -159,7 +160,7 @@ func checkedText(r checkResult, repaired bool) string {
 		t.Line("and %d more", more)
 	}
 	for _, path := range r.Aside {
-		t.Line("quarantined: %s", path)
+		t.Line("quarantined: %s", text.Name(path))
 	}
 	isLog := func(line string) bool { return strings.HasPrefix(line, "log: ") }
 	switch {

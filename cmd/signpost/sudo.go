@@ -7,6 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/owner"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // checkOwners refuses to run a daemon as root with the state of another user. A daemon is often killed, so it cannot be relied on to
@@ -20,7 +21,7 @@ func checkOwners(c *cli.Context) error {
 			continue // an assigner with a pool file may share SIGNPOST_DATA with another daemon
 		}
 		if err := owner.Check(c.String(flag)); err != nil {
-			return misused("--%s %s: %v", flag, c.String(flag), err)
+			return misused("--%s %s: %v", flag, text.Name(c.String(flag)), err)
 		}
 	}
 	return nil

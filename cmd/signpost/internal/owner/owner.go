@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"syscall"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 const (
@@ -48,10 +50,10 @@ func Check(path string) error {
 	}
 	name := fmt.Sprintf("'#%d'", uid) // the syntax of sudo for a user without a name
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
-		name = u.Username
+		name = text.Shell(u.Username)
 	}
 	return fmt.Errorf("it belongs to user %s, who could not use the files that root would create; "+
-		"run this command with sudo -u %s, or give it to root for good with chown -R root %s", name, name, path)
+		"run this command with sudo -u %s, or give it to root for good with chown -R root %s", name, name, text.ShellPath(path))
 }
 
 // isPersonsEmptyDir reports whether path is an empty directory that does not belong to a service. People create those for daemons that
@@ -97,7 +99,8 @@ func Preserve(dir string, write func() error) error {
 		return tree.Lchown(name, uid, gid)
 	})
 	if err != nil {
-		return errors.Join(writeErr, fmt.Errorf("give new files to the owner of %s: %w; run chown -R %d:%d %s", dir, err, uid, gid, dir))
+		err = fmt.Errorf("give new files to the owner of %s: %w; run chown -R %d:%d %s", text.Name(dir), err, uid, gid, text.ShellPath(dir))
+		return errors.Join(writeErr, err)
 	}
 	return writeErr
 }

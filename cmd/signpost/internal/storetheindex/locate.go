@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // location is the directory from which the datastore or the value store is read.
@@ -108,14 +110,15 @@ func checkComplete(dir string, stores []location) error {
 
 // note returns a message for the operator, or "" if the store is read from its configured location inside dir.
 func (l location) note(dir string) string {
+	reading := l.setting + ": reading " + text.Name(l.path)
 	if l.outside {
-		return fmt.Sprintf("%s: reading %s, which is outside %s, because that directory has no copy of it", l.setting, l.path, dir)
+		return reading + ", which is outside " + text.Name(dir) + ", because that directory has no copy of it"
 	}
 	if target, err := os.Readlink(l.path); err == nil {
-		return fmt.Sprintf("%s: reading %s, which is a symbolic link to %s", l.setting, l.path, target)
+		return reading + ", which is a symbolic link to " + text.Name(target)
 	}
 	if l.copied {
-		return fmt.Sprintf("%s: reading %s instead of %s", l.setting, l.path, l.configured)
+		return reading + " instead of " + text.Name(l.configured)
 	}
 	return ""
 }
