@@ -68,6 +68,9 @@ type Config struct {
 	Assigners []string
 	// CurrentAssigners, if not nil, is called every second. It returns the base URLs that replace Assigner and Assigners.
 	CurrentAssigners func() []string
+	// Token returns a token that the assigners and indexers accept, which is needed to list the pool's members from another machine
+	// or as another user. It is called for each request, and may be nil.
+	Token func() string
 	// Announces, if not nil, serves /announce and /ingest/announce on Listener.
 	Announces http.Handler
 	// Local may be nil. Lookups prefer it to other replicas, and read it directly. That bypasses the indexer's denylist, so
