@@ -32,10 +32,18 @@ const (
 	// extends it before each write with [http.ResponseController.SetWriteDeadline].
 	//
 	// This is an implementation detail of Signpost.
-	WriteTimeout    = 30 * time.Second
-	idleTimeout     = 2 * time.Minute
-	maxHeaderBytes  = 64 << 10
-	maxConns        = 8000
+	WriteTimeout = 30 * time.Second
+	// idleTimeout exceeds the time for which proxies reuse an idle connection: 600 seconds at Google's load balancer, and 900 at
+	// Cloudflare. If the server closed it first, a request in flight would fail. Idle connections are the first to be evicted.
+	idleTimeout    = 16 * time.Minute
+	maxHeaderBytes = 64 << 10
+	maxConns       = 8000
+	// maxStreams limits the concurrent requests of one HTTP/2 connection. A browser opens only one, and queues further requests.
+	maxStreams = 250
+	// These limit the memory for the input of one HTTP/2 connection. Both default to 1 MiB.
+	maxFrameBytes  = 16 << 10
+	maxUnreadBytes = 256 << 10
+
 	shutdownTimeout = 5 * time.Second
 	// stragglerTimeout is how long shutdown waits for handlers to return after it has closed their connections.
 	stragglerTimeout = time.Second
@@ -49,8 +57,9 @@ const (
 // have returned, unless one ignores its context, in which case Serve logs an error.
 //
 // At most 8000 connections are served concurrently. To make room for another, Serve closes a connection of the client
-// that has most, preferably an idle one. A panic in a handler closes only that handler's connection. Serve returns nil
-// if it stopped because ctx was done, and the listener's error otherwise.
+// that has most, preferably an idle one. All HTTP/2 connections together can have as many concurrent requests, which
+// clients share in the same way. A panic in a handler aborts only that handler's response. Serve returns nil if it
+// stopped because ctx was done, and the listener's error otherwise.
 //
 // This is an implementation detail of Signpost.
 func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logger) error {
@@ -87,9 +96,10 @@ func serve(ctx context.Context, draining <-chan struct{}, ln net.Listener, h htt
 			log.Warn("too many connections; closing some to make room", "listener", ln.Addr(), "client", client, "connections", left)
 		})
 	})
+	h = fair.LimitStreams(logPanics(closeWhenDraining(h, draining), log), capacity)
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
 	srv := &http.Server{
-		Handler:           fair.MarkBusy(trackRunning(logPanics(closeWhenDraining(h, draining), log), &running)),
+		Handler:           fair.MarkBusy(trackRunning(h, &running)),
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       readHeaderTimeout, // trackRunning extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
@@ -99,6 +109,13 @@ func serve(ctx context.Context, draining <-chan struct{}, ln net.Listener, h htt
 		BaseContext:       func(net.Listener) context.Context { return requests },
 		ConnContext:       conns.ConnContext,
 		ConnState:         conns.ConnState,
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          maxStreams,
+			MaxReadFrameSize:              maxFrameBytes,
+			MaxReceiveBufferPerConnection: maxUnreadBytes,
+			MaxReceiveBufferPerStream:     maxUnreadBytes,
+			WriteByteTimeout:              WriteTimeout, // the timeout of a response does not interrupt a blocked connection
+		},
 	}
 	var listener net.Listener = conns
 	shutdownFastPath := func(context.Context) error { return nil }

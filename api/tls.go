@@ -118,26 +118,22 @@ func (t *TLS) Roots() *x509.CertPool {
 	return t.roots.Get()
 }
 
-// ListenHTTP2 is like [TLS.Listen], but also offers HTTP/2 and does not request client certificates. Some clients, such
-// as Kubo, fetch content only over HTTP/2. It is not suitable for servers that accept multiplexed lookup connections.
-func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.listen(ln, false, "h2", "http/1.1") }
+// ListenHTTP2 is [TLS.Listen] without client certificates.
+func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.Listen(ln, false) }
 
 // Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If acceptClientCerts is true,
-// clients may authenticate with a certificate, but are not required to. The listener offers only HTTP/1.1, because
-// multiplexed lookup connections need the HTTP/1.1 Upgrade mechanism.
+// clients may authenticate with a certificate, but are not required to. The listener offers HTTP/2, HTTP/1.1 and HTTP/1.0.
 func (t *TLS) Listen(ln net.Listener, acceptClientCerts bool) net.Listener {
-	return t.listen(ln, acceptClientCerts, "http/1.1")
-}
-
-func (t *TLS) listen(ln net.Listener, clients bool, protocols ...string) net.Listener {
 	if !t.HasCert() {
 		return ln
 	}
 	cfg := &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: protocols,
+		MinVersion: tls.VersionTLS12,
+		// The handshake fails if a client names only protocols that are not in this list.
+		NextProtos:     []string{"h2", "http/1.1", "http/1.0"},
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.cert.Get(), nil },
 	}
-	if clients && t.clients != nil {
+	if acceptClientCerts && t.clients != nil {
 		cfg.ClientAuth = tls.VerifyClientCertIfGiven
 		cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 			c := cfg.Clone()
@@ -151,7 +147,7 @@ func (t *TLS) listen(ln net.Listener, clients bool, protocols ...string) net.Lis
 // secure marks a TLS listener created by this package.
 type secure struct{ net.Listener }
 
-// IsTLS reports whether ln is a TLS listener returned by [TLS.Listen] or [TLS.ListenHTTP2].
+// IsTLS reports whether ln is a TLS listener returned by [TLS.Listen].
 //
 // This is an implementation detail of Signpost.
 func IsTLS(ln net.Listener) bool {

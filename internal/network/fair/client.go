@@ -2,6 +2,7 @@
 // all of a resource. When a resource runs out, the client that uses most of it loses:
 //
 //   - [Conns] limits the connections of a listener.
+//   - [LimitStreams] limits the requests on its HTTP/2 connections.
 //   - [Slots] limits requests that may last long, such as long polls.
 //   - [Queue] limits short operations, and lets the clients that wait for one take turns.
 //

@@ -20,6 +20,7 @@ type Slot struct {
 	slots     *Slots
 	size      int
 	displaced chan struct{}
+	interrupt func() // may be nil
 	account   *account
 	element   *list.Element // in account.items; nil after the slot is freed
 }
@@ -28,7 +29,10 @@ type Slot struct {
 func NewSlots(capacity int) *Slots { return &Slots{capacity: capacity} }
 
 // Acquire returns a slot of a positive size for the client of ctx, or nil if the request is refused. The caller must release the slot.
-func (s *Slots) Acquire(ctx context.Context, size int) *Slot {
+func (s *Slots) Acquire(ctx context.Context, size int) *Slot { return s.acquire(ctx, size, nil) }
+
+// acquire is like Acquire. If the slot is displaced, interrupt is called while s.mu is held.
+func (s *Slots) acquire(ctx context.Context, size int, interrupt func()) *Slot {
 	client := Client(ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -40,8 +44,11 @@ func (s *Slots) Acquire(ctx context.Context, size int) *Slot {
 		newest := loser.items.Back().Value.(*Slot)
 		newest.free()
 		close(newest.displaced)
+		if newest.interrupt != nil {
+			newest.interrupt()
+		}
 	}
-	slot := &Slot{slots: s, size: size, displaced: make(chan struct{}), account: s.usage.add(client, size)}
+	slot := &Slot{slots: s, size: size, displaced: make(chan struct{}), interrupt: interrupt, account: s.usage.add(client, size)}
 	slot.element = slot.account.items.PushBack(slot)
 	return slot
 }

@@ -92,6 +92,11 @@ func (c *serverConn) read(timeout time.Duration) bool {
 		c.readUntil = until.Add(deadlineSlack / 2)
 		_ = c.conn.SetReadDeadline(c.readUntil)
 	}
+	if c.parser.template.TLS != nil {
+		// TLS replies to a key update during a read. If that write misses the deadline of the previous response, all later writes fail.
+		c.writeUntil = time.Time{}
+		_ = c.conn.SetWriteDeadline(c.readUntil)
+	}
 	select {
 	case <-c.l.stopping: // check again: setting the deadline may have overwritten Shutdown's deadline
 		return false
