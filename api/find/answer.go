@@ -53,9 +53,8 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		Query:     q,
 		QueryKey:  key,
 		Format:    format{h, ndjson, wantsPosition(r)},
-		// Do not stream to HTTP/1.0 clients, which cannot receive trailers. Do not stream to frontends (whose queries
-		// have a seed) either, because they gain nothing from it.
-		Stream: ndjson && r.ProtoAtLeast(1, 1) && q.Seed == 0,
+		// Do not stream to frontends (whose queries have a seed), because they gain nothing from it.
+		Stream: ndjson && q.Seed == 0,
 	})
 	h.metrics.results.Add(float64(a.Count))
 	if a.Streamed {

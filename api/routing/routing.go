@@ -200,7 +200,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		Query:     q.Query,
 		QueryKey:  q.key,
 		Format:    format{ndjson},
-		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 has no trailers, which a stream may need
+		Stream:    ndjson,
 
 		OtherProtocols: !ndjson,
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // rotationPool is the minimum number of records that a lookup requests from the Finder, even if the client asked for
@@ -57,7 +58,7 @@ type Request[R any] struct {
 	// QueryKey is Query.Encode(). It may be empty if Query is zero or has a Seed.
 	QueryKey string
 	Format   Format[R]
-	// Stream allows the response to be streamed if an indexer is slow.
+	// Stream allows the response to be streamed if an indexer is slow and the client can use a stream.
 	Stream bool
 	// OtherProtocols asks for Found.Others. It is for formats that merge the results of a provider into one record.
 	OtherProtocols bool
@@ -118,7 +119,7 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 		c.keepOrder = s.KeepsOrder(&req.Query, 0)
 	}
 
-	if req.Stream {
+	if req.Stream && canStream(r) {
 		c.stream = &stream[R, P]{collector: c, w: w, r: r, format: req.Format, limit: req.Query.Max()}
 		defer c.stream.stop()
 		c.query.Stream = c.stream
@@ -139,6 +140,12 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 		return c.stream.finish(found)
 	}
 	return a
+}
+
+// canStream reports whether a client can use a streamed response, which reports its outcome in trailers. HTTP/1.0 has none, and browsers
+// hide them. In a browser, Helia also reads no result before the response has ended, so a stream would only make it wait longer.
+func canStream(r *http.Request) bool {
+	return r.ProtoAtLeast(1, 1) && !httpheader.IsFromBrowser(r.Header)
 }
 
 // NewSeed returns a random value for selection.Query.Seed.

@@ -79,7 +79,7 @@ func (c *canaries) failure() error {
 
 // check looks up one canary. If that is missing, it also looks up those that are not known to be missing.
 func (c *canaries) check(lookUp func(key string) finding) {
-	keys := c.next()
+	keys, knownMissing := c.next()
 	if len(keys) == 0 {
 		return
 	}
@@ -92,15 +92,16 @@ func (c *canaries) check(lookUp func(key string) finding) {
 		}
 		lookups.Wait()
 	}
-	c.record(keys, findings)
+	c.record(keys, findings, knownMissing)
 }
 
-// next returns the canary whose turn it is, followed by all others that are not known to be missing.
-func (c *canaries) next() (keys []string) {
+// next returns the canary whose turn it is, followed by all others that are not known to be missing. It also returns the number of
+// the remaining ones.
+func (c *canaries) next() (keys []string, knownMissing int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.list) == 0 {
-		return nil
+		return nil, 0
 	}
 	c.turn = (c.turn + 1) % len(c.list)
 	keys = []string{c.list[c.turn].key}
@@ -109,10 +110,12 @@ func (c *canaries) next() (keys []string) {
 			keys = append(keys, each.key)
 		}
 	}
-	return keys
+	return keys, len(c.list) - len(keys)
 }
 
-func (c *canaries) record(keys []string, findings []finding) {
+// record evaluates a check. Canaries that were added during the check do not count, because hits from a CDN's cache can replace all
+// canaries faster than they are looked up.
+func (c *canaries) record(keys []string, findings []finding, knownMissing int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	isMissing := func(each canary) bool {
@@ -127,15 +130,11 @@ func (c *canaries) record(keys []string, findings []finding) {
 		c.lostSince = time.Time{}
 		return
 	}
-	lost := 0
 	for n := range c.list {
 		c.list[n].missing = c.list[n].missing || isMissing(c.list[n])
-		if c.list[n].missing {
-			lost++
-		}
 	}
 	switch {
-	case lost < minCanaries || lost < len(c.list):
+	case slices.Contains(findings, inconclusive) || len(keys)+knownMissing < minCanaries:
 	case c.lostSince.IsZero():
 		c.lostSince = time.Now()
 	case time.Since(c.lostSince) >= withdrawalAfter && len(c.countByProvider()) < minCanaries:

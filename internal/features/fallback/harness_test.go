@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -157,6 +158,13 @@ func (ix *index) fallBackTo(t *testing.T, other http.HandlerFunc) {
 }
 
 func isProbe(r *http.Request) bool { return asksForJSON(r) || r.URL.Query().Has("x-seed") }
+
+// asksFor reports whether r is a lookup of the named key, in any spelling.
+func asksFor(r *http.Request, name any) bool {
+	last := path.Base(r.URL.Path)
+	c, err := cid.Decode(last)
+	return last == hash(name).B58String() || err == nil && slices.Equal(c.Hash(), hash(name))
+}
 
 func asksForJSON(r *http.Request) bool {
 	return strings.Contains(r.URL.Path, "/multihash/") && !strings.Contains(r.Header.Get("Accept"), api.MediaNDJSON)

@@ -10,12 +10,12 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
@@ -30,8 +30,10 @@ import (
 // waits for the slowest backend. A miss therefore counts only if a recent request for JSON, with a random key, has succeeded, and
 // the index still finds keys that it has found before (canary.go).
 //
-// A probe also sends the same kind of request as a lookup. If that fails slowly, and no other lookup has had a response since it began,
-// the index is unresponsive. Probes overlap, so that one that hangs does not hide a recovery.
+// A probe also sends the same kind of request as a lookup. If that fails slowly, and no other probe or canary has had a response since it
+// began, the index is unresponsive. Probes overlap, so that one that hangs does not hide a recovery.
+//
+// The responses to clients' lookups prove nothing, because a CDN may have them in its cache. Each URL of a probe or a canary is new.
 
 const (
 	// Probes follow each other after probeInterval while there are misses or failures, and otherwise after idleProbeInterval.
@@ -62,10 +64,13 @@ type prober struct {
 	identifier *find.Client
 	wake       chan struct{}
 	last       atomic.Pointer[verdict]
-	answers    atomic.Uint64 // counts the responses to lookups
+	answers    atomic.Uint64 // counts the responses to the lookups of probes and canaries
 	canaries   canaries
+	failedAt   atomic.Pointer[time.Time] // when a probe last saw a failure; nil if none has
 	// client is for lookups. It has the URL to which base redirects, which saves a round trip, and returns errNotFound for a 404.
 	client atomic.Pointer[find.Client]
+	// uncached is like client, but no cache can answer its lookups.
+	uncached atomic.Pointer[find.Client]
 }
 
 func newProber(base *url.URL, hc *http.Client) (_ *prober, err error) {
@@ -78,13 +83,20 @@ func newProber(base *url.URL, hc *http.Client) (_ *prober, err error) {
 }
 
 func (p *prober) setClient(base *url.URL) error {
-	hc := *p.http
-	hc.Transport = notFoundAsError{hc.Transport}
-	client, err := find.NewClient(base.String(), &hc)
-	if err == nil {
-		p.client.Store(client)
+	plain, unique := *p.http, *p.http
+	plain.Transport = notFoundAsError{p.http.Transport}
+	unique.Transport = uniquePaths{plain.Transport}
+	client, err := find.NewClient(base.String(), &plain)
+	if err != nil {
+		return err
 	}
-	return err
+	uncached, err := find.NewClient(base.String(), &unique)
+	if err != nil {
+		return err
+	}
+	p.client.Store(client)
+	p.uncached.Store(uncached)
+	return nil
 }
 
 // run sends probes until ctx ends.
@@ -111,6 +123,9 @@ func (p *prober) run(ctx context.Context) {
 
 // publish makes v the current verdict, unless a later probe has overtaken it.
 func (p *prober) publish(v *verdict) {
+	if v.err != nil || p.failure() != nil {
+		p.failedAt.Store(&v.at)
+	}
 	for old := p.last.Load(); !old.started.After(v.started); old = p.last.Load() {
 		if p.last.CompareAndSwap(old, v) {
 			close(old.replaced)
@@ -134,13 +149,7 @@ func (p *prober) isUnresponsive() bool {
 	return last.stalled && last.answers == p.answers.Load()
 }
 
-// noteHit records the first result of a lookup.
-func (p *prober) noteHit(key string, provider peer.ID) {
-	p.answers.Add(1)
-	p.canaries.add(key, provider)
-}
-
-// noteOutcome records the end of a lookup, and reports whether the other index has answered it.
+// noteOutcome records the end of a lookup that no cache could answer, and reports whether the other index has answered it.
 func (p *prober) noteOutcome(err error) (answered bool) {
 	_, partial := errors.AsType[*find.PartialError](err)
 	answered = err == nil || errors.Is(err, errNotFound) || isDenial(err) || partial
@@ -150,8 +159,15 @@ func (p *prober) noteOutcome(err error) (answered bool) {
 	return answered
 }
 
-// confirmMiss returns nil if the response to a request that began at the given time can be trusted, although it has no results.
-func (p *prober) confirmMiss(ctx context.Context, requested time.Time) error {
+// confirmMiss returns nil if the response to a request that began at the given time can be trusted, although it has no results. miss is
+// the error of that request.
+func (p *prober) confirmMiss(ctx context.Context, requested time.Time, miss error) error {
+	if cached, ok := errors.AsType[cachedMiss](miss); ok {
+		// The failure may have lasted until the next probe.
+		if failedAt := p.failedAt.Load(); failedAt != nil && cached.storedAt.Before(failedAt.Add(probeInterval)) {
+			return cmp.Or(p.failure(), error(cached))
+		}
+	}
 	last := p.last.Load()
 	p.refresh()
 	if last.err != nil || requested.Sub(last.at) < verdictLifetime {
@@ -180,7 +196,7 @@ func (p *prober) probe(ctx context.Context) *verdict {
 	var requests sync.WaitGroup
 	requests.Go(func() { identifyErr = p.identifier.Identify(fetch.Patient(limited)) })
 	requests.Go(func() { jsonErr = p.lookUpAsJSON(limited, mh) })
-	_, err := p.lookUp(limited, mh)
+	_, err := lookUp(limited, p.client.Load(), mh)
 	if !p.noteOutcome(err) && time.Since(v.started) >= slowFailure {
 		v.stalled, stallErr = true, err
 	}
@@ -195,11 +211,11 @@ func (p *prober) probe(ctx context.Context) *verdict {
 	return v
 }
 
-// lookUp sends the same kind of request as a lookup, and reports whether the response has a result. The seed makes the URL unique, so that
-// no cache can answer.
-func (p *prober) lookUp(ctx context.Context, mh multihash.Multihash) (hit bool, err error) {
+// lookUp sends the same kind of request as a lookup, and reports whether the response has a result. The seed bypasses the cache of
+// a Signpost frontend.
+func lookUp(ctx context.Context, client *find.Client, mh multihash.Multihash) (hit bool, err error) {
 	q := selection.Query{LocalOnly: true, Seed: mathrand.Uint64() | 1}
-	_, err = p.client.Load().Select(ctx, mh, q, func(find.ProviderResult) bool {
+	_, err = client.Select(ctx, mh, q, func(find.ProviderResult) bool {
 		hit = true
 		return false
 	})
@@ -209,7 +225,7 @@ func (p *prober) lookUp(ctx context.Context, mh multihash.Multihash) (hit bool, 
 func (p *prober) lookUpCanary(ctx context.Context, key string) finding {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	hit, err := p.lookUp(ctx, multihash.Multihash(key))
+	hit, err := lookUp(ctx, p.uncached.Load(), multihash.Multihash(key))
 	p.noteOutcome(err)
 	switch {
 	case hit:
@@ -254,6 +270,12 @@ func (p *prober) lookUpAsJSON(ctx context.Context, mh multihash.Multihash) error
 
 var errNotFound = errors.New("status 404")
 
+// cachedMiss is a 404 from a cache. It matches errNotFound.
+type cachedMiss struct{ storedAt time.Time }
+
+func (cachedMiss) Error() string { return "a cache still has a 404 from a time when it was failing" }
+func (cachedMiss) Unwrap() error { return errNotFound }
+
 // notFoundAsError returns errNotFound instead of a 404, which find.Client would otherwise confirm with further requests.
 type notFoundAsError struct{ next http.RoundTripper }
 
@@ -265,6 +287,9 @@ func (t notFoundAsError) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	defer resp.Body.Close()
 	drain(resp.Body)
+	if age, err := strconv.ParseUint(resp.Header.Get("Age"), 10, 31); err == nil {
+		return nil, cachedMiss{time.Now().Add(-time.Duration(age+1) * time.Second)} // Age is rounded down
+	}
 	return nil, errNotFound
 }
 

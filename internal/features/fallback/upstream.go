@@ -29,7 +29,7 @@ const (
 	maxQueueTime = 400 * time.Millisecond
 	// requestTimeout exceeds maxWait, so that a late response is in the cache when the client retries.
 	requestTimeout = 15 * time.Second
-	// trialRate is the number of requests per second to an unresponsive index. No lookup waits for them, but a response ends that state.
+	// trialRate is the number of requests per second to an unresponsive index. No lookup waits for them, but hits become canaries.
 	trialRate = 2
 	// The rate and requestTimeout limit the requests in progress. maxConcurrent applies only if the rate is very high.
 	maxConcurrent = 1 << 14
@@ -177,15 +177,12 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 	defer b.release()
 	omitted, err := u.send(ctx, k, func(received find.ProviderResult) bool {
 		if len(b.results) == 0 && !k.isPeer {
-			u.prober.noteHit(k.id, received.Provider.ID)
+			u.prober.canaries.add(k.id, received.Provider.ID)
 		}
 		more := b.add(ctx, u.adopt(received))
 		progress(b.reply)
 		return more
 	})
-	if !k.isPeer {
-		u.prober.noteOutcome(err)
-	}
 	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
 		const maxReason = 256
 		reason := api.PlainText(fmt.Sprintf("the fallback index %s reports: %v", u.name, denied), maxReason)
@@ -200,7 +197,7 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 	case tooLong:
 		r.err = api.ErrTooLarge
 	case len(r.results) == 0 && (r.err == nil || errors.Is(r.err, errNotFound)):
-		r.err = u.prober.confirmMiss(ctx, started)
+		r.err = u.prober.confirmMiss(ctx, started, r.err)
 	}
 	if r.err != nil {
 		u.prober.refresh()

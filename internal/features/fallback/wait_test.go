@@ -103,7 +103,7 @@ func TestHitsWorkWhileMissesHang(t *testing.T) {
 		ix, other := newPair(t, Config{})
 		other.add("later", record("remote"))
 		ix.fallBackTo(t, hangsIf(func(r *http.Request) bool {
-			return !strings.HasSuffix(r.URL.Path, hash("theirs").B58String()) && !strings.HasSuffix(r.URL.Path, hash("later").B58String())
+			return !asksFor(r, "theirs") && !asksFor(r, "later")
 		}, other))
 		time.Sleep(time.Minute)
 		ix.expect(t, "/cid/"+cidOf("theirs"), 503, "") // nothing has shown yet that the index finds anything
