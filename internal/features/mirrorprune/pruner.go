@@ -59,10 +59,11 @@ type progress struct {
 
 // New returns a Pruner, which does nothing until Run is called.
 func New(cfg Config) *Pruner {
+	cfg.Files = patientFiles{cfg.Files, min(cfg.Interval, maxOutage)}
 	return &Pruner{cfg: cfg, pace: rate.NewLimiter(adsPerSecond, adsPerSecond), maxRemovals: maxRemovals}
 }
 
-// Run prunes the mirror until ctx is done. It logs errors, and tries again after Config.Interval.
+// Run prunes the mirror until ctx is done. A round that fails stays due, so the next check repeats it.
 func (p *Pruner) Run(ctx context.Context) error {
 	for {
 		done := make(chan struct{})
@@ -74,11 +75,13 @@ func (p *Pruner) Run(ctx context.Context) error {
 		case <-done:
 		case <-ctx.Done(): // a call to a network file system cannot be canceled, and must not delay a shutdown
 		}
-		if !wait.For(ctx, min(p.cfg.Interval/4, checkEvery)) {
+		if !wait.For(ctx, p.checkInterval()) {
 			return nil
 		}
 	}
 }
+
+func (p *Pruner) checkInterval() time.Duration { return min(p.cfg.Interval/4, checkEvery) }
 
 func (p *Pruner) runDueRounds(ctx context.Context) {
 	chains, err := p.cfg.Chains()
@@ -121,16 +124,18 @@ func (p *Pruner) runIfDue(ctx context.Context, r *round) {
 	if ctx.Err() != nil {
 		return
 	}
-	next.Time = start
 	log := p.cfg.Log.With("publisher", r.publisher, "ads", r.dropped, "elapsed", time.Since(start))
+	if err != nil && !errors.Is(err, errUnavailable) {
+		log.Warn("cannot prune the mirror; will retry", "in", p.checkInterval(), "err", err)
+		return
+	}
+	next.Time = start
 	if saveErr := errors.Join(os.MkdirAll(p.cfg.Dir, 0o755), durable.ReplaceJSON(path, next)); saveErr != nil {
 		log.Warn("cannot save the progress of pruning the mirror", "err", saveErr)
 	}
 	switch {
-	case errors.Is(err, errUnavailable):
-		log.Info("pruned only the newer part of a chain in the mirror", "err", err)
 	case err != nil:
-		log.Warn("cannot prune the mirror; will retry", "in", p.cfg.Interval, "err", err)
+		log.Info("pruned only the newer part of a chain in the mirror", "err", err)
 	case r.dropped > 0:
 		log.Info("dropped the entries of removed contexts from the mirror")
 	}

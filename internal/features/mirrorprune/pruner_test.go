@@ -37,6 +37,7 @@ type world struct {
 	files       map[cid.Cid]File
 	writeErr    error
 	reads       int
+	readErr     func() error // may be nil
 	maxRemovals int
 }
 
@@ -68,6 +69,11 @@ func (w *world) identity(seed byte) (crypto.PrivKey, peer.ID) {
 
 func (w *world) Read(_ context.Context, ad cid.Cid) (File, error) {
 	w.reads++
+	if w.readErr != nil {
+		if err := w.readErr(); err != nil {
+			return File{}, err
+		}
+	}
 	return w.files[ad], nil
 }
 
@@ -249,6 +255,34 @@ func TestGapsAndErrorsOnlyPostpone(t *testing.T) {
 		w.want(bare, mirrored, skipped)
 		w.want(missing, skippedLive)
 	})
+}
+
+func TestFailingMirrorDoesNotCostAnInterval(t *testing.T) {
+	for name, readErr := range map[string]func(w *world, start time.Time) error{
+		"busy at every third read": func(w *world, _ time.Time) error {
+			if w.reads%3 == 0 {
+				return errors.New("slow down")
+			}
+			return nil
+		},
+		"unreadable for hours": func(_ *world, start time.Time) error {
+			if time.Since(start) < interval+3*checkEvery {
+				return &os.PathError{Op: "open", Err: os.ErrPermission}
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				start := time.Now()
+				w.readErr = func() error { return readErr(w, start) }
+				removed := []cid.Cid{w.add("a"), w.add("a"), w.add("a")}
+				w.remove("a")
+				w.run(interval + 4*checkEvery)
+				w.want(bare, removed...)
+			})
+		})
+	}
 }
 
 func TestRoundWithoutRemovalsReadsOnlyNewAds(t *testing.T) {
