@@ -92,7 +92,7 @@ type File struct {
 	Bytes   int64
 	SHA256  string    // hex-encoded
 	Changed time.Time // modification time of the original
-	// Verified is when the stored file was last written or read back. It is zero if that is not known.
+	// Verified is when the stored file was last written, read back or found to be archived. It is zero if that is not known.
 	Verified time.Time `json:",omitzero"`
 }
 

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -57,7 +58,7 @@ func openPlace(ctx context.Context, url string, cfg objects.Config, patience tim
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", at, err)
+		return nil, fmt.Errorf("open %s: %w", text.Name(at.String()), text.QuotePath(err))
 	}
 	return p, nil
 }

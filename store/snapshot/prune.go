@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -51,6 +52,11 @@ func (t *taker) prune(ctx context.Context) error {
 		return nil
 	}
 	expired, needed, err := t.findExpired(ctx)
+	if s3client.IsArchived(err) { // the files that the snapshot needs are unknown
+		t.cfg.Logger.Warn("no old snapshots are removed while a manifest is archived; exempt "+manifestsDir+"/ from the lifecycle rule",
+			"err", err)
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
@@ -84,7 +85,7 @@ func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 		err = restore(ctx, p, m, cfg)
 	}
 	if err != nil {
-		return Restored{Manifest: m}, fmt.Errorf("restore from %s: %w", cfg.URL, err)
+		return Restored{Manifest: m}, fmt.Errorf("restore from %s: %w", text.Name(cfg.URL), err)
 	}
 	return Restored{Manifest: m, Elapsed: time.Since(start)}, nil
 }
@@ -135,7 +136,7 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 	}
 	lock, err := durable.LockDir(tmp)
 	if errors.Is(err, durable.ErrLocked) {
-		return fmt.Errorf("another restore into %s is running", cfg.Dir)
+		return fmt.Errorf("another restore into %s is running", text.Name(cfg.Dir))
 	}
 	if err == nil { // some network file systems cannot lock a directory
 		defer lock.Close()

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 )
 
@@ -22,7 +23,7 @@ func checkEmpty(dir string) error {
 	for _, e := range entries {
 		begun := killed && (e.Name() == restoreTempDir || slices.Contains(topLevelFiles, e.Name()))
 		if !begun && e.Name() != "lost+found" && e.Name() != backupfile.MustJoin {
-			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, dir, e.Name())
+			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, text.Name(dir), text.Name(e.Name()))
 		}
 	}
 	return nil
@@ -45,7 +46,7 @@ func checkNoOverwrite(dir string, m Manifest, given map[string][]byte) error {
 		case err != nil:
 			return err
 		case fmt.Sprintf("%x", sha256.Sum256(b)) != want:
-			return fmt.Errorf("%w: %s has a different %s", ErrNotEmpty, dir, name)
+			return fmt.Errorf("%w: %s has a different %s", ErrNotEmpty, text.Name(dir), name)
 		}
 	}
 	return nil
@@ -68,7 +69,7 @@ func removeStale(tmp string, m Manifest) error {
 		inStore := path.Dir(name) != "."
 		ours := e.IsDir() && (inStore || name == storeDir) || e.Type().IsRegular() && (inStore || slices.Contains(topLevelFiles, name))
 		if !ours {
-			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, tmp, name)
+			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, text.Name(tmp), text.Name(name))
 		}
 		if !needed[name] {
 			stale = append(stale, name)

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -59,6 +60,7 @@ type taker struct {
 	ids              []string        // IDs of the existing snapshots, oldest first
 	known            map[string]File // files of the newest readable snapshot, by path
 	hasLostFiles     bool            // one of those is missing at the backup location, or has the wrong size
+	archivedWarning  sync.Once
 
 	mu       sync.Mutex
 	stored   map[string]objects.Info // the files in the backup location, by name
@@ -155,6 +157,10 @@ func (t *taker) take(ctx context.Context) (err error) {
 func (t *taker) loadLastManifest(ctx context.Context) error {
 	for n := len(t.ids) - 1; n >= 0; n-- {
 		m, err := readManifest(ctx, t.place, t.ids[n])
+		if s3client.IsArchived(err) {
+			t.noteArchived(manifestName(t.ids[n]), err)
+			continue
+		}
 		if errors.Is(err, ErrDamaged) {
 			t.cfg.Logger.Warn("an older snapshot cannot be read", "snapshot", t.ids[n], "err", err)
 			continue

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -87,6 +88,11 @@ func (t *taker) findDamaged(ctx context.Context, files []File) (damaged []string
 			if isOutage || ctx.Err() != nil {
 				return fmt.Errorf("verify %s: %w", name, cmp.Or(err, ctx.Err()))
 			}
+			if s3client.IsArchived(err) {
+				// Copying the file again would defeat the lifecycle rule. It counts as verified, so that the others get their turn.
+				t.noteArchived(name, err)
+				err = nil
+			}
 			if err != nil {
 				t.cfg.Logger.Warn("a file of the backup is damaged or unreadable; copying it again", "file", name, "err", err)
 			}
@@ -102,6 +108,14 @@ func (t *taker) findDamaged(ctx context.Context, files []File) (damaged []string
 	}
 	err = g.Wait()
 	return damaged, err
+}
+
+// noteArchived logs the first archived file that a snapshot meets.
+func (t *taker) noteArchived(name string, err error) {
+	t.archivedWarning.Do(func() {
+		t.cfg.Logger.Warn("the bucket has archived files of the backup; they are not verified, and a restore must retrieve them first",
+			"file", name, "err", err)
+	})
 }
 
 // verify reads a stored file, and compares it with its entry in a manifest.

@@ -18,6 +18,13 @@ func Status(err error) int {
 	return resp.StatusCode
 }
 
+// IsArchived reports whether err says that an object is in an archive storage class, such as GLACIER or DEEP_ARCHIVE. The object is
+// intact, but cannot be read until someone restores it.
+func IsArchived(err error) bool {
+	resp, _ := errors.AsType[minio.ErrorResponse](err)
+	return resp.Code == "InvalidObjectState"
+}
+
 // IsTransient reports whether a transfer that failed with err may succeed later. Refusals and local disk errors are
 // permanent.
 func IsTransient(err error) bool {
@@ -44,6 +51,9 @@ func (c *Credentials) Explain(err error) error {
 		return err
 	}
 	err = fmt.Errorf("%w (HTTP %d, %s)", err, resp.StatusCode, resp.Code)
+	if IsArchived(err) {
+		return fmt.Errorf("%w; the object is archived, usually by a lifecycle rule of the bucket", err)
+	}
 	if why := c.whyAnonymous.Load(); why != nil && resp.StatusCode == http.StatusForbidden {
 		return fmt.Errorf("%w; the request had no credentials: %s", err, *why)
 	}
