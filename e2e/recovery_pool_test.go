@@ -102,7 +102,7 @@ func TestPoolIsRestored(t *testing.T) {
 	}
 	harness.CommandOK(t, args(backUp, live[2].Dir)...)
 	for _, s := range live {
-		checkNoSecrets(t, backup, s, "join-token", "index-secret", "identity.key")
+		checkNoSecrets(t, backup, s, "join-token", "identity.key")
 	}
 	dead.Leave()
 	lostEntries.LoseEntries()

@@ -60,7 +60,7 @@ func restoreStory(t *testing.T, dir, place string) {
 	first := harness.TakeSnapshot(t, ix, place)
 	publish(20, 220)
 	c.Announce(ix.Ingest)
-	second := harness.TakeSnapshot(t, ix, place, "--keep", "2") // while the ads are being ingested
+	second := harness.TakeSnapshot(t, ix, place, "--keep", "2", "--without-secret") // while the ads are being ingested
 	if second.CopiedFiles >= second.Files || second.Snapshot <= first.Snapshot {
 		t.Errorf("first %+v, second %+v: want a part of it copied", first, second)
 	}

@@ -106,7 +106,7 @@ func TestSecondSite(t *testing.T) {
 			"--admin-token-file", p.Token)...)
 	}
 
-	operate(first.indexer, "snapshot", bucket)
+	operate(first.indexer, "snapshot", bucket, "--index-secret", p.Secret)
 	newcomer, _ := newPublisher("newcomer")
 	afterSnapshot := publish(first, newcomer, "after the snapshot")
 	p.Outside.Run(harness.Binary, "restore", bucket, "--data", filepath.Join(p.Dir, "second"), "--index-secret", p.Secret)

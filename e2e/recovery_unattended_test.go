@@ -82,3 +82,43 @@ func TestBackupSurvivesAccidents(t *testing.T) {
 	s.Expect(t, "snapshot "+single, 0, "copying it again")
 	harness.CommandOK(t, restore...)
 }
+
+// TestDefaultBackupOutlastsTheDisk checks that a backup that succeeds without options is at its destination, is private, and is all that a
+// restore needs.
+func TestDefaultBackupOutlastsTheDisk(t *testing.T) {
+	t.Parallel()
+	dir := harness.WorkDir(t)
+	s := harness.StartServed(t, dir, "machine")
+	for folder, command := range map[string][]string{"": {"snapshot"}, s.ID: {"pool", "snapshot"}} {
+		mount := filepath.Join(t.TempDir(), "mnt")
+		dest, share := filepath.Join(mount, "backup"), mount+"-share"
+		backUp := append(command, dest, "--data", s.Dir)
+		harness.CommandOK(t, backUp...)
+		if err := errors.Join(os.Rename(mount, share), os.Mkdir(mount, 0o755)); err != nil {
+			t.Fatal(err)
+		}
+		refused(t, "without the share", "not mounted", backUp...)
+		if left, err := os.ReadDir(mount); err != nil || len(left) > 0 {
+			t.Errorf("%v has left %v (%v) in the mount point, want nothing", command, left, err)
+		}
+		harness.CommandOK(t, append(backUp, "--start-over")...)
+		harness.CommandOK(t, backUp...)
+
+		restored := filepath.Join(t.TempDir(), "restored")
+		harness.CommandOK(t, "restore", filepath.Join(share, "backup", folder), "--data", restored)
+		harness.CommandOK(t, "check", restored)
+		files, _ := filepath.Glob(filepath.Join(share, "backup", folder, "files", "*"))
+		for _, file := range files {
+			if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+				t.Errorf("%s: got %v (%v), want mode 600", file, info, err)
+			}
+		}
+	}
+
+	secret := filepath.Join(dir, "secret")
+	ix := harness.StartIndexer(t, dir, "separate", "--index-secret", secret)
+	backUp := []string{"snapshot", filepath.Join(dir, "backup"), "--admin", ix.Admin}
+	refused(t, "with the secret in an unknown place", "cannot be restored without the index secret", backUp...)
+	harness.CommandOK(t, append(backUp, "--index-secret", secret)...)
+	harness.CommandOK(t, "restore", backUp[1], "--data", filepath.Join(dir, "restored"))
+}

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/backup"
-	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
@@ -21,9 +21,10 @@ func poolSnapshotCommand() *cli.Command {
 		Description: forPool + "snapshot /var/backups/pool --keep 7 --data /var/lib/signpost\n\n" +
 			"Run it on any member. It copies a snapshot of each machine, with the pool's intents, policy and\n" +
 			"settings, to a folder of DEST that is named after the machine's peer ID. It copies only new\n" +
-			"files. If a machine fails, it backs up the others and exits with an error. Back up the index\n" +
-			"secret separately, or add --with-keys. doc/manual/recovery.md describes the restore.",
-		Flags:  append([]cli.Flag{memberFlag()}, snapshotFlags("add the index secret to the snapshots, unencrypted")...),
+			"files. If a machine fails, it backs up the others and exits with an error. The backup includes\n" +
+			"the index secret, so keep DEST private. doc/manual/recovery.md describes the restore.",
+		Flags: append([]cli.Flag{memberFlag()},
+			snapshotFlags("add the settings that may contain passwords, unencrypted, and accept a DEST that other users can read")...),
 		Action: endingOnHangup(runPoolSnapshot),
 	}
 }
@@ -38,11 +39,8 @@ func runPoolSnapshot(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	directory, err := membership.ReadDirectory(dir)
-	if err != nil {
-		return err
-	}
-	results, err := backup.Pool(c.Context, client, directory, cfg)
+	results, err := backup.Pool(c.Context, client, dir, cfg)
+	err = explainBackupError(err)
 	if len(results) == 0 {
 		return err
 	}
@@ -77,7 +75,7 @@ func listPoolSnapshots(c *cli.Context, folders []string) (err error) {
 	// A table would abbreviate the folders, which the operator must copy.
 	var t screen.Text
 	for _, r := range out {
-		t.Line("%s  %s  %9s  %s", r.Snapshot, r.Machine, screen.Bytes(r.Bytes), r.Source)
+		t.Line("%s  %s  %9s  %s", r.Snapshot, r.Machine, screen.Bytes(r.Bytes), text.Name(r.Source))
 	}
 	return errors.Join(err, show(c, out, func(screen.Layout) string { return t.String() }))
 }

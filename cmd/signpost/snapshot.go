@@ -23,6 +23,9 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"
@@ -31,9 +34,11 @@ import (
 )
 
 const (
-	flagKeep     = "keep"
-	flagRate     = "rate"
-	flagWithKeys = "with-keys"
+	flagKeep          = "keep"
+	flagRate          = "rate"
+	flagWithKeys      = "with-keys"
+	flagWithoutSecret = "without-secret"
+	flagStartOver     = "start-over"
 )
 
 func snapshotCommand() *cli.Command {
@@ -41,11 +46,12 @@ func snapshotCommand() *cli.Command {
 		"snapshot ./backup/indexer-1 --keep 7\n"+
 			"  signpost snapshot 's3://BUCKET/indexer-1?region=eu-west-1' --rate 50MiB\n\n"+
 			"Run it on the indexer's machine, as the indexer's user. Each indexer needs its own DEST, to\n"+
-			"which the command copies only new files. A snapshot does not include identity.key or the index\n"+
-			"secret: back up both separately. doc/manual/recovery.md has more details, including for\n"+
+			"which the command copies only new files. A snapshot includes the index secret, so keep DEST\n"+
+			"private, but not identity.key. doc/manual/recovery.md has more details, including for\n"+
 			"buckets. To back up all machines of a pool, use signpost pool snapshot.",
 		endingOnHangup(askIndexer(runSnapshot)),
-		snapshotFlags("add the indexer's private key and the index secret to the snapshot, unencrypted")...)
+		snapshotFlags("add the indexer's private key and the settings that may contain passwords, unencrypted, "+
+			"and accept a DEST that other users can read")...)
 }
 
 // endingOnHangup lets a backup release its checkpoints when its terminal or SSH connection is lost. SIGHUP interrupts it, except under
@@ -69,9 +75,11 @@ func snapshotFlags(withKeysUsage string) []cli.Flag {
 			Usage: "keep the newest `COUNT` snapshots at DEST and remove older ones; 0 to keep all"},
 		stringFlag(flagRate, "0", "copy at most `BYTES` per second; 0 for no limit"),
 		boolFlag(flagWithKeys, withKeysUsage),
+		boolFlag(flagWithoutSecret, "leave out the index secret; a restore then needs your own copy of it"),
+		boolFlag(flagStartOver, "accept a directory that has lost the snapshots of earlier runs"),
 		&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in the indexer's data directory",
 			EnvVars: settings.Env(flagIndexSecret),
-			Usage:   "`FILE` with the pool's index secret, for --with-keys"},
+			Usage:   "`FILE` with the pool's index secret"},
 		logLevelFlag(),
 	}
 }
@@ -96,7 +104,7 @@ func resultOf(m snapshot.Manifest, files int, bytes int64, took time.Duration) s
 		CopiedBytes: bytes, Seconds: took.Seconds()}
 }
 
-// backupConfig parses the flags of snapshotFlags. keys is used only with --with-keys.
+// backupConfig parses the flags of snapshotFlags. keys is used unless --without-secret is set.
 func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string, error)) (cfg backup.Config, err error) {
 	cfg.URL, cfg.Keep = c.Args().First(), c.Int(flagKeep)
 	if cfg.URL == "" {
@@ -108,7 +116,11 @@ func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string
 	if cfg.Keep < 0 {
 		return cfg, misused("--%s %d: give a number of snapshots, or 0 for all", flagKeep, cfg.Keep)
 	}
-	if c.Bool(flagWithKeys) {
+	cfg.WithKeys, cfg.StartOver = c.Bool(flagWithKeys), c.Bool(flagStartOver)
+	if cfg.WithKeys && c.Bool(flagWithoutSecret) {
+		return cfg, misused("--%s cannot be combined with --%s", flagWithKeys, flagWithoutSecret)
+	}
+	if !c.Bool(flagWithoutSecret) {
 		cfg.Keys = keys
 	}
 	var rateErr, logErr error
@@ -120,7 +132,7 @@ func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string
 func runSnapshot(c *cli.Context, client *admin.Client) error {
 	cfg, err := backupConfig(c, func(point admin.Checkpoint) (map[string]string, error) {
 		files, err := secretFiles(c, point.DataDir, point)
-		if err == nil {
+		if err == nil && c.Bool(flagWithKeys) {
 			files[snapshot.IdentityFile] = filepath.Join(point.DataDir, snapshot.IdentityFile)
 		}
 		return files, err
@@ -130,9 +142,22 @@ func runSnapshot(c *cli.Context, client *admin.Client) error {
 	}
 	taken, err := backup.Local(c.Context, client, cfg)
 	if err != nil {
-		return err
+		return explainBackupError(err)
 	}
 	return printSnapshot(c, taken)
+}
+
+// explainBackupError adds the remedy to an error about the destination.
+func explainBackupError(err error) error {
+	switch {
+	case errors.Is(err, backup.ErrEmptied):
+		return fmt.Errorf("%w, so nothing was written; if a disk or share is not mounted, mount it, and otherwise give --%s once",
+			err, flagStartOver)
+	case errors.Is(err, backup.ErrExposed):
+		return fmt.Errorf("%w, so nothing was written; mount it with a private file mode, or give --%s and keep a copy of the secret "+
+			"elsewhere. --%s accepts the risk", err, flagWithoutSecret, flagWithKeys)
+	}
+	return err
 }
 
 // secretFiles returns the file on this machine that has the index secret of a checkpoint, as a map from name to path.
@@ -144,10 +169,11 @@ func secretFiles(c *cli.Context, dataDir string, point admin.Checkpoint) (map[st
 	secret := cmp.Or(c.String(flagIndexSecret), filepath.Join(dataDir, snapshot.SecretFile))
 	b, err := readSecret(secret)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; the backup cannot be restored without the index secret: give its file with --%s, or give --%s if you "+
+			"keep a copy elsewhere", err, flagIndexSecret, flagWithoutSecret)
 	}
 	if store.SecretID(b) != point.Secret {
-		return nil, misused("--%s %s: this is not the indexer's secret", flagIndexSecret, secret)
+		return nil, misused("--%s %s: this is not the indexer's secret; give the file that the indexer uses", flagIndexSecret, text.Name(secret))
 	}
 	files[snapshot.SecretFile] = secret
 	return files, nil
@@ -156,20 +182,19 @@ func secretFiles(c *cli.Context, dataDir string, point admin.Checkpoint) (map[st
 // readSecret is like loadSecret, but fails if the file is missing.
 func readSecret(file string) ([]byte, error) {
 	if _, err := os.Stat(file); err != nil {
-		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, err)
+		return nil, fmt.Errorf("--%s: %w", flagIndexSecret, text.QuotePath(err))
 	}
 	return loadSecret(file)
 }
 
-// describeDestination returns a line that says where a backup is. It points out a directory on the file system of --data, which is also
-// what results from a share that is not mounted.
+// describeDestination returns a line that says where a backup is. It points out a directory on the file system of --data.
 func describeDestination(c *cli.Context) string {
 	place, _ := objects.Parse(c.Args().First()) // backupConfig has validated it
 	var dest, data syscall.Stat_t
 	if syscall.Stat(place.Dir, &dest) == nil && syscall.Stat(c.String(flagData), &data) == nil && dest.Dev == data.Dev {
-		return fmt.Sprintf("the backup is in %s, on the same file system as this machine's index\n", place)
+		return fmt.Sprintf("the backup is in %s, on the same file system as this machine's index\n", text.Name(place.String()))
 	}
-	return fmt.Sprintf("the backup is in %s\n", place)
+	return fmt.Sprintf("the backup is in %s\n", text.Name(place.String()))
 }
 
 func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
@@ -183,7 +208,7 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 		"%d older snapshots were removed\n",
 		r.Files, screen.Bytes(r.Bytes), screen.Bytes(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
 	fmt.Fprint(c.App.ErrWriter, describeDestination(c))
-	if m.Private() {
+	if m.Has(snapshot.IdentityFile) {
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot contains the indexer's private key and the index secret, unencrypted: "+
 			"anyone who can read it can impersonate the indexer")
 	}
@@ -198,7 +223,7 @@ func restoreCommand() *cli.Command {
 		Usage:     "create an indexer's data directory from a snapshot",
 		ArgsUsage: "SOURCE",
 		Description: forIndexer + "restore ./backup/indexer-1 --list\n" +
-			"  signpost restore ./backup/indexer-1 --data ./restored --index-secret /etc/signpost/index-secret\n\n" +
+			"  signpost restore ./backup/indexer-1 --data ./restored\n\n" +
 			"Then start an indexer with that --data: it fetches what is newer than the snapshot. With\n" +
 			"--identity it keeps its previous identity; without it, the pool sees a new indexer. If the\n" +
 			"command was killed, run it again. The backup of a pool has a SOURCE for each machine, which\n" +
@@ -232,22 +257,22 @@ func runRestore(c *cli.Context) error {
 		}
 	}
 	if file := c.String(flagIdentity); file != "" {
-		if cfg.Identity, err = os.ReadFile(file); err != nil {
-			return fmt.Errorf("--%s: %w", flagIdentity, err)
+		if cfg.Identity, err = secretfile.Read(file); err != nil {
+			return fmt.Errorf("--%s: %w", flagIdentity, text.QuotePath(err))
 		}
 		key, err := crypto.UnmarshalPrivateKey(cfg.Identity)
 		if err == nil {
 			node, err = peer.IDFromPrivateKey(key)
 		}
 		if err != nil {
-			return misused("--%s %s: %v", flagIdentity, file, err)
+			return misused("--%s %s: %v", flagIdentity, text.Name(file), err)
 		}
 	}
 	done, err := snapshot.Restore(c.Context, cfg)
 	if errors.Is(err, snapshot.ErrNotFound) {
 		if folders, _ := backup.Folders(c.Context, cfg.URL); len(folders) > 0 {
 			return misused("%s is the backup of a pool; give the folder of one machine, such as %s. --%s shows all of them",
-				cfg.URL, folders[0], flagList)
+				text.Name(cfg.URL), text.Name(folders[0]), flagList)
 		}
 	}
 	switch {
@@ -255,6 +280,9 @@ func runRestore(c *cli.Context) error {
 		return misused("%v; give the pool's --%s file: every indexer of the pool has it", err, flagIndexSecret)
 	case errors.Is(err, store.ErrOtherSecret):
 		return fmt.Errorf("--%s: %w; give the file of the pool to which this indexer belonged", flagIndexSecret, err)
+	case s3client.IsArchived(err):
+		return fmt.Errorf("%w. The backup is not damaged: retrieve all of its archived objects, as with aws s3api restore-object, "+
+			"and repeat this command, which continues where it has stopped", err)
 	case errors.Is(err, snapshot.ErrDamaged) && done.Manifest.ID != "":
 		return fmt.Errorf("%w; try another --%s. If the indexer still runs, delete the damaged file from the backup and take a new "+
 			"snapshot, which copies it again and verifies all others", err, flagSnapshot)
@@ -279,7 +307,7 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 	case identity == "" && !m.Has(snapshot.IdentityFile):
 		fmt.Fprintf(c.App.ErrWriter,
 			"the indexer will create a new identity when it starts, and the pool will see a new indexer. To keep the identity %s,\n"+
-				"put its identity.key into %s first\n", m.Node, cfg.Dir)
+				"put its identity.key into %s first\n", m.Node, text.Name(cfg.Dir))
 	case identity != "" && identity != m.Node:
 		fmt.Fprintf(c.App.ErrWriter, "the restored indexer has the identity %s, "+
 			"but the snapshot was taken of indexer %s\n", identity, m.Node)
@@ -314,8 +342,10 @@ func listSnapshots(c *cli.Context) error {
 	for n, m := range list {
 		out[n] = resultOf(m, 0, 0, 0)
 		keys := "not included"
-		if m.Private() {
+		if m.Has(snapshot.IdentityFile) {
 			keys = "included"
+		} else if m.Has(snapshot.SecretFile) {
+			keys = "index secret"
 		}
 		rows = append(rows, []any{
 			m.ID, ago(m.Time, time.Now()), screen.Bytes(m.Bytes()), len(m.Files), len(m.Marks), m.Format, keys, m.Node,

@@ -93,7 +93,7 @@ func TestBenchSecondSite(t *testing.T) {
 	copyThrough := func(server *harness.NetMachine, data string) (up, down harness.SnapshotTaken) {
 		t.Helper()
 		bucket := "s3://sites/first?endpoint=" + server.Serve(harness.NewSitesBucket(t))
-		up = parse(operate("snapshot", bucket, "--json"))
+		up = parse(operate("snapshot", bucket, "--index-secret", p.Secret, "--json"))
 		return up, parse(first.Run(harness.Binary, "restore", bucket, "--data", data, "--index-secret", p.Secret, "--json"))
 	}
 	nearUp, nearDown := copyThrough(first.NetMachine, filepath.Join(p.Dir, "near"))

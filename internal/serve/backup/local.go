@@ -20,6 +20,11 @@ type Config struct {
 	snapshot.TakeConfig
 	// Keys returns the value of TakeConfig.Private for a checkpoint. It is nil if the backup must not contain secrets.
 	Keys func(admin.Checkpoint) (map[string]string, error)
+	// WithKeys means that the user has asked for all secrets. The backup then has the settings that may contain passwords, and the
+	// destination need not keep files private.
+	WithKeys bool
+	// StartOver accepts a destination that has lost its snapshots.
+	StartOver bool
 }
 
 // withKeys returns the configuration for the snapshot of one checkpoint.
@@ -44,12 +49,19 @@ func Local(ctx context.Context, indexer admin.Snapshotter, cfg Config) (taken sn
 	if err != nil {
 		return taken, err
 	}
+	if err := cfg.checkDestination(l.DataDir); err != nil {
+		return taken, err
+	}
 	take.Checkpoint = l.Dir
 	state, err := cfg.localState(l.Checkpoint)
 	if err != nil {
 		return taken, fmt.Errorf("read the state of the pool: %w", err)
 	}
-	return l.take(ctx, take, state)
+	taken, err = l.take(ctx, take, state)
+	if taken.Manifest.ID != "" {
+		cfg.rememberDestination(l.DataDir, taken.Manifest.ID)
+	}
+	return taken, err
 }
 
 // localState reads the state of the pool from the indexer's data directory, which also works if the daemon is an older release.

@@ -30,7 +30,16 @@ type Result struct {
 //
 // All checkpoints are made concurrently before any is copied. Otherwise content that moves between two machines during the backup could
 // be missing from both snapshots. The snapshots have the same time, and therefore the same ID.
-func Pool(ctx context.Context, client *membership.Client, d *membership.Directory, cfg Config) (results []Result, err error) {
+//
+// dataDir is the data directory of the member on this machine.
+func Pool(ctx context.Context, client *membership.Client, dataDir string, cfg Config) (results []Result, err error) {
+	d, err := membership.ReadDirectory(dataDir)
+	if err != nil {
+		return nil, err
+	}
+	if err := cfg.checkDestination(dataDir); err != nil {
+		return nil, err
+	}
 	start := time.Now().UTC()
 	machines := slices.DeleteFunc(slices.Clone(d.Machines), func(m membership.Machine) bool { return !m.Indexer })
 	sources, errs := fetch.All(machines, len(machines), func(m membership.Machine) (*source, error) {
@@ -52,6 +61,9 @@ func Pool(ctx context.Context, client *membership.Client, d *membership.Director
 		if errs[i] != nil {
 			errs[i] = fmt.Errorf("the backup lacks the machine %s: %w", m.Address, errs[i])
 		}
+	}
+	if len(results) > 0 {
+		cfg.rememberDestination(dataDir, results[0].Manifest.ID)
 	}
 	if errors.Join(errs...) == nil && cfg.Keep > 0 { // an incomplete backup must not displace a complete one
 		for i := range results {

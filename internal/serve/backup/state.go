@@ -15,10 +15,10 @@ func stateFile(path string, value any) (snapshot.StateFile, error) {
 	return snapshot.StateFile{Path: path, Content: content}, err
 }
 
-// withoutSecrets deletes the settings that have a URL with credentials or a query, unless the backup may contain secrets.
+// withoutSecrets deletes the settings that have a URL with credentials or a query, unless the user has asked for them.
 func (cfg Config) withoutSecrets(roster membership.Roster) membership.Roster {
 	for name, value := range roster.Settings {
-		if cfg.Keys == nil && bytes.ContainsAny(value, "@?") {
+		if !cfg.WithKeys && bytes.ContainsAny(value, "@?") {
 			cfg.Logger.Warn("the snapshot omits a setting that may contain a password; set it again after a restore", "flag", "--"+name)
 			delete(roster.Settings, name)
 		}

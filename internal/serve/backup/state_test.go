@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -18,9 +17,7 @@ func TestCredentialsAreBackedUpOnlyWithKeys(t *testing.T) {
 		for _, withKeys := range []bool{false, true} {
 			var cfg Config
 			cfg.Logger = slog.New(slog.DiscardHandler)
-			if withKeys {
-				cfg.Keys = func(admin.Checkpoint) (map[string]string, error) { return nil, nil }
-			}
+			cfg.WithKeys = withKeys
 			roster := cfg.withoutSecrets(membership.Roster{Settings: map[string]json.RawMessage{"follow": []byte(`["` + url + `"]`)}})
 			if got, want := roster.Settings["follow"] != nil, withKeys || !isSecret; got != want {
 				t.Errorf("%s with keys %v: the setting is kept: %v, want %v", url, withKeys, got, want)
