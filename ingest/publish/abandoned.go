@@ -10,6 +10,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
@@ -41,7 +42,7 @@ func (p *Publisher) SupersedeAbandoned(ctx context.Context, paths []string, inde
 				continue
 			}
 			if err := p.findContexts(ctx, append(published.parts(c.Parts), c), indexes, found); err != nil {
-				return fmt.Errorf("look for abandoned versions of %s: %w", path, err)
+				return fmt.Errorf("look for abandoned versions of %s: %w", text.Name(path), err)
 			}
 			checked = append(checked, c)
 		}

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Stage is a phase of adding content.
@@ -55,7 +57,7 @@ type Added struct {
 	// in the CAR.
 	Multihashes, Blocks int
 	Bytes               int64
-	// Skipped counts special files, such as pipes and devices, and excluded directories. Unreadable counts files that
+	// Skipped counts special files, such as pipes and devices, excluded directories, and secrets. Unreadable counts files that
 	// could not be read. None of these files is published, and each is reported in a Progress.Note.
 	Skipped, Unreadable int
 	// Unchanged reports whether the content was already advertised, so that it needed no new advertisement.
@@ -94,6 +96,9 @@ func (p *Publisher) Add(ctx context.Context, path string, progress func(Progress
 // If path itself is a symbolic link, it is followed. Symbolic links inside a directory are not. A published CAR is not
 // read again if its size and modification time are unchanged. Content that is already published keeps its metadata; a
 // note reports if o.Metadata differs from it.
+//
+// Private keys, and Signpost's tokens, index secrets, data directories and backups are never published. Inside a directory they are
+// skipped, and as path they are an error. The blocks of a CAR file are not examined.
 //
 // The progress callback may be nil. It is called on the caller's goroutine at the start of each stage, for each note,
 // and otherwise at most ten times per second.
@@ -148,7 +153,8 @@ func (p *Publisher) read(ctx context.Context, src *source, work string, o Option
 		} else if ok {
 			readIn = func() error { return p.buildCAR(ctx, b, f, work, m) }
 		} else if carName.MatchString(src.Path) {
-			m.note("%s is not a CAR, so it is published as a plain file: if it is compressed, unpack it to publish its blocks", src.Path)
+			m.note("%s is not a CAR, so it is published as a plain file: if it is compressed, unpack it to publish its blocks",
+				text.Name(src.Path))
 		}
 	} else if !info.IsDir() {
 		return nil, errors.New("neither a file nor a directory")
@@ -190,11 +196,11 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 		return ErrEmpty
 	}
 	if im.left > 0 {
-		m.note("%s: %d hidden files and directories are skipped; --hidden includes them", src.Path, im.left)
+		m.note("%s: %d hidden files and directories are skipped; --hidden includes them", text.Name(src.Path), im.left)
 	}
 	if im.cars > 0 {
 		m.note("%s: %d CARs in this directory are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks",
-			src.Path, im.cars, src.Path)
+			text.Name(src.Path), im.cars, text.ShellPath(src.Path))
 	}
 	m.p.Blocks = b.Blocks
 	m.stage(StageIndexing)
@@ -247,11 +253,11 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 	src.Roots, odd = r.presentRoots()
 	if large > 0 {
 		m.note("%s: clients such as Kubo refuse blocks larger than 2 MiB, and %d blocks are larger, such as %s: "+
-			"recreate the CAR with smaller chunks", src.Path, large, such)
+			"recreate the CAR with smaller chunks", text.Name(src.Path), large, such)
 	}
 	odd = strings.Join(slices.DeleteFunc([]string{odd, r.left}, func(s string) bool { return s == "" }), "; ")
 	if odd != "" && b.Blocks > 0 {
-		m.note("%s: %s; its %d blocks are published", src.Path, odd, b.Blocks)
+		m.note("%s: %s; its %d blocks are published", text.Name(src.Path), odd, b.Blocks)
 	}
 	if st, err := f.Stat(); err != nil || st.Size() != src.Size || !st.ModTime().Equal(src.ModTime) {
 		return errors.New("the file changed while it was read")

@@ -14,6 +14,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // defaultCommitEvery is the interval at which AddAll commits the paths that it has read so far. It limits how much work
@@ -52,7 +54,7 @@ type pendingAdd struct {
 func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progress func(Progress), done func(AddResult)) error {
 	for len(paths) > 0 {
 		var batch []*pendingAdd
-		name := paths[0]
+		name := text.Name(paths[0])
 		if len(paths) > 1 {
 			name = fmt.Sprintf("%d paths", len(paths))
 		}
@@ -81,7 +83,8 @@ func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progr
 func (p *Publisher) noteUnusedMetadata(add *pendingAdd, requested []byte) {
 	c := p.current.Load().contents[string(add.Added.ContextID)]
 	if add.Added.Unchanged && requested != nil && c != nil && !bytes.Equal(c.Metadata, requested) {
-		add.meter.note("%s is already published and keeps its metadata; --update-metadata changes the metadata of all content", add.Path)
+		add.meter.note("%s is already published and keeps its metadata; --update-metadata changes the metadata of all content",
+			text.Name(add.Path))
 	}
 }
 
@@ -104,7 +107,7 @@ func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, pro
 		}
 		readStart := time.Now()
 		if err := p.prepare(ctx, published, add, o); err != nil {
-			add.Err = fmt.Errorf("publish %s: %w", path, err)
+			add.Err = fmt.Errorf("publish %s: %w", text.Name(path), text.QuotePath(err))
 			_ = os.RemoveAll(add.work) // the other paths may need the space
 		}
 		if err := ctx.Err(); err != nil {
@@ -196,7 +199,7 @@ func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, e
 				c, err = &content{ContextID: id}, nil
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
+				return fmt.Errorf("%s: %w", text.Name(name), err)
 			}
 			id := string(c.id())
 			contexts[n] = id

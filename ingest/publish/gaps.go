@@ -14,6 +14,8 @@ import (
 	uio "github.com/ipfs/boxo/ipld/unixfs/io"
 	"github.com/ipfs/go-cid"
 	format "github.com/ipfs/go-ipld-format"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // gaps lists the places where an import has found nothing to publish. If the previous version of the path has content there, the cause is
@@ -38,7 +40,7 @@ func (p *Publisher) checkGaps(ctx context.Context, published *catalog, b *conten
 	const emptied = "%s is empty, but was published with content, which stays published; " +
 		"if a disk is not mounted, mount it, and otherwise give --allow-empty"
 	if o.RefuseEmptied && b.Bytes == 0 {
-		return fmt.Errorf(emptied, read.Path)
+		return fmt.Errorf(emptied, text.Name(read.Path))
 	}
 	if len(previous.Roots) != 1 {
 		return nil
@@ -48,12 +50,12 @@ func (p *Publisher) checkGaps(ctx context.Context, published *catalog, b *conten
 	for _, path := range found.unreadable {
 		if _, err := old.resolve(ctx, below(path)); o.RefuseUnreadable && err == nil {
 			return fmt.Errorf("%s cannot be read, so the previous version stays published; make it readable, or delete it",
-				filepath.Join(read.Path, below(path)))
+				text.Name(filepath.Join(read.Path, below(path))))
 		}
 	}
 	for _, path := range found.empty {
 		if o.RefuseEmptied && old.mayHaveFileIn(ctx, below(path)) {
-			return fmt.Errorf(emptied, filepath.Join(read.Path, below(path)))
+			return fmt.Errorf(emptied, text.Name(filepath.Join(read.Path, below(path))))
 		}
 	}
 	return ctx.Err()

@@ -9,6 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -34,7 +35,7 @@ func (x *catalog) explainNotPublished(blocks chain, dir, name string) error {
 		for parent := filepath.Dir(below); parent != below; below, parent = parent, filepath.Dir(parent) {
 			probe := sourceAt(parent)
 			if found := x.publishedFrom(probe); len(found) > 0 {
-				return containedError{found[0].source(probe).Path}
+				return containedError{text.Name(found[0].source(probe).Path)}
 			}
 		}
 	}
@@ -69,7 +70,7 @@ func (x *catalog) explainCID(blocks chain, k cid.Cid) error {
 		}
 		switch c = x.owner(c); {
 		case c.Sources[0].Path != "":
-			return containedError{c.Sources[0].Path}
+			return containedError{text.Name(c.Sources[0].Path)}
 		case string(c.id()) == unnamedList:
 			return containedError{"the list " + unnamedList}
 		default:

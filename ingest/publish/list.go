@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // IPNI can add multihashes to a context, but can remove only a whole context. A list that changes is therefore divided into
@@ -59,7 +60,7 @@ type ListUpdate struct {
 func (p *Publisher) UpdateList(
 	ctx context.Context, path string, metadata []byte, list iter.Seq2[multihash.Multihash, error],
 ) (update ListUpdate, err error) {
-	err = p.withTempDir(ctx, cmp.Or(path, unnamedList), func(ctx context.Context, work string) (err error) {
+	err = p.withTempDir(ctx, text.Name(cmp.Or(path, unnamedList)), func(ctx context.Context, work string) (err error) {
 		if len(metadata) > schema.MaxMetadataBytes {
 			return fmt.Errorf("want up to %d bytes of metadata", schema.MaxMetadataBytes)
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -61,8 +62,9 @@ func (x *catalog) publishedFrom(probe *source) []*content {
 
 // Named splits a comma-separated list and resolves its items to names that [Publisher.Remove] accepts.
 //
-// A published path that contains commas is recognized and not split. A directory that is not published itself expands
-// to all published paths below it. A context ID is accepted even if it is not published. For any other name that is not
+// Spaces belong to the items. A published path that contains commas is recognized and not split, and neither is a list
+// that names an existing file. A directory that is not published itself expands to all published paths below it.
+// A context ID is accepted even if it is not published. For any other name that is not
 // published, Named returns no names and [ErrNotPublished]. It returns [ErrAmbiguous] for a root CID that matches
 // several contents.
 func (p *Publisher) Named(list string) (names []string, err error) { return p.NamedIn("", list) }
@@ -76,12 +78,16 @@ func (p *Publisher) NamedIn(dir string, lists ...string) (names []string, err er
 		maxCommas = max(maxCommas, strings.Count(path, ","))
 	}
 	for _, list := range lists {
-		for parts := strings.Split(list, ","); len(parts) > 0; {
+		parts := strings.Split(list, ",")
+		if _, err := os.Lstat(absolute(dir, list)); err == nil {
+			parts = []string{list}
+		}
+		for len(parts) > 0 {
 			var name string
 			var found []string
 			n := min(len(parts), maxCommas+1)
 			for ; n > 0; n-- {
-				name = strings.TrimSpace(strings.Join(parts[:n], ","))
+				name = strings.Join(parts[:n], ",")
 				if found, err = x.resolveName(dir, name); err == nil {
 					break
 				}

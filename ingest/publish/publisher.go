@@ -203,7 +203,7 @@ func (p *Publisher) openDir(dir string) error {
 	var st unix.Stat_t
 	if err := unix.Stat(lock, &st); err == nil && os.Geteuid() == 0 && st.Uid != 0 {
 		return fmt.Errorf("publish: %s: %w by user %d: run this command as that user, "+
-			"who would be unable to write to files created by root", dir, ErrLocked, st.Uid)
+			"who would be unable to write to files created by root", text.Name(dir), ErrLocked, st.Uid)
 	}
 	p.chain = chain{filepath.Join(dir, "chain")}
 	p.cars = filepath.Join(dir, "cars")
@@ -223,7 +223,7 @@ func (p *Publisher) openDir(dir string) error {
 	var err error
 	if p.lock, err = durable.Lock(lock); errors.Is(err, durable.ErrLocked) {
 		holder, _ := os.ReadFile(lock)
-		return fmt.Errorf("publish: %s: %w by process %s", dir, ErrLocked, strings.TrimSpace(string(holder)))
+		return fmt.Errorf("publish: %s: %w by process %s", text.Name(dir), ErrLocked, strings.TrimSpace(string(holder)))
 	}
 	// The PID is used only in the error message above. A file with other content is not ours, and neither is a link.
 	info, statErr := os.Lstat(lock)
@@ -241,7 +241,7 @@ func (p *Publisher) load(dir string) error {
 		// With a new manifest, tidy would delete all content.
 		if entries, _ := os.ReadDir(p.cars); slices.ContainsFunc(entries, isAdopted) {
 			return fmt.Errorf("publish: %s is missing or empty, but %s has content: restore the file, or move that directory away",
-				path, p.cars)
+				text.Name(path), text.Name(p.cars))
 		}
 	}
 	changes, err := p.manifest.open(path)

@@ -247,7 +247,8 @@ func TestNameWithCommasIsSplitOnlyIfUnpublished(t *testing.T) {
 	for list, want := range map[string][]string{
 		"2023,2024":            {"2023,2024"},
 		"2024,2023":            {"2024", "2023"},
-		"2024, 2023":           {"2024", "2023"},
+		"2024, 2023":           nil,
+		"2024 ":                nil,
 		"Rome, 2024":           {"Rome, 2024"},
 		"Rome,2024":            {"Rome", "2024"},
 		"2023,Rome, 2024,Rome": {"2023", "Rome, 2024", "Rome"},

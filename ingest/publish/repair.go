@@ -16,6 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Readvertise atomically advertises the content with the given context IDs again, for an index that lacks it. The IDs are those that
@@ -122,7 +123,7 @@ func (d *draft) repair(ctx context.Context, b *content, work string, m *meter) e
 	}
 	if src := known.source(read); src != nil && src.CAR != "" && src.problem() == nil && read.CAR != "" {
 		if slices.Equal(src.Roots, read.Roots) && !sameFiles(src.carPath, fresh.carPath) && src.isDamaged(ctx, &fresh) {
-			m.note("%s: the copy %s is damaged, and is replaced", read.Path, src.carPath)
+			m.note("%s: the copy %s is damaged, and is replaced", text.Name(read.Path), text.Name(src.carPath))
 			known = known.withBrokenCAR(src.CAR)
 			d.set(known)
 		}
@@ -131,7 +132,7 @@ func (d *draft) repair(ctx context.Context, b *content, work string, m *meter) e
 	if cause == nil {
 		return nil
 	}
-	m.note("%s: %v; the entries are written again", read.Path, cause)
+	m.note("%s: %v; the entries are written again", text.Name(read.Path), cause)
 	return d.rewriteEntries(ctx, known, &fresh, work)
 }
 
@@ -148,7 +149,7 @@ func (c *content) withBrokenCAR(name string) *content {
 	for _, src := range c.Sources {
 		if src.CAR == name {
 			broken := *src
-			broken.broken = fmt.Errorf("%s is damaged", src.carPath)
+			broken.broken = fmt.Errorf("%s is damaged", text.Name(src.carPath))
 			c = c.withSource(&broken)
 		}
 	}

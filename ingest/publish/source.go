@@ -15,6 +15,8 @@ import (
 	format "github.com/ipfs/go-ipld-format"
 	"github.com/multiformats/go-multihash"
 	"github.com/multiformats/go-varint"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // A source is one published path, together with the CAR and the index from which the path's blocks are served. Once
@@ -70,12 +72,12 @@ func (s *source) open(cars string) {
 	}
 	f, err := os.Open(s.indexPath)
 	if err != nil {
-		s.broken = err
+		s.broken = text.QuotePath(err)
 		return
 	}
 	defer f.Close()
 	if s.index, err = readIndex(f, s.IndexAt); err != nil {
-		s.broken = fmt.Errorf("index %s: %w", s.indexPath, err)
+		s.broken = fmt.Errorf("index %s: %w", text.Name(s.indexPath), err)
 	}
 }
 
@@ -106,7 +108,7 @@ func (s *source) inFileOrder(yield func(multihash.Multihash, error) bool) {
 			_, k, err = cid.CidFromReader(r)
 		}
 		if err != nil {
-			yield(nil, fmt.Errorf("read %s: %w", s.carPath, err))
+			yield(nil, fmt.Errorf("read %s: %w", text.Name(s.carPath), err))
 			return
 		}
 		if !yield(k.Hash(), nil) {
@@ -124,12 +126,12 @@ func (s *source) problem() error {
 	}
 	st, err := os.Stat(s.carPath)
 	if err != nil {
-		return err
+		return text.QuotePath(err)
 	}
 	// Compare the modification time only for a user's CAR file. The time of a CAR in cars/ changes if the state
 	// directory is copied.
 	if st.Size() != s.Size || s.CAR == "" && !st.ModTime().Equal(s.ModTime) {
-		return fmt.Errorf("%s has changed since it was published", s.carPath)
+		return fmt.Errorf("%s has changed since it was published", text.Name(s.carPath))
 	}
 	return nil
 }
@@ -175,7 +177,7 @@ func (s *source) block(k cid.Cid) ([]byte, error) {
 	}
 	if err != nil {
 		// Use %v to hide the cause from errors.Is. Callers could otherwise blame the request for a damaged file.
-		return nil, fmt.Errorf("%s has changed since it was published: %v", s.carPath, err)
+		return nil, fmt.Errorf("%s has changed since it was published: %v", text.Name(s.carPath), err)
 	}
 	return data, nil
 }

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,9 @@ import (
 	format "github.com/ipfs/go-ipld-format"
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sys/unix"
+
+	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // ProfileKubo and Profile2025 are the values of Config.Profile.
@@ -48,13 +52,15 @@ var cidBuilder = cid.V1Builder{Codec: cid.DagProtobuf, MhType: multihash.SHA2_25
 //
 // The importer skips special files, unreadable files below the root path, and the directories listed in
 // importer.excludedDirs. It reports each of these in a Progress.Note. Unless importer.hidden is set, it also skips and
-// counts files whose names start with a dot. The root path itself is never treated as hidden.
+// counts files whose names start with a dot. The root path itself is never treated as hidden. Secrets are skipped and
+// reported too, and are an error as the root path.
 type importer struct {
 	car          *carWriter
 	shape        uio.UnixFSProfile
 	hidden       bool
 	excludedDirs []fs.FileInfo // directories to skip: the state directory and Config.Skip
 	meter        *meter
+	head         bytes.Buffer // the start of the current file
 
 	left, cars int // numbers of hidden files skipped, and of CARs imported as plain files
 	files      int // number of symbolic links and non-empty files imported
@@ -64,6 +70,13 @@ type importer struct {
 type unreadable struct{ error }
 
 func (u unreadable) Unwrap() error { return u.error }
+
+func (u unreadable) Error() string { return text.QuotePath(u.error).Error() }
+
+// A secretError says why a file or directory must not be published.
+type secretError string
+
+func (e secretError) Error() string { return string(e) + ", which is never published" }
 
 // add imports a path and returns its root node, or nil if the path was skipped.
 func (im *importer) add(ctx context.Context, path string, info fs.FileInfo) (format.Node, error) {
@@ -93,7 +106,7 @@ func (im *importer) leavesOut(dir fs.FileInfo) bool {
 
 func (im *importer) skip(path, reason string) {
 	im.meter.skipped++
-	im.meter.note("%s is skipped: %s", path, reason)
+	im.meter.note("%s is skipped: %s", text.Name(path), reason)
 }
 
 func (im *importer) file(ctx context.Context, path string) (format.Node, error) {
@@ -102,12 +115,19 @@ func (im *importer) file(ctx context.Context, path string) (format.Node, error) 
 		return nil, unreadable{err}
 	}
 	defer f.Close()
+	kind, err := secretfile.Inspect(f, &im.head)
+	if err != nil {
+		return nil, unreadable{err}
+	}
+	if kind != "" {
+		return nil, secretError("it contains " + kind)
+	}
 	if ok, _ := isCAR(f); ok {
 		im.cars++
 	}
-	root, err := im.stream(ctx, f)
+	root, err := im.stream(ctx, io.MultiReader(&im.head, f))
 	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", path, err)
+		return nil, fmt.Errorf("import %s: %w", text.Name(path), err)
 	}
 	if len(root.RawData()) > 0 { // an empty file may only mark a mount point
 		im.files++
@@ -137,7 +157,7 @@ func (im *importer) symlink(ctx context.Context, path string) (format.Node, erro
 	}
 	data, err := unixfs.SymlinkData(target)
 	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", path, err)
+		return nil, fmt.Errorf("import %s: %w", text.Name(path), err)
 	}
 	im.files++
 	node := merkledag.NodeWithData(data)
@@ -151,6 +171,9 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, unreadable{err}
+	}
+	if kind := secretfile.RecognizeDir(path, entries); kind != "" {
+		return nil, secretError("it is " + kind)
 	}
 	dir, err := im.newDirectory()
 	if err != nil {
@@ -170,8 +193,13 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 		} else {
 			child, err = im.add(ctx, filepath.Join(path, e.Name()), info)
 		}
+		if secret, ok := errors.AsType[secretError](err); ok {
+			im.skip(filepath.Join(path, e.Name()), secret.Error())
+			im.files++ // a directory that counted as emptied would keep its previous version, which may have the secret
+			continue
+		}
 		if cause := (unreadable{}); errors.As(err, &cause) {
-			im.meter.note("%s is skipped: %v", filepath.Join(path, e.Name()), cause)
+			im.meter.note("%s is skipped: %v", text.Name(filepath.Join(path, e.Name())), cause)
 			if !errors.Is(cause, fs.ErrNotExist) { // a file that was deleted during the import is not a failure
 				im.meter.unreadable++
 				found.unreadable = append(found.unreadable, filepath.Join(path, e.Name()))
@@ -185,7 +213,7 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 			continue
 		}
 		if err := dir.AddChild(ctx, e.Name(), child); err != nil {
-			return nil, fmt.Errorf("import %s: add %q: %w", path, e.Name(), err)
+			return nil, fmt.Errorf("import %s: add %q: %w", text.Name(path), e.Name(), err)
 		}
 	}
 	if im.files == filesBefore {
@@ -193,7 +221,7 @@ func (im *importer) directory(ctx context.Context, path string) (format.Node, er
 	}
 	node, err := dir.GetNode()
 	if err != nil {
-		return nil, fmt.Errorf("import %s: %w", path, err)
+		return nil, fmt.Errorf("import %s: %w", text.Name(path), err)
 	}
 	return node, sink{w: im.car}.Add(ctx, node)
 }
