@@ -93,7 +93,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		"frontend) export SIGNPOST_LISTEN=:" + port["3000"] + ";;",
 		"assigner) export SIGNPOST_LISTEN=:" + port["3001"] + " SIGNPOST_LISTEN_ADMIN=127.0.0.1:" + port["3004"] + ";;",
 		"dev) export SIGNPOST_LISTEN=127.0.0.1:" + port["3000"] + " SIGNPOST_LISTEN_ANNOUNCE=127.0.0.1:" + port["3001"] + ";;",
-		"publish) export SIGNPOST_LISTEN=:" + port["3104"] + "; " + asks + ";;",
+		"publish) export SIGNPOST_LISTEN=127.0.0.1:" + port["3104"] + "; " + asks + ";;",
 		"find | status) " + asks + ";;",
 		"pool) export SIGNPOST_ADMIN=http://127.0.0.1:" + port["3004"] + ";;",
 		"health) export HOST_PROC='" + proc + "';;",

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
@@ -22,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 const (
@@ -61,13 +60,17 @@ func publishCommand() *cli.Command {
 			"With --cids, the command only advertises CIDs, and the node at --provider-addr serves them. The\n" +
 			"list has one CID per line, as \"ipfs pin ls\", \"ipfs pin remote ls\" and \"ipfs-cluster-ctl pin ls\"\n" +
 			"print them, and at most 10 million lines. It replaces the previous list from the same file, and\n" +
-			"indexes fetch little more than the difference. A list from standard input is named stdin.\n\n" +
+			"indexes fetch little more than the difference. A list from a pipe may be incomplete, so it\n" +
+			"withdraws nothing: its CIDs are added to the list named stdin.\n\n" +
+			"Signpost's secrets, data directories and backups, and private keys are never published.\n\n" +
 			"Back up the --data directory: it contains your identity and the chain, which the next run\n" +
 			"continues. doc/manual/providers.md has more details, including for Boost and Curio.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: flagData, Value: homeDir("publish"), DefaultText: "~/.signpost/publish", EnvVars: settings.Env(flagData),
 				Usage: "`DIR` with the identity, the chain and the CARs"},
-			stringFlag(flagListen, ":3104", "`ADDR` that serves the chain and the content"),
+			&cli.StringFlag{Name: flagListen, Value: ":" + defaultPublishPort, EnvVars: settings.Env(flagListen),
+				DefaultText: "port " + defaultPublishPort + ", on loopback unless it announces or advertises to other machines",
+				Usage:       "`ADDR` that serves the chain and the content"},
 			settings.ListFlag(flagAnnounce,
 				"`URL` of an assigner or indexer to announce to, or none; repeatable (default: "+defaultAnnounceURL+
 					", or else a local \"serve\" at --find)"),
@@ -136,7 +139,7 @@ func runPublish(s *service) error {
 		handed.Find = ""
 	}
 	handed.Settings = p.processSettings()
-	maps.DeleteFunc(handed.Settings, func(flag, _ string) bool { return p.settings.Source(flag) == "default" || handed.List })
+	maps.DeleteFunc(handed.Settings, func(flag, _ string) bool { return !p.settings.IsChosen(flag) || handed.List })
 	pub, code, err := publisher.OpenOrForward(c.Context, cfg, handed, p.server.Reporter)
 	if err != nil {
 		return err
@@ -180,7 +183,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	}
 	exists := func(path string) bool { _, err = os.Stat(path); return err == nil }
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
-		return cfg, misused("PATH: %v", err)
+		return cfg, misused("PATH: %v", text.QuotePath(err))
 	}
 	if p.server.Own, err = publishValues(c); err != nil {
 		return cfg, err
@@ -220,11 +223,8 @@ func (p *publishing) readCIDsFlag(dir string) error {
 // listen opens the HTTP listener, the gossip node, and the Unix socket at which other runs of the command submit
 // changes. It adds the tasks that serve them.
 func (p *publishing) listen(cfg publish.Config) (err error) {
-	ln := p.service.listen(flagListen)
-	if p.err != nil {
-		return p.err
-	}
-	if p.server.Addrs, err = p.publisherAddrs(ln); err != nil {
+	ln, addr, err := p.listenHTTP()
+	if err != nil {
 		return err
 	}
 	p.serveAt(ln, p.server.Publisher.Handler())
@@ -238,6 +238,7 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 		return err
 	}
 	p.server.Settings = p.processSettings()
+	p.server.Settings[flagListen] = addr
 	p.server.Prepare()
 	if p.server.Gossip == nil {
 		return nil
@@ -313,31 +314,13 @@ func announceURLs(c *cli.Context) ([]string, error) {
 }
 
 func metadataFlag(c *cli.Context, flag string) ([]byte, error) {
-	text := c.String(flag)
-	if text == "" {
+	names := c.String(flag)
+	if names == "" {
 		return nil, nil
 	}
-	md, err := metadata.ParseNames(text)
+	md, err := metadata.ParseNames(names)
 	if err != nil {
-		return nil, misused("--%s %q: %v", flag, text, err)
+		return nil, misused("--%s %q: %v", flag, names, err)
 	}
 	return md, nil
-}
-
-// localIPFacing returns the local IP address from which this machine would connect to the first usable URL, or loopback
-// if no URL is usable. It sends no packet, because connecting a UDP socket only looks up the route.
-func localIPFacing(urls []string) net.IP {
-	for _, text := range urls {
-		u, err := api.ParseBaseURL(text)
-		if err != nil {
-			continue
-		}
-		conn, err := net.Dial("udp", net.JoinHostPort(u.Hostname(), "9"))
-		if err != nil {
-			continue
-		}
-		defer conn.Close()
-		return conn.LocalAddr().(*net.UDPAddr).IP
-	}
-	return net.IPv4(127, 0, 0, 1)
 }

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"net"
 	"slices"
-	"strings"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -59,21 +57,6 @@ func ownAddrFlag(c *cli.Context, flag string, own peer.ID) ([]multiaddr.Multiadd
 		addrs[i] = transport
 	}
 	return addrs, err
-}
-
-// publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr in this or an earlier run.
-// The default is the listener's address on the network interface that is used to send announces.
-func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
-	if len(p.server.Addrs) > 0 {
-		return p.server.Addrs, nil
-	}
-	isPortChosen := p.c.IsSet(flagListen) && !strings.HasSuffix(p.c.String(flagListen), ":0")
-	p.server.Guess = &publisher.Guess{
-		Temporary: p.server.Own.Wait && !isPortChosen,
-		Unrouted:  ln.Addr().(*net.TCPAddr).IP.IsUnspecified() && (!p.c.IsSet(flagAnnounce) || len(p.server.Own.Announce) == 0),
-	}
-	guess, err := publisher.ParseAddr(urlAt(ln, localIPFacing(p.server.Own.Announce)))
-	return []multiaddr.Multiaddr{guess}, err
 }
 
 // readAddrFlags sets the addresses that --publisher-addr and --provider-addr give for the peer with this key.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // Every argument of signpost publish that no flag consumes is a PATH, and is published. Publishing cannot be undone
@@ -54,9 +54,6 @@ func checkPublishArgs(app *cli.App, args []string) error {
 		default:
 			value, rest = rest[0], rest[1:]
 		}
-		if given[name] && (name == flagFind || name == flagMetadata || name == flagUpdateMetadata) {
-			fmt.Fprintf(app.ErrWriter, "note: only the last --%s takes effect; to give several values, put commas between them\n", name)
-		}
 		if given[name] && name == flagCIDs {
 			return misused("--%s takes one list; nothing was changed. Run the command once for each list", name)
 		}
@@ -94,9 +91,18 @@ func checkArgAfterFlag(flag string, isBool bool, value, arg string) error {
 	case flag == flagWait && notDuration == nil:
 		return misused("%q is not a file, and --%s takes no value: write --%[2]s --%s %[1]s", arg, flag, flagWaitLimit)
 	case isListItem(flag, arg):
-		return misused("%q is not a file; to give it to --%s, write --%[2]s %s,%[1]s", arg, flag, strings.TrimSuffix(value, ","))
+		return misused("%q is not a file; to give it to --%s, write --%[2]s %s", arg, flag, shellList(strings.TrimSuffix(value, ","), arg))
 	}
 	return nil
+}
+
+// shellList returns a shell word for a comma-separated list.
+func shellList(first, second string) string {
+	var words []string
+	for item := range strings.SplitSeq(first+","+second, ",") {
+		words = append(words, text.Shell(item))
+	}
+	return strings.Join(words, ",")
 }
 
 // isListItem reports whether flag takes a comma-separated list in which arg could be an item.

@@ -45,8 +45,9 @@ func TestPublishAmbiguousArgumentsChangeNothing(t *testing.T) {
 		"--find http://127.0.0.1:1 http://127.0.0.1:2 b":            "--find http://127.0.0.1:1,http://127.0.0.1:2",
 		"--announce http://127.0.0.1:1 127.0.0.1:2 b":               "--announce http://127.0.0.1:1,127.0.0.1:2",
 		"--provider-addr http://127.0.0.1:1 /ip4/127.0.0.1/tcp/2 b": "--provider-addr http://127.0.0.1:1,/ip4/127.0.0.1/tcp/2",
-		"--hidden false b":                 "--hidden=false",
-		"--wait 1s --wait-limit 1s b":      "--wait-limit 1s",
+		"--hidden false b":                                  "--hidden=false",
+		"--wait 1s --wait-limit 1s b":                       "--wait-limit 1s",
+		"--metadata bitswap --metadata ipfs-gateway-http b": "is given 2 times",
 		"--list b":                         "--list is read-only",
 		"--list --remove a":                "--list is read-only",
 		"--list --update-metadata bitswap": "--list is read-only",
@@ -78,7 +79,6 @@ func TestPublishUnambiguousArguments(t *testing.T) {
 		{"--hidden false", "published false"},
 		{"--metadata bitswap bitswap", "published bitswap"},
 		{"false --remove", "removed false"},
-		{"--metadata bitswap --metadata ipfs-gateway-http a", "only the last --metadata"},
 	} {
 		if code, said := publish(strings.Fields(c.args)...); code != 0 || !strings.Contains(said, c.want) {
 			t.Errorf("%s: exit code %d, want 0 and %q:\n%s", c.args, code, c.want, said)

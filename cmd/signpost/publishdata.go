@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // indexFiles matches the files that show that a directory belongs to signpost serve, indexer, assigner or dev.
@@ -31,9 +33,9 @@ func checkPublisherDir(c *cli.Context) error {
 	}
 	if chain, _ := os.ReadDir(filepath.Join(dir, "chain")); len(chain) > 0 {
 		fmt.Fprintf(c.App.ErrWriter, "warning: --%s %s also has the files of an index; the publisher should have its own directory\n",
-			flagData, dir)
+			flagData, text.Name(dir))
 		return nil
 	}
 	return misused("--%s %s: this directory belongs to an index, because it contains %s; give the publisher its own directory, "+
-		"and name the index with --%s and --%s", flagData, dir, entries[n].Name(), flagAnnounce, flagFind)
+		"and name the index with --%s and --%s", flagData, text.Name(dir), text.Name(entries[n].Name()), flagAnnounce, flagFind)
 }

@@ -110,11 +110,12 @@ func (s *service) listenOn(flag, addr string) net.Listener {
 		return nil
 	}
 	s.closeAfter(ln)
-	s.warnIfLoopback(flag, ln.Addr())
-	if s.c.Command.Name == "publish" { // Kubo fetches content over HTTP/2 only
-		return s.tls.ListenHTTP2(ln)
+	if addr == s.c.String(flag) {
+		s.warnIfLoopback(flag, ln.Addr())
 	}
-	ln = s.withStandIn(flag, ln.(*net.TCPListener))
+	if s.c.Command.Name != "publish" {
+		ln = s.withStandIn(flag, ln.(*net.TCPListener))
+	}
 	return s.tls.Listen(ln, flag == flagListenAdmin) // only the admin listener uses client certificates
 }
 

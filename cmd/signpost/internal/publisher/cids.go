@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
@@ -36,7 +37,7 @@ const (
 	stdinList = "stdin"
 )
 
-var errEmptyList = errors.New("the list has no CIDs to advertise (with --" + cliflag.AllowEmpty + ", it withdraws the previous list)")
+var errEmptyList = errors.New("the list has no CIDs to advertise (with --" + cliflag.AllowEmpty + ", an empty file withdraws its previous list)")
 
 // CIDList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
 // anything. An invalid list therefore has no effect, and a list from a pipe can be forwarded to the serving process again
@@ -78,7 +79,7 @@ func ReadCIDList(ctx context.Context, dir, file string, stdin io.Reader, allowEm
 		err = errors.New("interrupted")
 	}
 	if err != nil && !(allowEmpty && errors.Is(err, errEmptyList)) {
-		return nil, fmt.Errorf("--%s %s: %w; nothing was changed", cliflag.CIDs, file, err)
+		return nil, fmt.Errorf("--%s %s: %w; nothing was changed", cliflag.CIDs, text.Name(file), text.QuotePath(err))
 	}
 	return list, nil
 }
@@ -216,7 +217,8 @@ func (l *CIDList) multihashes(yield func(multihash.Multihash, error) bool) {
 	}
 }
 
-// addCIDs advertises o.CIDs, which replaces the previous list of the same name.
+// addCIDs advertises o.CIDs. A list from a file replaces the previous one from that file. A list from a pipe is added to the earlier
+// ones, because nothing shows whether it is complete, or describes the same content.
 func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 	start, list := time.Now(), o.CIDs
 	md, err := s.listMetadata(o)
@@ -224,14 +226,20 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 		return err
 	}
 	s.lastAddOrder.Store(&o)
-	update, err := s.Publisher.UpdateList(ctx, list.Path, md, list.multihashes)
+	update, err := s.updateList(ctx, list, md)
 	if err != nil {
 		return err
 	}
 	hadContent := update.Removed.Defined() || update.New < update.Multihashes
-	if hadContent && update.New+update.Dropped > 0 {
+	switch {
+	case !hadContent:
+	case list.Path == "":
+		note := fmt.Sprintf("a list from a pipe withdraws nothing: %d added to the earlier %d; to replace them, add --%s %s, or use a file",
+			update.New, update.Multihashes-update.New, cliflag.Remove, stdinList)
+		say.event("note", map[string]any{"path": list.Name, "note": note, "added": update.New, "dropped": 0}, "%s", note)
+	case update.New+update.Dropped > 0:
 		note := fmt.Sprintf("this list replaces what was published from %s before: %d added, %d dropped",
-			list.Name, update.New, update.Dropped)
+			text.Name(list.Name), update.New, update.Dropped)
 		if !o.Wait && s.Publisher.Superseded() != nil {
 			note += "; dropped CIDs are withdrawn when the indexes confirm the rest of the list, or after an hour if none reports"
 		}
@@ -242,6 +250,38 @@ func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 	return nil
 }
 
+// updateList passes a list to the publisher. For a list from a pipe, it prepends the multihashes that are already published.
+func (s *Server) updateList(ctx context.Context, list *CIDList, md []byte) (publish.ListUpdate, error) {
+	if list.Path != "" {
+		return s.Publisher.UpdateList(ctx, list.Path, md, list.multihashes)
+	}
+	s.extending.Lock()
+	defer s.extending.Unlock()
+	var earlier []cid.Cid
+	for _, c := range s.Publisher.Contents() {
+		if string(c.ContextID) == stdinList {
+			earlier = c.Ads
+		}
+	}
+	return s.Publisher.UpdateList(ctx, "", md, func(yield func(multihash.Multihash, error) bool) {
+		more := true
+		for _, ad := range earlier {
+			_, err := s.forEachChunk(ctx, ad, func(entries []multihash.Multihash) {
+				for _, mh := range entries {
+					more = more && yield(mh, nil)
+				}
+			})
+			if more && err != nil {
+				yield(nil, fmt.Errorf("read the earlier lists: %w; to replace them, add --%s %s", err, cliflag.Remove, stdinList))
+			}
+			if !more || err != nil {
+				return
+			}
+		}
+		list.multihashes(yield)
+	})
+}
+
 // listMetadata returns the metadata for o.CIDs. Without --metadata, a published list keeps its metadata, and a new list
 // gets the protocols that the provider's addresses imply.
 func (s *Server) listMetadata(o Order) ([]byte, error) {
@@ -249,7 +289,7 @@ func (s *Server) listMetadata(o Order) ([]byte, error) {
 		return o.Metadata, nil
 	}
 	for _, c := range s.Publisher.Contents() {
-		if isCIDList(c) && contentName(c) == cmp.Or(o.CIDs.Path, stdinList) {
+		if isCIDList(c) && rawName(c) == cmp.Or(o.CIDs.Path, stdinList) {
 			return c.Metadata, nil
 		}
 	}
@@ -273,10 +313,24 @@ func isHTTPAddr(addr string) bool {
 // isCIDList reports whether c is only advertised here, and another node serves it.
 func isCIDList(c publish.Content) bool { return c.Blocks == 0 }
 
-// contentName returns the names that --remove accepts for c, one per line.
-func contentName(c publish.Content) string {
+// namesOf returns the names that --remove accepts for c.
+func namesOf(c publish.Content) []string {
 	if string(c.ContextID) == stdinList {
-		return stdinList
+		return []string{stdinList}
 	}
-	return strings.Join(c.Paths, "\n")
+	return c.Paths
+}
+
+// rawName returns the names of c, one per line, for programs.
+func rawName(c publish.Content) string { return strings.Join(namesOf(c), "\n") }
+
+// contentName returns the names of c for use in a sentence.
+func contentName(c publish.Content) string { return strings.Join(quoted(namesOf(c)), ", ") }
+
+// quoted applies text.Name to each name.
+func quoted(names []string) (all []string) {
+	for _, name := range names {
+		all = append(all, text.Name(name))
+	}
+	return all
 }

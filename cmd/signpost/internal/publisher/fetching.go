@@ -77,15 +77,26 @@ func (s *Server) lastEntriesOf(ctx context.Context, head cid.Cid) (*lastEntries,
 	if last := s.newestEntries.Load(); last != nil && last.ad == head {
 		return last, nil
 	}
-	block, err := s.Publisher.Block(ctx, head)
+	last := &lastEntries{ad: head}
+	ad, err := s.forEachChunk(ctx, head, func(entries []multihash.Multihash) { last.keys = entries })
 	if err != nil {
 		return nil, err
 	}
-	ad, err := schema.DecodeAdvertisement(head, block)
+	last.contextID = ad.ContextID
+	s.newestEntries.Store(last)
+	return last, nil
+}
+
+// forEachChunk calls visit with the multihashes of each entry chunk of an advertisement, and returns the advertisement.
+func (s *Server) forEachChunk(ctx context.Context, id cid.Cid, visit func([]multihash.Multihash)) (*schema.Advertisement, error) {
+	block, err := s.Publisher.Block(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	last := &lastEntries{ad: head, contextID: ad.ContextID}
+	ad, err := schema.DecodeAdvertisement(id, block)
+	if err != nil {
+		return nil, err
+	}
 	for next := ad.Entries; next.Defined() && next != schema.NoEntries; {
 		if block, err = s.Publisher.Block(ctx, next); err != nil {
 			return nil, err
@@ -94,8 +105,8 @@ func (s *Server) lastEntriesOf(ctx context.Context, head cid.Cid) (*lastEntries,
 		if err != nil {
 			return nil, err
 		}
-		last.keys, next = chunk.Entries, chunk.Next
+		visit(chunk.Entries)
+		next = chunk.Next
 	}
-	s.newestEntries.Store(last)
-	return last, nil
+	return ad, nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -47,7 +48,7 @@ func OpenOrForward(ctx context.Context, cfg publish.Config, o Order, say *Report
 			begin = time.Now()
 			if !told {
 				told = true
-				say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", cfg.Dir))
+				say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", text.Name(cfg.Dir)))
 			}
 		}
 		if time.Since(begin) > startTimeout {
@@ -89,7 +90,8 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 		return addr, func() {}, nil
 	}
 	if runtime.GOOS != "linux" {
-		return nil, nil, fmt.Errorf("%s is too long for the address of a Unix socket: give a shorter --%s", addr.Name, cliflag.Data)
+		return nil, nil, fmt.Errorf("%s is too long for the address of a Unix socket: give a shorter --%s",
+			text.Name(addr.Name), cliflag.Data)
 	}
 	d, err := os.Open(dir)
 	if err == nil {

@@ -8,10 +8,12 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // memoryFile is the file in the data directory that holds a remembered.
@@ -28,6 +30,8 @@ type remembered struct {
 	// Abandoned lists advertisements that an index has reported, that are not in the chain, and for which the content has already been
 	// advertised again. The newest is last.
 	Abandoned []string `json:",omitempty"`
+	// Missed has the time since which lookups miss some content, by index and context ID, until that is confirmed. See missing.go.
+	Missed map[string]map[string]time.Time `json:",omitempty"`
 }
 
 // importOptions are the flags that determine the blocks of a path.
@@ -82,7 +86,7 @@ func (s *Server) Recall(ctx context.Context, dir string) error {
 	}
 	var err error
 	if s.Addrs, err = parseAddrs(earlier); err != nil {
-		return fmt.Errorf("%s: %w; give --%s", s.memory.path, err, cliflag.PublisherAddr)
+		return fmt.Errorf("%s: %w; give --%s", text.Name(s.memory.path), err, cliflag.PublisherAddr)
 	}
 	s.Reporter.recalled(cliflag.PublisherAddr, earlier)
 	return nil

@@ -201,7 +201,7 @@ func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
 	for _, r := range removals {
 		what := relative(r.Name)
 		if r.Ad.Defined() {
-			say.event("removed", map[string]any{"what": what, "ad": r.Ad.String()}, "removed %s (ad %s)", what, r.Ad)
+			say.event("removed", map[string]any{"what": what, "ad": r.Ad.String()}, "removed %s (ad %s)", text.Name(what), r.Ad)
 			continue
 		}
 		var others []string
@@ -210,7 +210,7 @@ func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
 		}
 		const maxNamed = 3
 		say.event("removed", map[string]any{"what": what, "ad": "", "kept": r.KeptBy},
-			"%s is no longer listed, but the same content stays published from %s", what, text.Some(others, maxNamed, ", "))
+			"%s is no longer listed, but the same content stays published from %s", text.Name(what), text.Some(quoted(others), maxNamed, ", "))
 	}
 	s.noteStillServed(ctx, before, say)
 	return nil
@@ -249,7 +249,7 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 			say.event("note", map[string]any{"path": given[at.Path], "note": at.Note}, "%s", at.Note)
 		}
 		if at.Stage != publish.StageDone {
-			say.progress(fmt.Sprintf("%s of %s: %s", screen.Bytes(at.Bytes), screen.Bytes(at.TotalBytes), given[at.Path]))
+			say.progress(fmt.Sprintf("%s of %s: %s", screen.Bytes(at.Bytes), screen.Bytes(at.TotalBytes), text.Name(given[at.Path])))
 		}
 	}
 	o.Incremental = true
@@ -273,7 +273,8 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 			say.added(path, r.Added, r.Elapsed)
 		}
 		if n := r.Added.Unreadable; n > 0 {
-			failed = errors.Join(failed, fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(n, "file"), path))
+			failed = errors.Join(failed,
+				fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(n, "file"), text.Name(path)))
 		}
 	}
 	groups, err := s.groupByOptions(o, paths)
@@ -288,7 +289,7 @@ func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err e
 		return nil, err
 	}
 	if len(bad) > 0 {
-		failed = errors.Join(failed, fmt.Errorf("not published: %s", strings.Join(bad, ", ")))
+		failed = errors.Join(failed, fmt.Errorf("not published: %s", strings.Join(quoted(bad), ", ")))
 	}
 	if len(bad) > 0 && len(bad) == len(paths) {
 		return nil, failed
@@ -313,7 +314,7 @@ func (t *Reporter) added(path string, added publish.Added, elapsed time.Duration
 		root = "root " + strings.Join(roots, " ") + ", "
 	}
 	t.event("added", fields, "%s %s: %s%s, %v",
-		verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
+		verb, text.Name(path), root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
 }
 
 // list prints all published content, and the indexes that have it.
@@ -354,10 +355,10 @@ func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch)
 	}
 	var rows [][]any
 	for n, c := range contents {
-		name, context, where := contentName(c), publish.ContextText(c.ContextID), indexed[n]
+		name, context, where := strings.Join(quoted(namesOf(c)), "\n"), publish.ContextText(c.ContextID), indexed[n]
 		if say.json != nil {
 			say.event("content", map[string]any{
-				"name": name, "roots": text.All(c.Roots), "context": context, "multihashes": c.Multihashes, "bytes": c.Bytes,
+				"name": rawName(c), "roots": text.All(c.Roots), "context": context, "multihashes": c.Multihashes, "bytes": c.Bytes,
 				"since": c.Since, "indexed": indexed[n], "problems": c.Problems,
 			}, "")
 			continue

@@ -2,6 +2,7 @@ package publisher
 
 import (
 	"context"
+	"net"
 	"slices"
 	"strings"
 
@@ -69,6 +70,11 @@ func (s *Server) setAddrs(ctx context.Context, o Order, say *Reporter) error {
 	if err != nil {
 		return err
 	}
+	isRemoteHTTP := func(a multiaddr.Multiaddr) bool { return !isLoopback(a) && isHTTPAddr(a.String()) }
+	host, _, _ := net.SplitHostPort(s.Settings[cliflag.Listen])
+	if !o.isOwn && userinput.LocalHost(host) && slices.ContainsFunc(addrs, isRemoteHTTP) {
+		say.note("the running publisher listens on loopback only; if clients connect to it directly, restart it")
+	}
 	ad, err := s.Publisher.SetAddrs(ctx, addrs)
 	if ad.Defined() {
 		say.event("addresses", map[string]any{"ad": ad.String()}, "addresses changed to %s (ad %s)", strings.Join(chosen, " "), ad)
@@ -80,6 +86,27 @@ func (s *Server) setAddrs(ctx context.Context, o Order, say *Reporter) error {
 func (g Guess) isWorseThan(advertised []multiaddr.Multiaddr) bool {
 	isRemote := func(a multiaddr.Multiaddr) bool { return !isLoopback(a) }
 	return len(advertised) > 0 && g.Temporary || g.Unrouted && slices.ContainsFunc(advertised, isRemote)
+}
+
+// OnlyLoopback returns the loopback address at which the process must serve, or nil if it will advertise an address at which other
+// machines may look for it. guessed is the loopback address for a publisher without Addrs, and g describes it. OnlyLoopback must be
+// called after Recall.
+func (s *Server) OnlyLoopback(ctx context.Context, guessed net.IP, g Guess) net.IP {
+	provider, _ := parseAddrs(s.providerAddrs(s.Own)) // setAddrs reports the error
+	if advertised := s.advertisedAddrs(ctx); provider == nil && len(s.Addrs) == 0 && !s.Own.AutoAddrs && g.isWorseThan(advertised) {
+		provider = advertised
+	}
+	// A provider address for another protocol belongs to another node.
+	provider = slices.DeleteFunc(provider, func(a multiaddr.Multiaddr) bool { return !isHTTPAddr(a.String()) })
+	if widestScope(slices.Concat(s.Addrs, provider)) > scopeMachine {
+		return nil
+	}
+	for _, addr := range s.Addrs {
+		if ip := net.ParseIP(addr[0].Value()); ip.IsLoopback() {
+			return ip
+		}
+	}
+	return guessed
 }
 
 // advertisedAddrs returns the addresses in the newest advertisement, or nil if there is none.

@@ -2,7 +2,6 @@ package publisher
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -85,37 +84,6 @@ func (s *Server) supersedeAbandoned(ctx context.Context, o Order, watches []*Ind
 	if err := s.Publisher.SupersedeAbandoned(ctx, paths, indexes); err != nil {
 		say.note("%v; the next run tries again", err)
 	}
-}
-
-// restoreMissing advertises again those of the contents with the given context IDs that one of the indexes does not return.
-func (s *Server) restoreMissing(ctx context.Context, indexes []*IndexWatch, contextIDs map[string]bool, say *Reporter) error {
-	if len(indexes) == 0 || len(contextIDs) == 0 {
-		return nil
-	}
-	contents := slices.DeleteFunc(s.Publisher.Contents(), func(c publish.Content) bool { return !contextIDs[string(c.ContextID)] })
-	missing := make(map[string]bool)
-	for _, w := range indexes {
-		asking, cancel := context.WithTimeout(ctx, unresponsiveLimit)
-		causes, _ := w.tryLookUp(asking, s.Publisher, contents)
-		cancel()
-		for id, cause := range causes {
-			missing[id] = missing[id] || errors.Is(cause, errMissing)
-		}
-	}
-	contents = slices.DeleteFunc(contents, func(c publish.Content) bool { return !missing[string(c.ContextID)] })
-	if len(contents) == 0 {
-		return nil
-	}
-	if err := s.readvertise(ctx, contents); err != nil {
-		return err
-	}
-	var names []string
-	for _, c := range contents {
-		names = append(names, contentName(c))
-	}
-	const maxNamed = 3
-	say.note("lookups do not find %s, so it is advertised again", text.Some(names, maxNamed, ", "))
-	return nil
 }
 
 func (s *Server) readvertise(ctx context.Context, contents []publish.Content) error {

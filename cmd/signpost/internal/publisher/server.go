@@ -46,6 +46,8 @@ type Server struct {
 	newestEntries atomic.Pointer[lastEntries] // caches the result of lastEntriesOf
 	waiting       atomic.Int32                // the number of running orders that wait until their head is indexed
 
+	extending sync.Mutex // serializes the orders that add to stdinList
+
 	answers sync.Map // maps each announce receiver to the last head that it accepted, or to its latest error text
 }
 
@@ -100,7 +102,7 @@ func (s *Server) Work(ctx context.Context) error {
 			s.Reporter.event("trouble", map[string]any{"error": problem},
 				"clients cannot fetch the content published from %s: %s; publish it again from its current location, "+
 					"or withdraw it with --%s",
-				c.Paths[n], problem, cliflag.Remove)
+				text.Name(c.Paths[n]), problem, cliflag.Remove)
 		}
 	}
 	if s.Own.Wait {
@@ -125,7 +127,7 @@ func (s *Server) checkSettings(wanted map[string]string) error {
 		}
 		if wanted[flag] != s.Settings[flag] {
 			return settings.Misused("--%s %s: the running publisher (process %d) uses %q, so nothing was changed; "+
-				"restart it with the new value, or omit the flag", flag, wanted[flag], os.Getpid(), s.Settings[flag])
+				"restart it with the new value, or omit the flag", flag, text.Name(wanted[flag]), os.Getpid(), s.Settings[flag])
 		}
 	}
 	return nil

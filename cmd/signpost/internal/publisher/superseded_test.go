@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -66,11 +67,15 @@ func newListServer(t *testing.T, o Order, lists ...string) *Server {
 		Reporter:  NewReporter(io.Discard, io.Discard, false),
 	}
 	o.Addrs = []string{"/ip4/127.0.0.1/tcp/4001"}
+	file := filepath.Join(t.TempDir(), "pins.txt")
 	for _, list := range lists {
 		if o.CIDs, err = ReadCIDList(t.Context(), t.TempDir(), "-", strings.NewReader(withCIDs(list)), false); err != nil {
 			t.Fatal(err)
 		}
 		defer o.CIDs.Close()
+		if len(lists) > 1 { // only a list from a file replaces the previous one
+			o.CIDs.Path = file
+		}
 		if err := s.execute(t.Context(), o, s.Reporter); err != nil {
 			t.Fatal(err)
 		}

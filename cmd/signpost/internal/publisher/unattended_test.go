@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"net/http/httptest"
 	"path"
@@ -95,17 +96,54 @@ func TestWaitIsNotMisledByItsOwnCachedMisses(t *testing.T) {
 	})
 }
 
-func TestUnchangedContentThatAnIndexLacksIsAdvertisedAgain(t *testing.T) {
+// TestOnlyLostContentIsAdvertisedAgain uses an index that responds with 404 both in an outage and after it has lost content.
+func TestOnlyLostContentIsAdvertisedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newListServer(t, Order{}, "$A")
+		index := &fakeIndex{s: s, record: func(info *find.ProviderInfo) { info.LastAdvertisementTime = time.Unix(1, 0) }}
+		s.HTTP = &http.Client{Transport: handlerTransport{index}}
+		for n, run := range []struct {
+			after        time.Duration
+			misses, want bool
+		}{
+			{0, true, false},
+			{10 * time.Minute, true, false},
+			{24 * time.Hour, false, false},
+			{24 * time.Hour, true, false}, // another outage
+			{24 * time.Hour, true, true},
+			{0, false, false},
+		} {
+			time.Sleep(run.after)
+			before := index.head()
+			if index.lostFor = cid.Undef; run.misses {
+				index.lostFor = before
+			}
+			said, _ := waitAt(t, s, index, Order{Limit: time.Minute})
+			if got := index.head() != before; got != run.want {
+				t.Fatalf("run %d: advertised again: got %t, want %t:\n%s", n+1, got, run.want, said)
+			}
+		}
+	})
+}
+
+func TestConclusiveMissIsRepairedImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newListServer(t, Order{}, "$A")
 		index := &fakeIndex{s: s, record: func(info *find.ProviderInfo) { info.LastAdvertisementTime = time.Unix(1, 0) }}
 		index.lostFor = index.head()
-		for _, want := range []bool{true, false} {
-			if said, err := waitAt(t, s, index, Order{}); err != nil || strings.Contains(said, "advertised again") != want {
-				t.Errorf("got error %v, want success and advertised again = %t:\n%s", err, want, said)
-			}
+		signpost := http.NewServeMux()
+		signpost.Handle("POST /multihash", find.NewHandler(emptyIndex{}, find.Config{}))
+		signpost.Handle("/", index)
+		if said, _ := waitAt(t, s, signpost, Order{}); index.head() == index.lostFor {
+			t.Errorf("the content is not advertised again:\n%s", said)
 		}
 	})
+}
+
+type emptyIndex struct{ find.Finder }
+
+func (emptyIndex) Find(context.Context, multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+	return func(func(find.ProviderResult, error) bool) {}
 }
 
 func TestWaitEndsAndSaysWhy(t *testing.T) {
