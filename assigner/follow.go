@@ -52,10 +52,10 @@ type followingSite struct{ a *Assigner }
 
 func (s followingSite) Active() bool { return s.a.active() }
 
-// Allows reports whether the pool's policy accepts the publisher. It ignores the provider, because the indexers decide
-// for which providers a publisher may publish.
-func (s followingSite) Allows(publisher, _ peer.ID) bool {
-	return !s.a.intents.Policy().Denies(publisher)
+// Allows reports whether the pool's policy accepts both peers, and has no list of the provider's publishers that omits this one.
+func (s followingSite) Allows(publisher, provider peer.ID) bool {
+	policy := s.a.intents.Policy()
+	return !policy.Denies(publisher) && !policy.Blocks(provider) && !policy.Forbids(publisher, provider)
 }
 
 func (s followingSite) Announce(ctx context.Context, an message.Announce) error {

@@ -7,14 +7,25 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
+	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
+
+// withoutFalseMisses wraps the Finder of an indexer without a fallback. A miss is then inconclusive while followed content is missing.
+func (ix *Indexer) withoutFalseMisses(local find.Finder) find.Finder {
+	if len(ix.cfg.Follow) == 0 {
+		return local
+	}
+	lacks := func() bool { return ix.follower.Lacks() } // the follower is created later
+	return fallback.New(fallback.Config{Lacks: lacks, Allows: ix.policy.AllowedFromFallback, Logger: ix.log}).Finder(local)
+}
 
 // followSite implements follow.Site for a standalone indexer, so that the indexer keeps up with other indexes.
 type followSite struct {
@@ -30,7 +41,7 @@ func (*followSite) Active() bool { return true }
 
 // Allows implements follow.Site.
 func (s *followSite) Allows(publisher, provider peer.ID) bool {
-	return s.policy.MayPublish(publisher, provider)
+	return s.policy.MayFollow(publisher, provider)
 }
 
 // Progress implements follow.Site.

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// unselectedFile, in the data directory of a standalone indexer, has the follower's decisions about Config.FollowOnly.
+	// unselectedFile, in the data directory of a standalone indexer, has the follower's decisions.
 	unselectedFile = "unselected.json"
 	// selectionWithin limits the wait for those decisions, because the followed index may be down.
 	selectionWithin = time.Minute
@@ -63,12 +63,13 @@ func (f *followOnly) isDecided() bool {
 	return f.decisions[poolpolicy.SelectionKey] == f.digest || f.policy.Pool().Selection() == f.digest
 }
 
-// apply passes the stopped and suspended publishers to the policy. The caller holds mu.
+// apply passes the decisions and the suspended publishers to the policy. The caller holds mu.
 func (f *followOnly) apply() {
 	f.suspended = slices.DeleteFunc(f.suspended, func(id peer.ID) bool {
 		return f.decisions[poolpolicy.UnselectedPrefix+id.String()] != ""
 	})
 	f.policy.SetStopped(append(follow.StoppedIn(f.decisions), f.suspended...))
+	f.policy.SetRelays(poolpolicy.RelaysIn(f.decisions))
 }
 
 // awaitDecisions ends the suspension of the undecided publishers when the decisions have arrived.

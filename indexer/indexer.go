@@ -242,6 +242,7 @@ func (ix *Indexer) open() error {
 		Allowance:   ix.cfg.PublisherAllowance,
 		Allow:       ix.policy.Admit,
 		MayPublish:  ix.policy.MayPublish,
+		MaySign:     ix.policy.MaySign,
 		Reached:     ix.liveness.Reached,
 		MayGiveUp:   func(since time.Time) bool { return ix.repairer.AllHaveExamined(since) },
 		Shared:      func(publisher peer.ID) bool { return ix.replica.IsShared(publisher) },

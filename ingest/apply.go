@@ -283,7 +283,7 @@ func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 		return "", &rejection{err}
 	}
 	// rejected.CauseOf parses the next two reasons.
-	if !s.i.cfg.MayPublish(signer, provider) {
+	if !s.i.cfg.MaySign(signer, provider) {
 		return "", reject("signed by %s, which may not publish for provider %s", signer, provider)
 	}
 	if !s.i.cfg.MayPublish(s.publisher, provider) {

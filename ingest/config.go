@@ -44,11 +44,13 @@ type Config struct {
 	// Allow is nil, all publishers are allowed.
 	Allow func(publisher peer.ID) error
 	// MayPublish reports whether the peer id may publish for the provider. It is called for the publisher of a chain
-	// and for the signer of each ad.
+	// and, unless MaySign is set, for the signer of each ad.
 	//
 	// If MayPublish is nil, only the provider itself may publish. This keeps another publisher from replaying a
 	// provider's signed ad, possibly with a different context ID, which the signature does not cover.
 	MayPublish func(id, provider peer.ID) bool
+	// MaySign reports whether the peer id may sign the provider's ads. It defaults to MayPublish.
+	MaySign func(id, provider peer.ID) bool
 	// Failed is called for each announce whose sync failed, with the arguments that Notify received. A caller that
 	// drops duplicate announces can then accept the same announce again. Failed must not block or call the Ingester. It
 	// may be nil.

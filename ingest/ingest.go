@@ -165,6 +165,9 @@ func Open(cfg Config) (*Ingester, error) {
 	if cfg.MayPublish == nil {
 		cfg.MayPublish = func(id, provider peer.ID) bool { return id == provider }
 	}
+	if cfg.MaySign == nil {
+		cfg.MaySign = cfg.MayPublish
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
 	inventory := storeapi.Of(cfg.Store).Inventory

@@ -173,7 +173,7 @@ func (rv *revisit) isOutdated(s *session, current store.Revisit) bool {
 
 // countReadmitted returns an upper bound of the publisher's ads that the policy had rejected and now allows.
 func (s *session) countReadmitted() int {
-	if ads, exact := storeapi.Of(s.i.cfg.Store).Rejections.Lifted(s.publisher, s.i.cfg.MayPublish); exact {
+	if ads, exact := storeapi.Of(s.i.cfg.Store).Rejections.Lifted(s.publisher, s.i.cfg.MayPublish, s.i.cfg.MaySign); exact {
 		return ads
 	}
 	return allAds

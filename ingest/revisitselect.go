@@ -108,7 +108,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 		return err
 	}
 	mayBeReadmitted := rv.readmit > 0 && at.has(store.Rejected, s.publisher)
-	readmitted := mayBeReadmitted && rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
+	readmitted := mayBeReadmitted && rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish, s.i.cfg.MaySign)
 	if readmitted {
 		rv.readmit--
 	}

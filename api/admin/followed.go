@@ -35,6 +35,9 @@ type Followed struct {
 	AdsPerSecond float64
 	// Paused is true while no indexer can ingest content. AdsPerSecond is then 0.
 	Paused bool `json:",omitzero"`
+	// Lacking is true while content of the upstream index is known to be missing, for example during the initial sync or because of a
+	// freeze. Without a fallback, a lookup that finds nothing is then inconclusive.
+	Lacking bool `json:",omitzero"`
 	// InitialSync is the progress of the first sync after startup. It is nil once that sync has caught up with the
 	// upstream index's first provider list.
 	InitialSync *InitialSync `json:",omitempty"`

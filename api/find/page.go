@@ -176,6 +176,10 @@ func (h *handler) describeFailure(a *pageAnswer, err error, results []ProviderRe
 		a.Partial = "There may be more providers: " + describeMissing(partial) + "."
 		a.setResults(results, size)
 		return http.StatusOK
+	case partial != nil && partial.Header() == selection.Incomplete:
+		a.Heading, a.Mood, a.Nowhere = "Inconclusive", "warn", true
+		a.Text = "No provider was found, but this index lacks some of the content of the index that it follows."
+		return http.StatusServiceUnavailable
 	case errors.Is(err, ErrUnavailable):
 		a.Heading, a.Mood, a.Retry = "Inconclusive", "warn", true
 		a.Text = "No provider was found, but " + describeMissing(partial) + ". Try again in a few seconds."

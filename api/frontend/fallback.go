@@ -13,7 +13,7 @@ import (
 
 func (f *Frontend) openFallback() error {
 	f.fallback = fallback.New(fallback.Config{
-		Rate: f.cfg.FallbackRate, Allows: f.allows, AllowPrivate: f.cfg.AllowPrivate, Denylist: f.cfg.Denylist,
+		Rate: f.cfg.FallbackRate, Allows: f.allows, Lacks: f.lacksFollowed, AllowPrivate: f.cfg.AllowPrivate, Denylist: f.cfg.Denylist,
 		Logger: f.log, Registerer: f.registry,
 	})
 	return f.fallback.SetTarget(f.fallbackTarget())
@@ -25,6 +25,12 @@ func (f *Frontend) allows(provider peer.ID) bool {
 		return false
 	}
 	return !f.policy.Current().Bans(provider)
+}
+
+// lacksFollowed reports whether the pool is known to lack content of an index that it follows. An assigner knows that first, but the
+// pool's policy still says so if no assigner responds.
+func (f *Frontend) lacksFollowed() bool {
+	return f.assignerLacks.Load() || f.policy.Current().LacksFollowed()
 }
 
 // fallbackTarget returns the frontend's own fallback, or else that of the pool.

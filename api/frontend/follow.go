@@ -141,6 +141,7 @@ func (f *Frontend) useAssigners() {
 	f.relayed = f.assigners.relayedMembers() // read first, because it is cleared after an assigner has responded
 	states, now := statesOf(f.assigners.links()), time.Now()
 	f.assigned = assignedIndexers(states, f.assigned, now)
+	f.assignerLacks.Store(f.lastPoolAnswer().Shortfall.Lacking)
 	switch {
 	case !f.assigned.incomplete && slices.ContainsFunc(states, assignerState.responds):
 		f.completeAt = now

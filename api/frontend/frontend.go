@@ -195,6 +195,7 @@ type Frontend struct {
 
 	policy         *poolpolicy.Tracker
 	policyFailures wait.Streak
+	assignerLacks  atomic.Bool // an assigner has last reported that the pool lacks followed content
 
 	indexers  backendSet // connections to the indexers
 	frontends backendSet // connections to the other frontends

@@ -16,7 +16,8 @@ type policy struct {
 	rules         admin.Policy // in effect
 	own           admin.Policy // the part of rules that is stored at this indexer
 	pool          *poolpolicy.Policy
-	stopped       map[peer.ID]bool // see Keeper.SetStopped
+	stopped       map[peer.ID]bool          // see Keeper.SetStopped
+	relays        map[poolpolicy.Relay]bool // see Keeper.SetRelays
 	allowExcept   map[peer.ID]bool
 	ownExcept     map[peer.ID]bool // own.AllowExcept
 	publishExcept map[peer.ID]bool
@@ -109,14 +110,23 @@ func (p *policy) fetches(id peer.ID) bool {
 	return p.allowed(id) && !p.pool.Denies(id) && !p.stopped[id]
 }
 
-// mayPublish reports whether id, the publisher of a chain or the signer of an ad,
-// may publish for provider.
+// mayPublish reports whether the chain of id may have advertisements of provider.
 func (p *policy) mayPublish(id, provider peer.ID) bool {
 	return p.allowed(id) && p.allowed(provider) && p.delegated(id, provider)
 }
 
+// maySign reports whether id may sign the advertisements of provider.
+func (p *policy) maySign(id, provider peer.ID) bool {
+	return p.allowed(id) && p.allowed(provider) && p.authorized(id, provider)
+}
+
 // delegated is like mayPublish, but ignores blocks.
 func (p *policy) delegated(id, provider peer.ID) bool {
+	return p.authorized(id, provider) || p.isRelay(id, provider) && p.acceptsRelays(provider)
+}
+
+// authorized is like maySign, but ignores blocks.
+func (p *policy) authorized(id, provider peer.ID) bool {
 	if id == provider {
 		return true
 	}

@@ -43,7 +43,7 @@ func (r *Readmitter) Check() {
 	}
 	attempts := make(map[peer.ID]attempt)
 	for _, id := range tally.Publishers() {
-		ads, exact := tally.Lifted(id, current.mayPublish)
+		ads, exact := tally.Lifted(id, current.mayPublish, current.maySign)
 		if ads == 0 && exact || r.Policy.Admit(id) != nil {
 			continue
 		}

@@ -58,10 +58,12 @@ type Policy struct {
 	entries poolstate.Set // includes tombstones, and the pool's identity
 	digest  string
 
+	lacksFollowed bool
 	denyByDefault bool
 	except        map[peer.ID]bool
 	blocks        map[peer.ID]string // Hide, Delete or Evict
 	stopped       map[peer.ID]bool
+	relays        map[Relay]bool
 	delegations   []admin.PublisherList
 
 	encode  sync.Once
@@ -75,13 +77,15 @@ func Of(state poolstate.Set) *Policy {
 		denyByDefault: state[defaultKey].Value == denyByDefault,
 		except:        make(map[peer.ID]bool),
 		stopped:       make(map[peer.ID]bool),
+		relays:        make(map[Relay]bool),
 		blocks:        make(map[peer.ID]string),
 	}
 	for key, e := range state {
-		if key == defaultKey || key == SelectionKey || p.addRule(key, e.Value) {
+		if key == defaultKey || key == SelectionKey || key == SyncKey || p.addRelay(key, e.Value) || p.addRule(key, e.Value) {
 			p.entries[key] = e
 		}
 	}
+	p.lacksFollowed = state[SyncKey].Value == Lacking
 	slices.SortFunc(p.delegations, func(a, b admin.PublisherList) int { return cmp.Compare(a.Provider, b.Provider) })
 	if len(p.entries) > 0 {
 		p.digest = p.entries.Digest()
@@ -181,6 +185,14 @@ func (p *Policy) Deleted() []peer.ID {
 
 // Delegations returns who may publish for which providers. The caller must not modify the result.
 func (p *Policy) Delegations() []admin.PublisherList { return p.delegations }
+
+// Forbids reports whether the pool has a list of publishers for the provider, and it omits the given third party.
+func (p *Policy) Forbids(publisher, provider peer.ID) bool {
+	n, found := slices.BinarySearchFunc(p.delegations, provider, func(l admin.PublisherList, id peer.ID) int {
+		return cmp.Compare(l.Provider, id)
+	})
+	return found && publisher != provider && !slices.Contains(p.delegations[n].Publishers, publisher)
+}
 
 // HasDelegated reports whether the pool has a list of publishers for a provider, or had one earlier.
 func (p *Policy) HasDelegated(provider peer.ID) bool {

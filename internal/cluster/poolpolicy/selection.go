@@ -21,6 +21,11 @@ const (
 	// SelectionKey has the SelectionDigest of the flag for which all publishers have been examined. Until then, and without that
 	// flag, it has the digest of no IDs. It exists only while the pool follows an index.
 	SelectionKey = UnselectedPrefix + "by"
+
+	// SyncKey has the value Lacking while the pool lacks content of a followed index, and otherwise identifies the indexes with which it
+	// has caught up. It exists only while the pool follows an index.
+	SyncKey = UnselectedPrefix + "sync"
+	Lacking = "lacking"
 )
 
 // SelectionDigest identifies a value of --follow-only.
@@ -34,6 +39,9 @@ func (p *Policy) Selection() string { return p.entries[SelectionKey].Value }
 
 // Follows reports whether the pool follows another index.
 func (p *Policy) Follows() bool { return p.Selection() != "" }
+
+// LacksFollowed reports whether the pool is known to lack content of a followed index.
+func (p *Policy) LacksFollowed() bool { return p.lacksFollowed }
 
 // Stops reports whether --follow-only has stopped a publisher.
 func (p *Policy) Stops(publisher peer.ID) bool { return p.stopped[publisher] }

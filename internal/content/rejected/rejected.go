@@ -47,6 +47,7 @@ type Cause struct {
 	// if the Tally had no room for another cause.
 	Policy          bool
 	Actor, Provider peer.ID
+	IsSigner        bool // Actor is the signer
 	NoContent       bool // the advertisements are removals or metadata updates
 }
 
@@ -54,6 +55,7 @@ type Cause struct {
 func CauseOf(reason string) (c Cause) {
 	reason, c.NoContent = strings.CutSuffix(reason, NoContent)
 	rest, ok := strings.CutPrefix(reason, "signed by ")
+	isSigner := ok
 	if !ok {
 		rest, ok = strings.CutPrefix(reason, "published by ")
 	}
@@ -65,13 +67,18 @@ func CauseOf(reason string) (c Cause) {
 	provider, providerErr := userinput.StoredPeerID(providerText)
 	if actorErr == nil && providerErr == nil {
 		c.Policy, c.Actor, c.Provider = true, actor, provider
+		c.IsSigner = isSigner
 	}
 	return c
 }
 
 // Lifted reports whether the policy caused the rejections in a publisher's chain, and is known to allow them now.
-func (c Cause) Lifted(publisher peer.ID, mayPublish func(id, provider peer.ID) bool) bool {
-	return c.Provider != "" && mayPublish(c.Actor, c.Provider) && mayPublish(publisher, c.Provider)
+func (c Cause) Lifted(publisher peer.ID, mayPublish, maySign func(id, provider peer.ID) bool) bool {
+	mayAct := mayPublish
+	if c.IsSigner {
+		mayAct = maySign
+	}
+	return c.Provider != "" && mayAct(c.Actor, c.Provider) && mayPublish(publisher, c.Provider)
 }
 
 // Count is the number of a publisher's advertisements that were rejected for one cause.
@@ -229,10 +236,10 @@ func (t *Tally) MayReadmit(publisher peer.ID) bool {
 
 // Lifted returns the number of a publisher's advertisements that the policy had rejected and now allows. exact is false
 // if there may be more.
-func (t *Tally) Lifted(publisher peer.ID, mayPublish func(id, provider peer.ID) bool) (ads int, exact bool) {
+func (t *Tally) Lifted(publisher peer.ID, mayPublish, maySign func(id, provider peer.ID) bool) (ads int, exact bool) {
 	exact = t.Complete()
 	for _, count := range t.Counts(publisher) {
-		if count.Lifted(publisher, mayPublish) {
+		if count.Lifted(publisher, mayPublish, maySign) {
 			ads += count.Ads
 		} else if count.Policy && count.Provider == "" {
 			exact = false

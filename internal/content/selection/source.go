@@ -61,6 +61,9 @@ const FallbackBackend = "fallback"
 // Overloaded is listed in find.PartialError.Missing if a frontend has refused to query the indexers.
 const Overloaded = "overloaded"
 
+// Incomplete is listed in find.PartialError.Missing if the index has no result, and is known to lack content of an index that it follows.
+const Incomplete = "incomplete"
+
 // Cacheable reports whether answers may be reused.
 type Cacheable interface {
 	CacheState() CacheState

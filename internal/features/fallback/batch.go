@@ -16,6 +16,9 @@ import (
 // do not support batches. Keys for which the time runs out are reported as unknown.
 func (f *finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (find.Batch, error) {
 	b, err := f.local.SelectBatch(ctx, keys, q)
+	if err == nil && f.fallback.isIncomplete() {
+		return markMisses(b, keys, &q), nil
+	}
 	if err != nil || !f.appliesTo(&q) {
 		return b, err
 	}

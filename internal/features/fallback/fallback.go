@@ -8,6 +8,7 @@
 //  4. A lookup waits for a slow index about as long as a client would, and not at all for an unresponsive one (wait.go).
 //  5. A lookup is forwarded at most once, so indexes that name each other do not loop (loop.go).
 //  6. Requests contain only the key. Their rate, their duration and the size of their responses are bounded (upstream.go).
+//  7. Without another index, a lookup is no miss while the local one is known to lack content (incomplete.go).
 package fallback
 
 import (
@@ -36,6 +37,8 @@ type Config struct {
 	Rate int
 	// Allows reports whether the policy lets clients see a provider.
 	Allows func(peer.ID) bool
+	// Lacks reports whether the local index is known to lack content. It is called for misses, must not block, and may be nil.
+	Lacks func() bool
 	// AllowPrivate keeps private and loopback addresses in results.
 	AllowPrivate bool
 	Denylist     *deny.List // may be nil

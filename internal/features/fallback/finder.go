@@ -70,7 +70,7 @@ func (f *finder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
 	if !f.appliesTo(&q) {
-		return f.local.Select(ctx, mh, q, yield)
+		return f.selectLocal(ctx, mh, q, yield)
 	}
 	merges := f.merges()
 	if merges {
@@ -148,6 +148,9 @@ func (f *finder) SelectPeer(ctx context.Context, id peer.ID, q selection.Query) 
 	}
 	if errors.Is(err, find.ErrNotFound) {
 		err = nil
+	}
+	if err == nil && f.fallback.isIncomplete() && f.fallback.cfg.Allows(id) {
+		return nil, "", errIncomplete
 	}
 	if !f.appliesTo(&q) || isDenial(err) || !f.mayContinue(err) || !f.fallback.cfg.Allows(id) {
 		return nil, "", err

@@ -72,7 +72,7 @@ func (c *check) attempts() (attempts [][]multiaddr.Multiaddr) {
 	return attempts
 }
 
-func (c *check) run(ctx context.Context, fetchHead HeadFunc, site Site) {
+func (c *check) run(ctx context.Context, fetchHead HeadFunc, announce func(context.Context, message.Announce, *hint) error) {
 	c.err = errors.New("the followed index lists no valid address")
 	for n, addrs := range c.attempts() {
 		attempt, cancel := context.WithTimeout(ctx, c.timeout)
@@ -83,7 +83,7 @@ func (c *check) run(ctx context.Context, fetchHead HeadFunc, site Site) {
 			c.err = nil
 			// Announce only the address that served the head. The others have not passed the address checks.
 			info := peer.AddrInfo{ID: c.publisher, Addrs: []multiaddr.Multiaddr{addr}}
-			c.refused = site.Announce(ctx, message.Announce{Head: head, Publisher: info})
+			c.refused = announce(ctx, message.Announce{Head: head, Publisher: info}, c.hint)
 			return
 		}
 		if n == 0 || errors.Is(c.err, ipnisync.ErrNoAddress) {

@@ -19,6 +19,7 @@
 //     effect.
 //  4. Indexes that follow each other do not loop, because a publisher is contacted only if the list has something that
 //     is new to the local index.
-//  5. Only the decisions about Config.Only (selection.go) and the own publishers (own.go) are stored. After a restart, the tracker
-//     derives its state from the list and the local index's progress.
+//  5. A third party that the list names as a provider's publisher may pass on only what the provider has signed (relay.go).
+//  6. Only the decisions about Config.Only (selection.go), the own publishers (own.go), those third parties, and whether content is
+//     missing (lacks.go) are stored. After a restart, the tracker derives its state from the list and the local index's progress.
 package follow

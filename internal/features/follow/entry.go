@@ -17,6 +17,8 @@ type entry struct {
 	// initial is true if the publisher was in the first provider list, and the local index has not caught up with it
 	// yet.
 	initial bool
+	// heldUpAt is when a freeze last held up an advertisement. It is zero once that backlog is done, or cannot be fetched.
+	heldUpAt time.Time
 	// unlisted is true if the followed index no longer lists the publisher. The entry is deleted after one more check.
 	unlisted bool
 
@@ -37,6 +39,7 @@ type entry struct {
 
 	standing judge.Judgement // the publisher's status at the time judgedAt; zero if no local indexer has the chain
 	skipped  int             // Progress.skipped at that time
+	leftOut  string          // the result of describeLeftOut at that time
 	judgedAt time.Time
 
 	checking  bool      // the publisher's head is being fetched
@@ -115,11 +118,24 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 }
 
 // judge updates the publisher's status from the reports of the local indexers.
-func (e *entry) judge(p Progress, now time.Time) {
+func (e *entry) judge(p Progress, site Site, now time.Time) {
 	e.standing, e.judgedAt = judge.Judgement{}, now
 	e.skipped = p.skipped()
+	e.leftOut = describeLeftOut(e.publisher, e.hint, p, site)
 	if len(p.Readings) > 0 {
 		e.standing = judge.Publisher(p.Readings, p.Unreported, e.admission(p))
+	}
+}
+
+// noteFreeze updates heldUpAt. problem is why the sync fails, or "".
+func (e *entry) noteFreeze(frozen bool, problem string, now time.Time) {
+	switch {
+	case e.caughtUp && e.skipped == 0 && e.standing.State != judge.Waiting:
+		e.heldUpAt = time.Time{}
+	case frozen, e.skipped > 0 && problem == "" && !e.standing.Unreachable:
+		e.heldUpAt = now
+	case (problem != "" || e.standing.Unreachable) && now.Sub(e.heldUpAt) > rateWindow: // an earlier error may be due to the freeze
+		e.heldUpAt = time.Time{}
 	}
 }
 
@@ -144,10 +160,12 @@ func (e *entry) lacksNewest(p Progress) bool {
 	return slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return lacks(l.ad) })
 }
 
+func (e *entry) mayCheck(now time.Time) bool { return !e.checking && !now.Before(e.retryAt) }
+
 // needsCheck reports whether the publisher's head should be fetched and announced now.
 func (e *entry) needsCheck(p Progress, now time.Time) bool {
 	switch {
-	case e.checking || now.Before(e.retryAt):
+	case !e.mayCheck(now):
 		return false
 	case e.unlisted:
 		// Fetch the head one last time. The publisher may have left the list because it removed all of its content, and

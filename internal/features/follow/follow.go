@@ -33,7 +33,7 @@ type Site interface {
 	// Active reports whether the local indexer or pool should currently track other indexes. It returns false for a
 	// passive standby assigner.
 	Active() bool
-	// Allows reports whether the local policy accepts a provider's advertisements from a publisher.
+	// Allows reports whether the local policy accepts a provider's advertisements from a publisher, or would with a relay (relay.go).
 	Allows(publisher, provider peer.ID) bool
 	// Progress returns a function that reports the local progress with a publisher. The function may use a snapshot,
 	// because the caller uses it for only one pass over the publishers.
@@ -116,7 +116,7 @@ type Config struct {
 	Interval   time.Duration // 0 means DefaultInterval
 	Only       []peer.ID     // if not empty, only these publishers, and those of these providers, are followed
 	Site       Site
-	Enforcer   Enforcer // required if Only is not empty
+	Enforcer   Enforcer // required if Only is not empty; without it, no relay is admitted
 	KeepsShare bool     // the site keeps space for its own publishers (own.go); it requires Enforcer
 	Head       HeadFunc
 	Frozen     func() bool           // reports whether the site has stopped ingesting; may be nil
@@ -193,7 +193,7 @@ func New(cfg Config) (*Follower, error) {
 	m := newFollowMetrics(cfg.Registerer)
 	for _, base := range bases {
 		f.sources = append(f.sources, newSource(base, cmp.Or(cfg.Interval, DefaultInterval)))
-		f.trackers = append(f.trackers, newTracker(base.Redacted(), cfg, m))
+		f.trackers = append(f.trackers, newTracker(base.Redacted(), cfg, f.selector, m))
 	}
 	return f, nil
 }
@@ -220,7 +220,9 @@ func (f *Follower) Status() (all []admin.Followed) {
 		return nil
 	}
 	for _, t := range f.trackers {
-		all = append(all, *t.status.Load())
+		s := *t.status.Load()
+		s.Lacking = f.lacks(&s)
+		all = append(all, s)
 	}
 	if len(f.selector.only) > 0 {
 		all[0].Selection = f.selector.status.Load()

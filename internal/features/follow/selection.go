@@ -46,7 +46,7 @@ type Enforcer interface {
 	MayHaveProvider(provider peer.ID) bool
 }
 
-// selector decides which publishers are stopped.
+// selector maintains the stored decisions. In this file, it decides which publishers are stopped.
 type selector struct {
 	only       []peer.ID
 	enforcer   Enforcer
@@ -60,6 +60,14 @@ type selector struct {
 	site       Site
 	direct     *lru.Cache[peer.ID, struct{}]
 	storedOwn  atomic.Pointer[map[peer.ID]bool] // never nil
+
+	changing wait.Mutex                                // serializes the method change, including its write to disk
+	relays   atomic.Pointer[map[poolpolicy.Relay]bool] // the stored ones (relay.go); never nil
+
+	// See lacks.go.
+	caughtUpValue string
+	wasCaughtUp   atomic.Bool // poolpolicy.SyncKey has that value
+	syncFailures  wait.Streak
 }
 
 func newSelector(cfg Config) *selector {
@@ -67,8 +75,26 @@ func newSelector(cfg Config) *selector {
 	s.announcers, _ = lru.New[peer.ID, struct{}](maxAnnouncers) // it fails only for an invalid size
 	s.direct, _ = lru.New[peer.ID, struct{}](maxAnnouncers)
 	s.storedOwn.Store(new(map[peer.ID]bool))
+	s.relays.Store(new(map[poolpolicy.Relay]bool))
+	s.caughtUpValue = caughtUpValue(cfg)
 	s.status.Store(new(admin.FollowSelection))
 	return s
+}
+
+// change is like Enforcer.ChangeDecisions, and also updates the selector's view of the relays and of poolpolicy.SyncKey.
+func (s *selector) change(edit func(values map[string]string)) error {
+	s.changing.Lock()
+	defer s.changing.Unlock()
+	var stored map[string]string
+	err := s.enforcer.ChangeDecisions(func(values map[string]string) {
+		edit(values)
+		stored = maps.Clone(values)
+	})
+	if err == nil {
+		s.relays.Store(new(poolpolicy.RelaysIn(stored)))
+		s.wasCaughtUp.Store(stored[poolpolicy.SyncKey] == s.caughtUpValue)
+	}
+	return err
 }
 
 // providersByPublisher has the providers of each publisher that a followed index lists.
@@ -91,6 +117,7 @@ func (f *Follower) runSelector(ctx context.Context) {
 				t.directory.addTo(listed)
 			}
 		}
+		f.recordSync(complete)
 		f.selector.update(listed, complete)
 		pause = max(surveyInterval, surveyPauseFactor*min(time.Since(start), surveyInterval))
 	}
@@ -172,8 +199,8 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 // decide edits the decisions. It keeps those about other publishers, so that an unavailable list resumes nothing.
 func (s *selector) decide(values map[string]string, selected, unselected []peer.ID) {
 	if len(s.only) == 0 {
-		maps.DeleteFunc(values, func(_, value string) bool {
-			return value != poolpolicy.Stopped && (value != poolpolicy.Own || !s.keepsShare)
+		maps.DeleteFunc(values, func(key, value string) bool {
+			return key == poolpolicy.SelectionKey || value == poolpolicy.Announces || value == poolpolicy.Own && !s.keepsShare
 		})
 	}
 	for _, publisher := range selected {

@@ -39,6 +39,9 @@ type summary struct {
 	initial  bool    // the initial sync of at least one publisher is unfinished
 	late     bool    // a publisher has a lag of maxLag, and is not making progress in the initial sync
 	example  peer.ID // the publisher that UnreachableError describes
+
+	leftOut        int // publishers for which describeLeftOut has a result
+	leftOutExample string
 }
 
 // add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the local
@@ -92,6 +95,20 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 	if e.err != "" {
 		e.initial = false
 	}
+	e.noteFreeze(s.Paused, problem, now)
+	s.Lacking = s.Lacking || !e.heldUpAt.IsZero()
+	if e.leftOut != "" {
+		s.leftOut++
+		s.leftOutExample = max(s.leftOutExample, e.leftOut) // independent of the order of the publishers
+	}
+}
+
+// describeLeftOut returns the detail of health.FollowIncomplete, or "" if the condition does not hold.
+func (s *summary) describeLeftOut() string {
+	if s.leftOut == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the policy rejects advertisements of %s; for example, %s", text.Count(s.leftOut, "publisher"), s.leftOutExample)
 }
 
 // status converts the summary to the status that the admin API reports.
@@ -101,6 +118,7 @@ func (s *summary) status(adsPerSecond float64) admin.Followed {
 	}
 	status := s.Followed
 	status.AdsPerSecond = adsPerSecond
+	status.Lacking = s.Lacking || s.initial || s.LagSeconds >= maxLag.Seconds() || reachesNoPublisher(status)
 	if s.example != "" {
 		status.UnreachableError = fmt.Sprintf("%s: %s", s.example, api.PlainText(s.UnreachableError, maxErrorLength))
 	}
@@ -205,6 +223,7 @@ func Shortfall(followed []admin.Followed) (all judge.Shortfall) {
 		all.FirstSync = all.FirstSync || s.InitialSync != nil || s.LastRead.IsZero() && s.Error == ""
 		all.Behind = all.Behind || s.LagSeconds >= maxLag.Seconds()
 		all.CutOff = all.CutOff || s.Error != "" && s.Error != noPublishers || reachesNoPublisher(s)
+		all.Lacking = all.Lacking || s.Lacking
 	}
 	return all
 }

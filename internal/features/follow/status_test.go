@@ -98,7 +98,7 @@ func TestFrozenSyncHasNoRateAndCountsSkippedAds(t *testing.T) {
 	e := &entry{initial: true}
 	e.setHint(&hint{providers: []listedProvider{{}}}, now)
 	e.observe(p, now)
-	e.judge(p, now)
+	e.judge(p, newWorld(), now)
 	sum := summary{Followed: admin.Followed{Paused: true}}
 	sum.add(e, p, now)
 	s := sum.status(2.8)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/advice"
@@ -59,12 +60,14 @@ const (
 // atomic ones and the directory.
 type tracker struct {
 	site      Site
+	selector  *selector
 	head      HeadFunc
 	frozen    func() bool // may be nil
 	log       *slog.Logger
 	metrics   *followMetrics
 	status    atomic.Pointer[admin.Followed] // never nil
 	late      atomic.Bool                    // see summary.late
+	leftOut   atomic.Pointer[string]         // the detail of health.FollowIncomplete; never nil
 	directory *directory
 
 	entries map[peer.ID]*entry
@@ -83,9 +86,9 @@ type tracker struct {
 	servers  map[string]int // running checks by server
 }
 
-func newTracker(url string, cfg Config, m *followMetrics) *tracker {
+func newTracker(url string, cfg Config, s *selector, m *followMetrics) *tracker {
 	t := &tracker{
-		site: cfg.Site, head: cfg.Head, frozen: cfg.Frozen, log: cfg.Logger.With("followed", url), metrics: m,
+		site: cfg.Site, selector: s, head: cfg.Head, frozen: cfg.Frozen, log: cfg.Logger.With("followed", url), metrics: m,
 		entries:   make(map[peer.ID]*entry),
 		directory: newDirectory(),
 		index:     admin.Followed{URL: url},
@@ -93,6 +96,7 @@ func newTracker(url string, cfg Config, m *followMetrics) *tracker {
 		servers:   make(map[string]int),
 	}
 	t.status.Store(new(t.index))
+	t.leftOut.Store(new(string))
 	return t
 }
 
@@ -200,9 +204,9 @@ func (t *tracker) survey(now time.Time) {
 		if allowed && (!e.caughtUp || e.unconfirmed) {
 			p = progressOf(id)
 			sum.finished += e.observe(p, now)
-			e.judge(p, now)
+			e.judge(p, t.site, now)
 		} else if allowed && (!e.standing.State.Found() || now.Sub(e.judgedAt) >= judgeInterval) {
-			e.judge(progressOf(id), now)
+			e.judge(progressOf(id), t.site, now)
 		}
 		var listed directoryEntry
 		if !e.unlisted {
@@ -221,13 +225,15 @@ func (t *tracker) survey(now time.Time) {
 		case !e.unlisted:
 			sum.add(e, p, now)
 		}
-		if e.needsCheck(p, now) {
+		needsRelays := !e.checked && e.mayCheck(now) && len(t.selector.missingRelays(id, e.hint)) > 0
+		if needsRelays || e.needsCheck(p, now) {
 			due = append(due, e)
 		}
 	}
 	t.schedule(due)
 	sum.NoPublisher = t.directory.numChainless()
 	t.late.Store(sum.late)
+	t.leftOut.Store(new(sum.describeLeftOut()))
 	t.publish(sum.status(t.rate.update(sum.finished, now)), now)
 }
 
@@ -285,9 +291,19 @@ func (t *tracker) start(ctx context.Context, e *entry) {
 	}
 	t.wg.Go(func() {
 		wait.For(ctx, delay)
-		c.run(ctx, t.head, t.site)
+		c.run(ctx, t.head, t.announce)
 		t.results <- c // never blocks: the buffer has room for all running checks
 	})
+}
+
+// announce passes a head to the local index, after it has admitted the publisher's providers. Any goroutine may call it.
+func (t *tracker) announce(ctx context.Context, a message.Announce, h *hint) error {
+	added, err := t.selector.admitRelays(a.Publisher.ID, h)
+	if added {
+		return errRelaysSpreading
+	}
+	// An error does not hold up the other providers. Rejected advertisements are applied once their relay is stored.
+	return cmp.Or(t.site.Announce(ctx, a), err)
 }
 
 // finish records the result of a check.

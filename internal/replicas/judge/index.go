@@ -13,6 +13,8 @@ type Shortfall struct {
 	FirstSync bool `json:",omitzero"`
 	Behind    bool `json:",omitzero"`
 	CutOff    bool `json:",omitzero"`
+	// Lacking is admin.Followed.Lacking, for any followed index.
+	Lacking bool `json:",omitzero"`
 }
 
 // Sentences explains the shortfall to visitors.
@@ -28,7 +30,7 @@ func (s Shortfall) Sentences() (all []string) {
 		all = append(all, "Its first sync has not finished, so older content is missing too.")
 	case s.FirstSync:
 		all = append(all, "It is still in its first sync with the index that it follows.")
-	case s.Behind && !s.Stopped:
+	case (s.Behind || s.Lacking && !s.CutOff) && !s.Stopped:
 		all = append(all, "It is behind the index that it follows.")
 	}
 	if s.CutOff {

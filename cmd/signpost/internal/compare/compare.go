@@ -197,6 +197,9 @@ func (cr *comparer) compareBatch(ctx context.Context, keys []multihash.Multihash
 			}
 			return cr.compareBatch(ctx, keys[half:])
 		}
+		if slices.Equal(batch.Missing, []string{selection.Incomplete}) {
+			batch.Missing, batch.Unknown = nil, nil // what a follower lacks is the difference to report
+		}
 		batches[n] = batch
 	}
 
