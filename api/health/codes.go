@@ -53,6 +53,7 @@ const (
 	DenylistShrunk   Code = "denylist-shrunk"
 	FollowFailing    Code = "follow-failing"
 	FollowBehind     Code = "follow-behind"
+	FollowIncomplete Code = "follow-incomplete"
 	FallbackFailing  Code = "fallback-failing"
 	ComponentFailed  Code = "component-failed"
 
@@ -162,6 +163,9 @@ var definitions = []Definition{
 	{FollowBehind, Warning, "indexer, assigner",
 		"this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers",
 		"check for frozen or overloaded indexers, and check the network"},
+	{FollowIncomplete, Warning, "indexer, assigner",
+		"an index given in --follow has providers whose advertisements the default policy rejects, so their content is not found",
+		"allow the signer and the publisher for the provider in the detail, or block that provider"},
 	{ComponentFailed, Warning, "indexer, assigner", "a machine's assigner cannot run, or runs without gossip or its intents file",
 		"fix the cause in the detail, such as a full disk or a busy port; the machine retries automatically"},
 	{LookupsFailing, Critical, "frontend", "clients get errors or partial results for at least 1 % of their lookups",
