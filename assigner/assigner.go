@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
@@ -69,7 +70,8 @@ type Config struct {
 	Members []admin.PoolMember
 	// Operating configures the operator API and the assigner's files.
 	Operating Operating
-	// Replication is the number of owners that each publisher gets. It must be at least 1.
+	// Replication is the number of owners that each publisher gets. Zero means two for a new pool, but no more than it
+	// has indexers. A pool that already stores content with one replica then keeps that number.
 	Replication int
 	// PollInterval is the interval between polls of each indexer. Zero means DefaultPollInterval.
 	PollInterval time.Duration
@@ -110,8 +112,8 @@ func (c Config) Validate() error {
 	switch {
 	case c.Listener == nil:
 		return errors.New("assigner: no listener")
-	case c.Replication < 1:
-		return fmt.Errorf("assigner: replication %d, want at least 1", c.Replication)
+	case c.Replication < 0:
+		return fmt.Errorf("assigner: replication %d, want at least 1, or 0 for the default", c.Replication)
 	case c.PollInterval < 0, c.CallTimeout < 0, c.Grace < 0:
 		return errors.New("assigner: negative interval")
 	}
@@ -150,6 +152,7 @@ type Assigner struct {
 	charts          *charts.Day
 	frontends       checkin.Reports
 	peers           peers
+	tokens          atomic.Pointer[[]string] // the distinct admin tokens of the members
 	follower        *follow.Follower
 	closeFollower   func() // closes the connections to publishers; nil if Config.Follow is empty
 }
@@ -347,13 +350,17 @@ func (a *Assigner) apply(members []admin.PoolMember) error {
 		}
 	}
 	connected := make([]pool.Connected, 0, len(members))
+	var tokens []string
 	for _, m := range members {
-		ix, err := a.connect(m)
+		ix, token, err := a.connect(m)
 		if err != nil {
 			return fmt.Errorf("pool member %s: %w", m.Admin, err)
 		}
 		connected = append(connected, pool.Connected{PoolMember: m, Client: ix})
+		tokens = append(tokens, token)
 	}
+	slices.Sort(tokens)
+	a.tokens.Store(new(slices.Compact(tokens)))
 	a.pool.SetMembers(connected, time.Now())
 	if a.links.closeIdle != nil {
 		a.links.closeIdle()
@@ -361,18 +368,18 @@ func (a *Assigner) apply(members []admin.PoolMember) error {
 	return nil
 }
 
-func (a *Assigner) connect(m admin.PoolMember) (pool.Client, error) {
-	if m.TokenFile == "" {
-		return a.links.connect(m, "")
+// connect returns a client for a member, and the member's token, which may be empty.
+func (a *Assigner) connect(m admin.PoolMember) (client pool.Client, token string, err error) {
+	if m.TokenFile != "" {
+		if a.cfg.ReadToken == nil {
+			return nil, "", fmt.Errorf("cannot read token file %s: Config.ReadToken is not set", m.TokenFile)
+		}
+		if token, err = a.cfg.ReadToken(m.TokenFile); err != nil {
+			return nil, "", err
+		}
 	}
-	if a.cfg.ReadToken == nil {
-		return nil, fmt.Errorf("cannot read token file %s: Config.ReadToken is not set", m.TokenFile)
-	}
-	token, err := a.cfg.ReadToken(m.TokenFile)
-	if err != nil {
-		return nil, err
-	}
-	return a.links.connect(m, token)
+	client, err = a.links.connect(m, token)
+	return client, token, err
 }
 
 // Run runs the assigner until ctx is canceled or a listener or gossip fails. It returns after all of its goroutines

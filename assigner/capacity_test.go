@@ -36,8 +36,7 @@ func assignerWithFacts(t *testing.T, indexers ...*pool.Facts) *Assigner {
 	for _, f := range indexers {
 		names = append(names, string(f.ID))
 	}
-	a := idleAssigner(t, names...)
-	a.controller.Replication = 2
+	a := idleConfigured(t, Config{Replication: 2}, names...)
 	for _, f := range indexers {
 		recordPoll(a.pool, url("admin", string(f.ID)), f, nil, time.Now())
 	}

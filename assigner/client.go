@@ -105,6 +105,13 @@ func (c *Client) Remove(ctx context.Context, indexer string, dryRun bool, w Wish
 	return c.do(ctx, http.MethodDelete, control.MembersPath, w, withFlag(neturl.Values{"indexer": {indexer}}, "dry-run", dryRun), nil)
 }
 
+// RemoveAcceptingLoss is like Remove, but also removes a lost indexer, which gives up the content that only that indexer had. Remove
+// returns admin.ErrRefused for such an indexer, so it is safe to retry.
+func (c *Client) RemoveAcceptingLoss(ctx context.Context, indexer string, dryRun bool, w Wish) (Done, error) {
+	values := neturl.Values{"indexer": {indexer}, "accept-loss": {"true"}}
+	return c.do(ctx, http.MethodDelete, control.MembersPath, w, withFlag(values, "dry-run", dryRun), nil)
+}
+
 // Discard deletes an indexer's replica of a publisher, and gives up the additions and removals that only this replica has. The pool
 // then replaces it with a copy of the others. Discard returns admin.ErrRefused if those lack the older part of the chain. With dryRun,
 // it only checks whether it would succeed.

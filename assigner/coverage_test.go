@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // coverage returns the complete coverage at the given time.
@@ -35,7 +36,7 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 	recordPoll(a.pool, url("admin", "A"), nil, admin.ErrUnavailable, now)
 
 	w := httptest.NewRecorder()
-	a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, admin.CoveragePath, nil))
+	a.handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+admin.CoveragePath, nil))
 	var c PoolCoverage
 	if err := json.Unmarshal(w.Body.Bytes(), &c); err != nil || w.Code != http.StatusOK || len(c.Members) != 3 {
 		t.Fatalf("%d %s %v", w.Code, w.Body, err)

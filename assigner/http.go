@@ -21,11 +21,12 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
-// Paths of Signpost's own endpoints, which storetheindex does not have. PoolPath and AssignmentsPath are public; the
-// others are served only on the admin listener.
+// Paths of Signpost's own endpoints, which storetheindex does not have. The pool's own daemons can read PoolPath
+// and AssignmentsPath on Config.Listener too; the others are served only on the admin listener.
 const (
 	PoolPath        = control.PoolPath
 	AssignmentsPath = "/signpost/v1/assignments"
@@ -38,7 +39,7 @@ const (
 // separated by spaces. An example is "3000 backend-down".
 const FrontendHeader = checkin.Header
 
-// handler returns the public handler, which serves announces, /health and the read-only pages.
+// handler returns the public handler, which serves announces, /health, the read-only pages, and the paths for frontends.
 func (a *Assigner) handler() http.Handler {
 	mux := http.NewServeMux()
 	announce := noOptions(message.NewProbingHandler(a.announces.Accept, a.announces.Probe))
@@ -59,7 +60,10 @@ func (a *Assigner) handler() http.Handler {
 			api.Error(w, status, text)
 		}
 	})
-	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, false) })
+	inside := a.poolOnly(a.insideHandler())
+	for _, path := range []string{PoolPath, AssignmentsPath, admin.CoveragePath, poolpolicy.Path} {
+		mux.Handle(path, inside)
+	}
 	status := adstatus.NewPool(func() (all []adstatus.Indexer) {
 		for _, s := range a.pool.Registry.Members(time.Now()) {
 			ix := adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New}
@@ -75,11 +79,41 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc(statelist.AdmissionPath+"{publisher}", a.serveAdmission)
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
-	mux.Handle(poolpolicy.Path, poolpolicy.Handler(a.intents.Policy))
-	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
 	poolPage := a.monitor.AnonymousHandler()
 	mux.Handle("/{$}", poolPage)
 	mux.Handle("/", poolPage)
+	return mux
+}
+
+// poolOnly restricts a handler of the public listener to the pool's own daemons and operators.
+func (a *Assigner) poolOnly(h http.Handler) http.Handler {
+	guarded := admin.PoolOnly(h, a.cfg.Operating.Access, a.memberTokens)
+	if _, onPoolPort := a.cfg.Listener.(mount.Listener); !onPoolPort {
+		return guarded
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get(mount.PublicHeader) != "" {
+			api.Error(w, http.StatusForbidden, "only the members of the pool can use this path, on the pool port")
+			return
+		}
+		h.ServeHTTP(w, r) // the pool port has authenticated the sender
+	})
+}
+
+// memberTokens returns the admin tokens of the indexers.
+func (a *Assigner) memberTokens() []string {
+	if tokens := a.tokens.Load(); tokens != nil {
+		return *tokens
+	}
+	return nil
+}
+
+// insideHandler serves the paths that list the pool's members or its policy.
+func (a *Assigner) insideHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, false) })
+	mux.Handle(poolpolicy.Path, poolpolicy.Handler(a.intents.Policy))
+	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
 	mux.HandleFunc(AssignmentsPath, func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-store")
@@ -118,11 +152,11 @@ func noOptions(h http.Handler) http.Handler {
 // operatorHandler serves the operator's API, and the read-only pages.
 func (a *Assigner) operatorHandler() http.Handler {
 	mux := http.NewServeMux()
-	reading := a.handler()
+	reading, inside := a.handler(), a.insideHandler()
 	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, admin.RightOf(r) != admin.MayLook) })
-	mux.Handle(AssignmentsPath, reading)
-	mux.Handle(admin.CoveragePath, reading)
-	mux.Handle(poolpolicy.Path, reading)
+	mux.Handle(AssignmentsPath, inside)
+	mux.Handle(admin.CoveragePath, inside)
+	mux.Handle(poolpolicy.Path, inside)
 	mux.Handle("/health", reading)
 	mux.Handle(openapi.Path, reading)
 	mux.Handle(health.Path, a.board)

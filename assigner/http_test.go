@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // idleAssigner returns an assigner that is not running, with one member per name.
@@ -33,7 +34,7 @@ func idleWith(t testing.TB, announces AnnounceConfig, names ...string) *Assigner
 
 func idleConfigured(t testing.TB, cfg Config, names ...string) *Assigner {
 	t.Helper()
-	cfg.Listener, cfg.Replication = newIdleListener(), 1
+	cfg.Listener, cfg.Replication = newIdleListener(), max(cfg.Replication, 1)
 	for _, name := range names {
 		cfg.Members = append(cfg.Members, admin.PoolMember{Find: url("find", name), Ingest: url("ingest", name), Admin: url("admin", name)})
 	}
@@ -136,14 +137,14 @@ func TestPagesAreReadOnly(t *testing.T) {
 			http.MethodPost: http.StatusMethodNotAllowed, http.MethodDelete: http.StatusMethodNotAllowed,
 		} {
 			w := httptest.NewRecorder()
-			h.ServeHTTP(w, httptest.NewRequest(method, path, nil))
+			h.ServeHTTP(w, ownertest.NewRequest(method, "http://127.0.0.1"+path, nil))
 			if w.Code != status {
 				t.Errorf("%s %s: %d, want %d", method, path, w.Code, status)
 			}
 		}
 	}
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/elsewhere", nil))
+	h.ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "/elsewhere", nil))
 	if w.Code != http.StatusNotFound {
 		t.Errorf("unknown path: %d, want 404", w.Code)
 	}
@@ -165,7 +166,7 @@ func TestPoolPageNamesEveryMember(t *testing.T) {
 
 	get := func(path string) string {
 		w := httptest.NewRecorder()
-		a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+		a.handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+path, nil))
 		if w.Code != http.StatusOK || w.Header().Get("Content-Type") != "application/json; charset=utf-8" {
 			t.Fatalf("%s: %d %s", path, w.Code, w.Header())
 		}
@@ -208,7 +209,7 @@ func TestPoolPageNamesEveryMember(t *testing.T) {
 
 func TestEmptyAssignmentsAreAnEmptyList(t *testing.T) {
 	w := httptest.NewRecorder()
-	idleAssigner(t, "A").handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, AssignmentsPath, nil))
+	idleAssigner(t, "A").handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+AssignmentsPath, nil))
 	if w.Body.String() != "[]" {
 		t.Errorf("got %q, want []", w.Body)
 	}

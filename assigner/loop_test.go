@@ -22,6 +22,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // patience limits how long a test waits for an expected event. Only failing tests reach it.
@@ -416,8 +417,8 @@ func TestPoolIsReloadedUnderLoad(t *testing.T) {
 	wg.Go(func() {
 		for range 100 {
 			w := httptest.NewRecorder()
-			a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, PoolPath, nil))
-			a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, AssignmentsPath, nil))
+			a.handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+PoolPath, nil))
+			a.handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+AssignmentsPath, nil))
 		}
 	})
 	send(t, a, publishers, "1")
@@ -476,13 +477,13 @@ func TestOpenRefusesABadConfiguration(t *testing.T) {
 		return []admin.PoolMember{m}
 	}
 	tests := map[string]Config{
-		"no members":     {Replication: 1},
-		"no replication": {Members: []admin.PoolMember{good}},
-		"negative time":  {Replication: 1, Members: []admin.PoolMember{good}, CallTimeout: -1},
-		"listed twice":   {Replication: 1, Members: []admin.PoolMember{good, good}},
-		"no ingest URL":  {Replication: 1, Members: change(func(m *admin.PoolMember) { m.Ingest = "" })},
-		"password":       {Replication: 1, Members: change(func(m *admin.PoolMember) { m.Admin = "http://u:p@c" })},
-		"no token":       {Replication: 1, Members: change(func(m *admin.PoolMember) { m.TokenFile = "x" })},
+		"no members":           {Replication: 1},
+		"negative replication": {Replication: -1, Members: []admin.PoolMember{good}},
+		"negative time":        {Replication: 1, Members: []admin.PoolMember{good}, CallTimeout: -1},
+		"listed twice":         {Replication: 1, Members: []admin.PoolMember{good, good}},
+		"no ingest URL":        {Replication: 1, Members: change(func(m *admin.PoolMember) { m.Ingest = "" })},
+		"password":             {Replication: 1, Members: change(func(m *admin.PoolMember) { m.Admin = "http://u:p@c" })},
+		"no token":             {Replication: 1, Members: change(func(m *admin.PoolMember) { m.TokenFile = "x" })},
 		"bad token": {Replication: 1, Members: change(func(m *admin.PoolMember) { m.TokenFile = "x" }),
 			ReadToken: func(string) (string, error) { return "", errors.New("no such file") }},
 	}

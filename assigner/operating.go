@@ -117,7 +117,7 @@ func (a *Assigner) openOperating() error {
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
 		Setup: a.cfg.host.Advice, AdvertiseURL: a.cfg.AdvertiseURL,
 		Settings: a.cfg.settings(), PoolSettings: a.cfg.host.PoolSettings, Frontends: &a.frontends,
-		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication, WantedReplicas: a.cfg.host.WantedReplicas,
+		SecondApproval: cfg.SecondApproval, WantedReplicas: a.cfg.host.WantedReplicas,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})
 	if err != nil {
@@ -155,7 +155,6 @@ func (a *Assigner) openOperating() error {
 // settings returns the assigner's settings that apply to the whole pool, by the names of their flags.
 func (c Config) settings() map[string]string {
 	settings := map[string]string{
-		"replication":     strconv.Itoa(c.Replication),
 		"grace":           c.Grace.String(),
 		"rebalance-moves": strconv.Itoa(max(c.Moves, 0)),
 		"allow-private":   strconv.FormatBool(c.AllowPrivate),

@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 func writeFile(t *testing.T, path, text string) {
@@ -295,7 +296,7 @@ func TestOperatorBadRequestsAreRejected(t *testing.T) {
 		{http.MethodPut, "/announce", "", 404},
 	} {
 		w := httptest.NewRecorder()
-		r := httptest.NewRequest(test.method, "http://127.0.0.1"+test.path, strings.NewReader(test.body))
+		r := ownertest.NewRequest(test.method, "http://127.0.0.1"+test.path, strings.NewReader(test.body))
 		ot.operatorHandler().ServeHTTP(w, r)
 		if w.Code != test.status {
 			t.Errorf("%s %s %.60s: %d %s, want %d", test.method, test.path, test.body, w.Code, w.Body, test.status)
@@ -324,12 +325,12 @@ func TestOperatorAPIIsGuarded(t *testing.T) {
 		t.Errorf("without the token: %v", err)
 	}
 	open := newOperatorTest(t, Operating{})
-	r := httptest.NewRequest(http.MethodPut, "http://evil.example"+control.RebalancePath+"?on=false", nil)
+	r := ownertest.NewRequest(http.MethodPut, "http://evil.example"+control.RebalancePath+"?on=false", nil)
 	w := httptest.NewRecorder()
 	if open.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusForbidden {
 		t.Errorf("from elsewhere: %d", w.Code)
 	}
-	r = httptest.NewRequest(http.MethodPut, "http://127.0.0.1"+control.RebalancePath+"?on=false", nil)
+	r = ownertest.NewRequest(http.MethodPut, "http://127.0.0.1"+control.RebalancePath+"?on=false", nil)
 	w = httptest.NewRecorder()
 	if open.handler().ServeHTTP(w, r); w.Code != http.StatusNotFound {
 		t.Errorf("at the public listener: %d", w.Code)

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // problemLines returns the problems on the operator's or the public page, one per line.
@@ -49,10 +50,10 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	if r := ot.monitor.Health(time.Now()); r.Doubt != "Waiting for 1 indexer" {
 		t.Errorf("signpost health calls a pool fine that was not read whole: %+v", r)
 	}
-	r := httptest.NewRequest(http.MethodGet, PoolPath, nil)
+	r := ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+PoolPath, nil)
 	r.RemoteAddr = "10.0.0.9:54321"
 	r.Header.Set(FrontendHeader, "3000 no-quorum")
-	ot.handler().ServeHTTP(httptest.NewRecorder(), r)
+	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 	if got := problemLines(ot.Assigner, true); !strings.HasPrefix(got, "critical: admin.z has never responded") {
 		t.Errorf("lookups fail for want of an indexer, and the page says\n%s", got)
 	}
@@ -72,7 +73,7 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	ot.pool.SetMembers([]pool.Connected{{PoolMember: ot.cfg.Members[0], Client: ot.x}, {PoolMember: ot.cfg.Members[1], Client: ot.y}, {PoolMember: last, Client: newFake("Z")}}, now.Add(-time.Hour))
 	recordPoll(ot.pool, last.Admin, nil, pool.WithCause(admin.ErrUnavailable), now)
 	r.Header.Set(FrontendHeader, "3000 backend-down denylist-stale assigner-silent frozen <script> lookups=12/0.9")
-	ot.handler().ServeHTTP(httptest.NewRecorder(), r)
+	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 
 	all := problemLines(ot.Assigner, true)
 	for _, want := range []string{
@@ -101,14 +102,14 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	if !strings.Contains(open, "A write failed") || strings.Contains(open, "secret") || strings.Contains(open, "10.0.0.9") {
 		t.Errorf("everybody reads\n%s", open)
 	}
-	for operator, h := range map[bool]http.Handler{true: ot.operatorHandler(), false: ot.handler()} {
+	for operator, h := range map[bool]http.Handler{true: ot.operatorHandler(), false: ot.insideHandler()} {
 		if _, page := ask(t, h, http.MethodGet, PoolPath, "127.0.0.1", ""); strings.Contains(page, `"AskedSeconds":0.9`) != operator {
 			t.Errorf("operator: %v, who reads of lookups at frontends\n%s", operator, page)
 		}
 	}
 
 	r.Header.Set(FrontendHeader, "3000")
-	ot.handler().ServeHTTP(httptest.NewRecorder(), r)
+	ot.insideHandler().ServeHTTP(httptest.NewRecorder(), r)
 	if got := problemLines(ot.Assigner, true); strings.Contains(got, "frontend 10") {
 		t.Errorf("the frontend is well again, and the page says\n%s", got)
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 const pageToken = "a token that is long enough"
@@ -33,7 +34,7 @@ const pageToken = "a token that is long enough"
 // ask sends a request with the given Host header and token to h, and returns the status and body.
 func ask(t testing.TB, h http.Handler, method, target, host, token string) (int, string) {
 	t.Helper()
-	r := httptest.NewRequest(method, target, nil)
+	r := ownertest.NewRequest(method, target, nil)
 	r.Host = host
 	if token != "" {
 		r.Header.Set("Authorization", "Bearer "+token)
@@ -118,7 +119,7 @@ func TestPageOnLoopbackRejectsForeignHosts(t *testing.T) {
 	if code, _ := ask(t, h, http.MethodGet, "/", "rebound.example", ""); code != http.StatusForbidden {
 		t.Errorf("by another name: status %d, want 403", code)
 	}
-	r := httptest.NewRequest(http.MethodPut, control.FreezePath+"?indexer="+ot.x.id.String(), nil)
+	r := ownertest.NewRequest(http.MethodPut, control.FreezePath+"?indexer="+ot.x.id.String(), nil)
 	r.Host = "127.0.0.1:3004"
 	r.Header.Set("Origin", "https://elsewhere.example")
 	w := httptest.NewRecorder()

@@ -1,6 +1,7 @@
 package assigner
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -58,7 +59,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	if _, ok := later.pool.Registry.Find("", ot.x.id); !ok {
 		t.Error("the next assigner does not know of it from the pool map")
 	}
-	if _, err := later.client.Remove(t.Context(), ot.x.id.String(), false, Wish{}); err != nil {
+	if _, err := later.client.RemoveAcceptingLoss(t.Context(), ot.x.id.String(), false, Wish{}); err != nil {
 		t.Errorf("an operator cannot give it up: %v", err)
 	}
 	if _, ok := later.pool.Registry.Find("", ot.x.id); ok {
@@ -190,9 +191,18 @@ func (rt *removedTest) without(name string) []admin.PoolMember {
 // until an operator accepts the loss by removing the indexer a second time.
 func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
-	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second removal accepts the loss of the content
-		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {
-			t.Fatal(err)
+	for _, step := range []struct {
+		remove func(context.Context, string, bool, Wish) (Done, error)
+		err    error
+		want   judge.State
+	}{
+		{rt.client.Remove, nil, judge.Silent},
+		{rt.client.Remove, admin.ErrRefused, judge.Silent}, // a retry gives nothing up
+		{rt.client.RemoveAcceptingLoss, nil, judge.Waiting},
+	} {
+		want := step.want
+		if _, err := step.remove(t.Context(), rt.x.id.String(), false, Wish{}); !errors.Is(err, step.err) {
+			t.Fatalf("got %v, want %v", err, step.err)
 		}
 		if s := rt.standing(); s != want {
 			t.Errorf("the publisher is %s, want %s", s, want)

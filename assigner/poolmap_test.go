@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // TestPoolMapCannotLeakTokens checks the members that the assigner learns from an indexer's pool map. Such a member may use only the
@@ -61,8 +62,7 @@ func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 		s.mustStart()
 		time.Sleep(time.Second)
 		added := admin.PoolLine{PoolMember: s.member([]string{"c", "ours"})}.String()
-		r := httptest.NewRequest(http.MethodPost, "http://127.0.0.1"+control.MembersPath, strings.NewReader(added))
-		r.RemoteAddr = "127.0.0.1:1"
+		r := ownertest.NewRequest(http.MethodPost, "http://127.0.0.1"+control.MembersPath, strings.NewReader(added))
 		w := httptest.NewRecorder()
 		if s.assigner.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusOK {
 			t.Fatalf("%d %s", w.Code, w.Body)

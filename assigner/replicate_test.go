@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // withPool calls play in a synctest bubble, with an assigner that has polled a pool of fake Signpost indexers.
@@ -36,8 +37,7 @@ func (s *story) startStandby() *story {
 
 // command sends a request to the operator's API.
 func (s *story) command(method, target, body string) *httptest.ResponseRecorder {
-	r := httptest.NewRequest(method, "http://127.0.0.1"+target, strings.NewReader(body))
-	r.RemoteAddr = "127.0.0.1:1"
+	r := ownertest.NewRequest(method, "http://127.0.0.1"+target, strings.NewReader(body))
 	w := httptest.NewRecorder()
 	s.assigner.operatorHandler().ServeHTTP(w, r)
 	return w
@@ -138,7 +138,7 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 				t.Fatalf("an assigner (passive: %v) has no lost indexer among %+v", assigner == standby, assigner.poolPage().Members)
 			}
 		}
-		standby.mustCommand(http.MethodDelete, control.MembersPath+"?indexer="+b.id.String(), "")
+		standby.mustCommand(http.MethodDelete, control.MembersPath+"?accept-loss=true&indexer="+b.id.String(), "")
 		time.Sleep(10 * time.Second)
 		for _, assigner := range []*story{s, standby} {
 			if _, found := assigner.assigner.pool.Registry.Find("", b.id); found {

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/internal/network/mount"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
@@ -138,7 +139,7 @@ func TestStandbyAcceptsAnnounceWhilePrimaryStarts(t *testing.T) {
 func (s *story) pageAndHealth() string {
 	get := func(path string) string {
 		w := httptest.NewRecorder()
-		s.assigner.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+		s.assigner.handler().ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://127.0.0.1"+path, nil))
 		return w.Body.String()
 	}
 	passive := "false"

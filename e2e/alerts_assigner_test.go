@@ -32,7 +32,8 @@ func startAssignerPair(t *testing.T, dir string, partitioned bool) *assignerPair
 		standbyFor = "http://" + harness.FreeAddr(t)
 	}
 	p.standby = harness.Spawn(t, dir, "standby", "assigner", "--listen", harness.FreeAddr(t), "--pool", p.File, "--poll-interval", "200ms",
-		"--listen-p2p", "none", "--listen-admin", harness.AnyPort, "--listen-metrics", harness.AnyPort, "--standby-for", standbyFor)
+		"--listen-p2p", "none", "--listen-admin", harness.AnyPort, "--listen-metrics", harness.AnyPort, "--standby-for", standbyFor,
+		"--replication", "1")
 	p.standbyReady = p.standby.AwaitReady()
 	untilPool(t, p.Admin, "the primary knows the standby", func(page assigner.PoolPage) bool { return len(page.Assigners) == 2 })
 	return p

@@ -183,7 +183,7 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 			}
 			return err
 		})
-		harness.KnownIsPartial(t, fe.HTTP, stay[:1], first.Find)
+		harness.KnownIsPartial(t, fe.HTTP, stay[:1], "1 indexer")
 	}, map[string]string{"frontend": "backend-down", "assigner": "pool-node-silent"})
 	healthNames(t, p.Admin, "backend-down: "+harness.HostPort(first.Admin)+" does not respond")
 	f.fires(t, p.Dir, map[string][]string{

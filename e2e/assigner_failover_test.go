@@ -35,7 +35,7 @@ func startPairedAssigner(t *testing.T, dir, name, poolFile string, flags ...stri
 	a.Process = harness.Spawn(t, dir, name, append([]string{
 		"assigner", "--listen", harness.FreeAddr(t), "--listen-admin", harness.FreeAddr(t), "--listen-p2p", "none", "--pool", poolFile,
 		"--listen-metrics", harness.AnyPort, "--poll-interval", "200ms", "--intents", filepath.Join(a.disk, "intents.txt"),
-	}, flags...)...)
+	}, harness.OneReplicaUnless(flags)...)...)
 	a.ReadyLine = a.AwaitReady()
 	return a
 }

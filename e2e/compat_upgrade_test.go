@@ -84,8 +84,8 @@ func (r *restarter) command() string {
 }
 
 // upgradeLoad continuously looks up indexed and absent content, at a rate low enough not to starve the indexers of CPU. A response that
-// lists an indexer as missing is normally tolerated, and counted in the field late. However, the test fails if a lookup has no results and
-// lists the indexer that is being restarted as missing.
+// lacks an indexer is normally tolerated, and counted in the field late. However, the test fails if a lookup is inconclusive while an
+// indexer is being restarted.
 type upgradeLoad struct {
 	hits, misses, late atomic.Int64
 	restarted          atomic.Pointer[harness.Indexer]
@@ -112,7 +112,7 @@ func startLoad(t *testing.T, pause time.Duration, frontends []string, known, unk
 				}
 				a, err := harness.Get(base+"/multihash/"+mh.B58String(), harness.AsJSON)
 				missing := a.Header.Get(find.HeaderPartial)
-				if missing != "" && (a.Status == http.StatusOK || !l.lacksRestarted(missing)) {
+				if missing != "" && (a.Status == http.StatusOK || l.restarted.Load() == nil) {
 					l.late.Add(1)
 					continue
 				}
@@ -138,11 +138,6 @@ func startLoad(t *testing.T, pause time.Duration, frontends []string, known, unk
 	}
 	t.Cleanup(l.stop)
 	return l
-}
-
-func (l *upgradeLoad) lacksRestarted(missing string) bool {
-	ix := l.restarted.Load()
-	return ix != nil && strings.Contains(missing, ix.Find)
 }
 
 // startUpgradedPool starts a pool with n indexers on stable ports, two replicas of each chain, and two frontends: one that reads

@@ -34,7 +34,7 @@ func TestHomePageListsTheIndex(t *testing.T) {
 
 	for _, site := range []struct{ name, url, facts string }{
 		{"standalone", ix.Find, `Announce to\s+` + regexp.QuoteMeta(ix.Ingest)},
-		{"pool", front, `Follows\s+` + regexp.QuoteMeta(ix.Find) + `\s+Providers`},
+		{"pool", front, `Follows\s+1 other index\s+Providers`},
 	} {
 		want := regexp.MustCompile(`(?s)1,350\s+Bitswap, HTTP\s+(now|\d+ \w+ ago).*1,300\s+Bitswap\s.*1 to 25 of 27`)
 		tb := b.open(t)

@@ -75,7 +75,7 @@ func startSecurePool(t *testing.T) *securePool {
 	}
 	file := harness.WritePoolLines(t, p.dir, lines...)
 	as := harness.Spawn(t, p.dir, "assigner", append([]string{"assigner", "--listen", harness.AnyPort, "--pool", file,
-		"--poll-interval", "200ms",
+		"--poll-interval", "200ms", "--replication", "1",
 		"--listen-p2p", "none", "--listen-admin", harness.AnyPort, "--tls-ca", p.ca.File, "--client-ca", p.ca.File, "--admin-token-file", p.callers,
 		"--listen-metrics", harness.AnyPort}, p.ca.Issue("assigner")...)...)
 	p.assigner = as.AwaitReady()

@@ -52,7 +52,7 @@ func TestServeFallsBack(t *testing.T) {
 	second := harness.StartServed(t, dir, "second", append(first.JoinFlags(), "--fallback", other.Find)...)
 	first.AwaitActive(t, 2)
 	for _, s := range []*harness.Served{second, first} {
-		awaitSource(t, s.HTTP, theirs[0], other.Find)
+		awaitSource(t, s.HTTP, theirs[0], "fallback")
 		awaitSource(t, s.HTTP, ours[0], "")
 	}
 	awaitStatus(t, harness.Multihashes("absent", 1)[0], http.StatusNotFound, "")
@@ -77,17 +77,17 @@ func TestServeFallsBack(t *testing.T) {
 		if err := os.WriteFile(manifest, []byte(key+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if r := harness.Command(t, "find", key, "--find", first.HTTP); r.Code != 0 || !strings.Contains(r.Stderr, other.Find) {
+		if r := harness.Command(t, "find", key, "--find", first.HTTP); r.Code != 0 || !strings.Contains(r.Stderr, "fallback index") {
 			t.Errorf("find: got %+v, want results and their source", r)
 		}
 		if r := harness.Command(t, "compare", other.Find, first.HTTP, "--manifest", manifest); r.Code != 1 {
 			t.Errorf("compare: got %+v, want a difference", r)
 		}
-		if r := harness.Command(t, "status", key, "--find", first.HTTP); r.Code != 0 || !strings.Contains(r.Stdout, other.Find) {
+		if r := harness.Command(t, "status", key, "--find", first.HTTP); r.Code != 0 || !strings.Contains(r.Stdout, "through the fallback") {
 			t.Errorf("status: got %+v, want that clients find the content through the fallback", r)
 		}
 		provider := remote.ID.String()
-		if r := harness.Command(t, "status", provider, "--find", first.HTTP); r.Code == 0 || !strings.Contains(r.Stdout, other.Find) {
+		if r := harness.Command(t, "status", provider, "--find", first.HTTP); r.Code == 0 || !strings.Contains(r.Stdout, "through the fallback") {
 			t.Errorf("status: got %+v, want that only the fallback has the provider", r)
 		}
 		args := harness.PublishArgs(filepath.Join(dir, "publisher"), harness.AnyPort, other.Ingest, first.HTTP, "--wait",
@@ -100,7 +100,7 @@ func TestServeFallsBack(t *testing.T) {
 	t.Run("block", func(t *testing.T) {
 		frontend := harness.Spawn(t, dir, "frontend",
 			append([]string{"frontend", "--listen", harness.AnyPort}, first.JoinFlags()...)...).AwaitReady().HTTP
-		awaitSource(t, frontend, theirs[0], other.Find)
+		awaitSource(t, frontend, theirs[0], "fallback")
 		harness.CommandOK(t, "policy", "block", remote.ID.String(), "--data", second.Dir)
 		harness.Eventually(t, "the block at a frontend", func() error { return harness.Miss(frontend, theirs[0], http.StatusNotFound, "") })
 		awaitStatus(t, theirs[0], http.StatusNotFound, "")

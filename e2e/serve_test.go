@@ -210,7 +210,7 @@ func TestSeparateDaemonsJoin(t *testing.T) {
 		s.ReadyLine = s.AwaitReady()
 		return s
 	}
-	ix := start("indexer", "--away-for", "0")
+	ix := start("indexer", "--away-for", "0", "--allow-private")
 	assigner := start("assigner", "--listen", harness.AnyPort)
 	frontend := start("frontend", "--listen", harness.AnyPort)
 	ix.AwaitOutput(t, "pool list", ix.Pool, "primary assigner  "+assigner.Pool)

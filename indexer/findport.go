@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/features/site"
 	"github.com/signpost-index/signpost/internal/features/site/overview"
+	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -111,9 +112,20 @@ func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Ha
 		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		h = api.Below(peersync.Prefix, ix.repairer.Handler(ctx.Done()), h)
 	}
-	h = api.Below(discovery.Path, discovery.WithMembers(&ix.assigners, ix.poolMap.MemberURLs), h)
+	h = api.Below(discovery.Path, ix.directoryHandler(), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	return process.Handler(h)
+}
+
+// directoryHandler lists the pool's assigners and indexers for its frontends.
+func (ix *Indexer) directoryHandler() http.Handler {
+	h := discovery.WithMembers(&ix.assigners, ix.poolMap.MemberURLs)
+	_, onPoolPort := ix.cfg.Find.(mount.Listener)
+	access := ix.cfg.Access
+	if onPoolPort || access.Insecure && access.Token == "" && access.Callers == nil {
+		return h // only members reach the pool port, and an insecure admin port shows the same to anyone
+	}
+	return admin.PoolOnly(h, access, nil)
 }
 
 // SetClientLimit replaces Config.ClientLimit.

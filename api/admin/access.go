@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
+	"github.com/signpost-index/signpost/internal/network/localuser"
 	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
@@ -36,9 +37,8 @@ func (r Right) String() string {
 	return "operator"
 }
 
-// Access decides which callers an admin listener accepts, and in which role. With the zero value, every caller that
-// [api.GuardLocal] admits is an operator. The zero value is therefore safe only on a loopback listener; see
-// CheckListen.
+// Access decides which callers an admin listener accepts, and in which role. The zero value accepts loopback
+// connections of the process's own user and of root as operators, and refuses all other callers; see CheckListen.
 type Access struct {
 	// Token is the secret that operators send as "Authorization: Bearer <token>". It may be empty.
 	Token string
@@ -53,8 +53,8 @@ type Access struct {
 // Protect wraps h with the access control of the admin API. A request without a known token or client certificate gets
 // 401, and a viewer's request that requires MayAct gets 403. Request bodies are limited to 1 MiB.
 //
-// If neither Token nor Callers is set, callers are not authenticated. Protect then accepts the callers that
-// [api.GuardLocal] admits, or all callers if Insecure is set.
+// If neither Token nor Callers is set, Protect accepts the loopback connections of this process's user and of root,
+// unless a web page has caused the request. With Insecure, it accepts all callers.
 //
 // This is an implementation detail of Signpost.
 func Protect(h http.Handler, a Access) http.Handler {
@@ -68,7 +68,8 @@ func (a Access) guard(h http.Handler) http.Handler {
 	case a.Insecure:
 		return refuseOtherPages(a.Audit.logChanges(h, Caller{Name: "anybody", Right: MayAct}))
 	default:
-		return api.GuardLocal(a.Audit.logChanges(h, Caller{Name: "local", Right: MayAct}))
+		h = a.Audit.logChanges(h, Caller{Name: "local", Right: MayAct})
+		return api.GuardLocal(localuser.Owners().Guard(h, "call it as that user or with sudo, or start the daemon with --admin-token-file"))
 	}
 }
 
@@ -117,7 +118,7 @@ func RightOf(r *http.Request) Right {
 	if c, ok := r.Context().Value(callerKey{}).(Caller); ok {
 		return c.Right
 	}
-	return MayAct // the listener does not authenticate callers
+	return MayAct // the listener has no roles
 }
 
 // NameOf returns the caller's name in the callers file, for a request that Protect has accepted. It is empty if the

@@ -20,6 +20,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -233,7 +234,7 @@ func TestBadRequestsNeverReachTheIndexer(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			f := &fake{}
-			r := httptest.NewRequest(test.method, test.path, strings.NewReader(test.body))
+			r := ownertest.NewRequest(test.method, test.path, strings.NewReader(test.body))
 			r.Host = "127.0.0.1:3002"
 			w := httptest.NewRecorder()
 			NewHandler(f, HandlerConfig{}).ServeHTTP(w, r)
@@ -271,7 +272,7 @@ func TestAccessByTokenHostAndOrigin(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			test.cfg.Metrics = http.NotFoundHandler()
 			for _, path := range []string{"/status", "/healthcheck"} {
-				r := httptest.NewRequest("GET", path, nil)
+				r := ownertest.NewRequest("GET", path, nil)
 				r.Host = test.host
 				r.Header.Set("Origin", test.origin)
 				if test.origin == "" {
@@ -323,7 +324,7 @@ func TestOperationsEndpoints(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			r := httptest.NewRequest("GET", test.path, nil)
+			r := ownertest.NewRequest("GET", test.path, nil)
 			r.Host = "localhost"
 			w := httptest.NewRecorder()
 			NewHandler(&fake{err: test.err, status: Status{ID: frozen}}, test.cfg).ServeHTTP(w, r)

@@ -148,6 +148,13 @@ func (c *Client) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason
 		url.Values{"publisher": {publisher.String()}, "reason": {reason}}, nil, nil)
 }
 
+// SkipAcceptingLoss is like Skip, but skips a gap even if another replica cannot be merged first. The indexer may then permanently lack
+// additions and removals that are older than the gap.
+func (c *Client) SkipAcceptingLoss(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	return c.call(ctx, http.MethodPost, adsPath+ad.String()+"/skip",
+		url.Values{"publisher": {publisher.String()}, "reason": {reason}, "accept-loss": {"true"}}, nil, nil)
+}
+
 func (c *Client) Policy(ctx context.Context) (Policy, error) {
 	return getJSON[Policy](ctx, c, PolicyPath)
 }

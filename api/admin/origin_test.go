@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // TestOtherPagesCannotAct covers each kind of access that a browser has without knowing a token.
@@ -36,7 +38,7 @@ func TestOtherPagesCannotAct(t *testing.T) {
 			{"a sandboxed page", "POST", "/", http.Header{"Origin": {"null"}}, 403},
 			{"an image", "GET", "/debug/pprof/profile", http.Header{"Sec-Fetch-Site": {"same-site"}, "Sec-Fetch-Dest": {"image"}}, 403},
 		} {
-			r := httptest.NewRequest(tc.method, own+tc.path, nil)
+			r := ownertest.NewRequest(tc.method, own+tc.path, nil)
 			r.Header = tc.header
 			r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{DNSNames: []string{"alice.example"}}}}}
 			w := httptest.NewRecorder()

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 func TestContentionIsSampledOnlyDuringProfiles(t *testing.T) {
@@ -21,7 +23,7 @@ func TestContentionIsSampledOnlyDuringProfiles(t *testing.T) {
 		for _, profile := range []string{"block?seconds=1", "mutex?seconds=3"} {
 			requests.Go(func() {
 				w := httptest.NewRecorder()
-				handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/debug/pprof/"+profile, nil))
+				handler.ServeHTTP(w, ownertest.NewRequest(http.MethodGet, "http://localhost/debug/pprof/"+profile, nil))
 				if w.Code != http.StatusOK {
 					t.Errorf("%s: got status %d and %q, want 200", profile, w.Code, w.Body)
 				}

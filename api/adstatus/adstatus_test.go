@@ -169,8 +169,8 @@ func TestStatusOverHTTP(t *testing.T) {
 		{nil, "GET", "nobody", "", 400, "Cannot decode peer id", ""},
 		{nil, "GET", "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X", "", 204, "", ""},
 		{[]Source{mine, newer}, "GET", somebody, "", 200, "T04:04:05Z", ""},
-		{[]Source{newer, mine, nil}, "GET", somebody, "", 200, "T04:04:05Z", "http://"},
-		{[]Source{shelf{}, nil}, "GET", "ad/" + anAd, "", 200, `"State":"unknown"`, "http://"},
+		{[]Source{newer, mine, nil}, "GET", somebody, "", 200, "T04:04:05Z", "1 indexer"},
+		{[]Source{shelf{}, nil}, "GET", "ad/" + anAd, "", 200, `"State":"unknown"`, "1 indexer"},
 	} {
 		source := Source(mine)
 		if tc.of != nil {

@@ -218,7 +218,6 @@ func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.C
 	switch {
 	case r.Found && source != "":
 		r.setOutcome(isFound, "Clients find it through the fallback index. This index returned no result of its own.")
-		r.fact("fallback index", source)
 	case r.Found:
 		r.setOutcome(isFound, "Clients find it.")
 	case errors.As(err, &denied):

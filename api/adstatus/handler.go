@@ -15,7 +15,6 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/userinput"
-	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // Path is the path prefix of the API.
@@ -197,7 +196,7 @@ func (p *Pool) ServeProvider(w http.ResponseWriter, r *http.Request) {
 	case info != nil:
 		api.JSONBytes(w, http.StatusOK, info)
 	case partial != nil:
-		api.Error(w, http.StatusServiceUnavailable, "no answer from "+redact.Indexers(partial.Missing))
+		api.Error(w, http.StatusServiceUnavailable, "no answer from "+partial.Header())
 	default:
 		api.Error(w, http.StatusNotFound, "provider not found")
 	}

@@ -353,7 +353,7 @@ func TestLongPollAtOlderIndexers(t *testing.T) {
 		})
 		h := NewHandler(inMemoryPool(singleOnly, noStatus), nil)
 		w = request(t.Context(), h, "?wait=30s", numberedAd(1), numberedAd(2), numberedAd(3))
-		if strings.Count(w.Body.String(), `"Indexed":true`) != 3 || w.Header().Get(find.HeaderPartial) != "http://indexer1" {
+		if strings.Count(w.Body.String(), `"Indexed":true`) != 3 || w.Header().Get(find.HeaderPartial) != "1 indexer" {
 			t.Errorf("got %v %s, want three indexed, and indexer1 missing", w.Header(), w.Body)
 		}
 		if refused > 2 {

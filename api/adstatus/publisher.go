@@ -187,7 +187,6 @@ func (r *Report) addFallbackPeer(ctx context.Context, finder find.Finder, id pee
 	case info != nil && source != "":
 		r.Lines = []string{"Clients find this provider through the fallback index. This index has none of its content. " +
 			"To have that indexed here too, announce its publisher to the pool."}
-		r.fact("fallback index", source)
 		r.mood.Word = "In the fallback"
 	case isFallbackFailure(err):
 		r.say(fallbackNotice)

@@ -26,6 +26,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 var (
@@ -41,7 +42,7 @@ var (
 // PartialError reports that some backends that may have more results did not respond. Any results returned with it are
 // valid. It matches ErrUnavailable.
 type PartialError struct {
-	// Missing is the sorted list of backends that did not respond.
+	// Missing is the sorted list of backends that did not respond. A server reports their number instead of their addresses.
 	Missing []string
 }
 
@@ -50,11 +51,12 @@ func (e *PartialError) Error() string {
 	return "no answer from " + strings.Join(e.Missing, ", ")
 }
 
-// Header returns the value for HeaderPartial: the comma-separated names of the missing backends, in printable ASCII.
+// Header returns the value for HeaderPartial: a comma-separated list in printable ASCII. Any client can read it, so backends whose names
+// contain an address are only counted, as in "2 indexers".
 //
 // This is an implementation detail of Signpost.
 func (e *PartialError) Header() string {
-	names := printable(strings.Join(e.Missing, ", "))
+	names := printable(redact.Indexers(e.Missing))
 	if names == "" {
 		return "unknown"
 	}

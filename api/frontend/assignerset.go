@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/readkey"
 )
 
 const (
@@ -208,7 +209,7 @@ func (s *assignerSet) describe(describeOne func(*assignerLink) string) string {
 // newAssignerSet returns the set of the frontend's configured assigners, or nil if there are none.
 func (f *Frontend) newAssignerSet() (*assignerSet, error) {
 	s := &assignerSet{
-		http:          f.http,
+		http:          readkey.Client(f.http, f.cfg.Token),
 		log:           f.log,
 		file:          assignersFile(f.cfg.FilterDir),
 		report:        f.report,

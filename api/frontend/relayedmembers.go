@@ -3,6 +3,7 @@ package frontend
 import (
 	"context"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"time"
 
@@ -81,7 +82,11 @@ func (s *assignerSet) askForMembers(ctx context.Context) (members memberList, re
 		members.add(url, "", "")
 		members = members.limited()
 	}
-	return members, slices.ContainsFunc(errs, func(err error) bool { return err == nil || fetch.StatusOf(err) != 0 })
+	return members, slices.ContainsFunc(errs, func(err error) bool {
+		status := fetch.StatusOf(err)
+		withheld := status == http.StatusUnauthorized || status == http.StatusForbidden // the indexer may know more members
+		return err == nil || status != 0 && !withheld
+	})
 }
 
 // sampleOfIndexers returns up to indexersPerRound random indexers.

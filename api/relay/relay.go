@@ -39,6 +39,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/network/localuser"
 )
 
 // Path is the base path of the relay API. The URL configured in the client must end with it.
@@ -81,7 +82,7 @@ type Store interface {
 // Config configures NewHandler. The zero value is suitable for a loopback listener.
 type Config struct {
 	// Token returns the password that clients must send with basic authentication. The user name is ignored. If
-	// Token is nil, there is no authentication, and only clients that [api.GuardLocal] accepts are served.
+	// Token is nil, only loopback connections of this process's user and of root are served.
 	Token func() string
 	// Logger may be nil.
 	Logger *slog.Logger
@@ -115,7 +116,7 @@ func NewHandler(s Store, cfg Config) http.Handler {
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.HandleFunc("/", h.serveUnknownPath)
 	if cfg.Token == nil {
-		return api.GuardLocal(mux)
+		return api.GuardLocal(localuser.Owners().Guard(mux, "run storetheindex as that user, or start the indexer with --relay-token-file"))
 	}
 	return h.requireToken(mux)
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // counting is a Store that counts the multihashes it receives.
@@ -39,9 +41,9 @@ func TestEntriesAreBounded(t *testing.T) {
 		{`"` + strings.Repeat("A", maxBody) + `"`, http.StatusRequestEntityTooLarge, 0},
 	} {
 		var s counting
-		r := httptest.NewRequest(http.MethodPut, Path+"/ingest/12D3KooWDYAw5xDpSqkmFKbrUh84rsVmiCfAsh4u6i2aonDgjq6s/Y3R4",
+		r := ownertest.NewRequest(http.MethodPut, Path+"/ingest/12D3KooWDYAw5xDpSqkmFKbrUh84rsVmiCfAsh4u6i2aonDgjq6s/Y3R4",
 			strings.NewReader(`{"entries":[`+c.entries+`],"metadata":"gBI="}`))
-		r.Host, r.RemoteAddr = "127.0.0.1:3006", "127.0.0.1:1"
+		r.Host = "127.0.0.1:3006"
 		w := httptest.NewRecorder()
 		NewHandler(&s, Config{}).ServeHTTP(w, r)
 		if w.Code != c.status || s.mhs != c.taken {

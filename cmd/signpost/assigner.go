@@ -51,7 +51,7 @@ func assignerCommand() *cli.Command {
 			"token-file contains the token for the indexer's admin API. doc/reference/poolfile.md shows how to\n" +
 			"create it, and how to start the whole pool. The assigner reloads the pool file when it changes.\n\n" +
 			"Open the address of --listen-admin in a browser to view and manage the pool. The address of\n" +
-			"--listen shows the same page, read-only.",
+			"--listen shows the same page, read-only and without addresses.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3001", "`ADDR` to listen on for announces"),
 			stringFlag(flagAdvertiseURL, "",
@@ -80,16 +80,17 @@ func assignerCommand() *cli.Command {
 				"which acts only while the primary is unresponsive"),
 			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; "+
 				"set this flag on the indexers too"),
-		}, slices.Concat(placementFlags(1), followFlags(), poolPortFlags(), adminServerFlags(), gossipFlags(":3003"))...),
+		}, slices.Concat(placementFlags(), followFlags(), poolPortFlags(), adminServerFlags(), gossipFlags(":3003"))...),
 		Action: asService(runAssigner),
 	}
 }
 
 // placementFlags returns the flags that determine where a pool keeps its content.
-func placementFlags(replicas int) []cli.Flag {
+func placementFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.IntFlag{Name: flagReplication, Value: replicas, EnvVars: settings.Env(flagReplication), Usage: "number of replicas: " +
-			"each publisher is assigned to `N` indexers"},
+		&cli.IntFlag{Name: flagReplication, Value: node.DefaultReplication, EnvVars: settings.Env(flagReplication),
+			Usage: "number of replicas: each publisher is assigned to `N` indexers; " +
+				"without this flag, a pool with a pool file that already has one replica keeps that number"},
 		durationFlag(flagGrace, assigner.DefaultGrace,
 			"`DURATION` for which an unresponsive indexer keeps its publishers before they are reassigned (doc/manual/pool.md)"),
 		&cli.IntFlag{Name: flagMoves, Value: assigner.DefaultMoves, EnvVars: settings.Env(flagMoves), Usage: "move at most `N` " +
@@ -154,6 +155,9 @@ func runAssigner(s *service) error {
 	}
 	if isMember, _ := joins(c, nil); isMember { // assignerValues has returned any error
 		return runJoinedAssigner(s, cfg)
+	}
+	if !s.settings.IsChosen(flagReplication) {
+		cfg.Replication = 0 // the default depends on the pool
 	}
 	if cfg.Operating.Access, err = s.access(); err != nil {
 		return err

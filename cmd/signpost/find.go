@@ -126,8 +126,8 @@ func runFind(c *cli.Context) error {
 		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %s\n", failure.Text(&find.PartialError{Missing: b.Missing}))
 	}
 	for _, r := range b.Results {
-		if source := r.ProviderResults[0].Source; source != "" {
-			fmt.Fprintf(c.App.ErrWriter, "the results for %s come from the fallback index %s\n", asked[string(r.Multihash)], source)
+		if r.ProviderResults[0].Source != "" {
+			fmt.Fprintf(c.App.ErrWriter, "the results for %s come from the fallback index\n", asked[string(r.Multihash)])
 		}
 	}
 	for _, mh := range b.Truncated {

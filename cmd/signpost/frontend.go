@@ -7,6 +7,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
@@ -30,7 +31,7 @@ func frontendCommand() *cli.Command {
 		Name:  "frontend",
 		Usage: "run a frontend, which queries the pool's indexers and merges their results",
 		Description: "For operators of a pool. Example:\n" +
-			"  signpost frontend --assigner http://ASSIGNER:3001 --index-secret /etc/signpost/index-secret\n" +
+			"  signpost frontend --assigner http://ASSIGNER:3001 --admin-token-file /etc/signpost/admin-token\n" +
 			"  curl http://localhost:3000/cid/bafy...\n\n" +
 			"The frontend learns its indexers from the active assigner, from a pool file or from both. It\n" +
 			"keeps only caches on disk, so you may start as many as you need. doc/manual/clients.md\n" +
@@ -42,6 +43,8 @@ func frontendCommand() *cli.Command {
 			settings.ListFlag(flagAssigner,
 				"`URL` of an assigner, whose indexers are added to those of --pool; "+
 					"the pool's other assigner is discovered automatically; repeatable"),
+			stringFlag(flagAdminToken, "", "`FILE` with a token that the assigners and indexers accept; a viewer's is enough; "+
+				"--assigner requires it, unless they run on this machine as the same user"),
 			resolverFlag(),
 			stringFlag(flagZone, "", "`NAME` of the frontend's zone; lookups prefer the indexers with the same --zone"),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret, created if missing; "+
@@ -127,6 +130,13 @@ func runFrontend(s *service) error {
 		if cfg.IndexSecret, err = loadSecret(file); err != nil {
 			return err
 		}
+	}
+	if file := c.String(flagAdminToken); file != "" {
+		token, err := api.Reload("token for the assigners", s.log, func() (string, error) { return admin.ReadTokenFile(file) }, file)
+		if err != nil {
+			return misused("--%s: %v", flagAdminToken, err)
+		}
+		cfg.Token = token.Get
 	}
 	if cfg.Denylist, err = s.denylist(nil); err != nil {
 		return err

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math"
 	"os"
@@ -245,21 +244,6 @@ const (
 	minStoreMemory  = 64 << 20
 	minIngestMemory = 32 << 20
 )
-
-// restartIfAsked replaces the process with a new one if the indexer must be opened again. That works without a supervisor.
-func restartIfAsked(run cli.ActionFunc) cli.ActionFunc {
-	return func(c *cli.Context) error {
-		err := run(c)
-		if !errors.Is(err, indexer.ErrReopen) || c.Context.Err() != nil {
-			return err
-		}
-		binary, execErr := os.Executable()
-		if execErr == nil {
-			execErr = syscall.Exec(binary, os.Args, os.Environ())
-		}
-		return fmt.Errorf("%w; start the indexer again, because it cannot restart: %w", err, execErr)
-	}
-}
 
 func runIndexer(s *service) error {
 	c := s.c

@@ -36,7 +36,7 @@ var (
 		[]string{flagListenFind, flagListenIngest, flagAssignedOnly, flagListenRelay, flagRelayToken})
 	replacedInAssigner = slices.Concat(replacedInAdmin,
 		[]string{flagPool, flagResolver, flagAdvertiseURL, flagStandbyFor, flagIdentity, flagSecondApproval})
-	replacedInFrontend = []string{flagPool, flagAssigner, flagIndexSecret, flagFrontends}
+	replacedInFrontend = []string{flagPool, flagAssigner, flagIndexSecret, flagFrontends, flagAdminToken}
 )
 
 func joinFlags() []cli.Flag {
@@ -190,6 +190,14 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 	}
 	return explainRemoval(n.Run(s.c.Context, func(front node.Task) error {
 		s.tasks = append(s.tasks, front, func(ctx context.Context) error { return s.notifyWithoutIndexer(ctx, n) })
+		s.tasks = append(s.tasks, func(ctx context.Context) error {
+			select {
+			case <-ctx.Done():
+			case <-n.MustRestart():
+				requestRestart(s.c)
+			}
+			return nil
+		})
 		s.caughtUp = n.CaughtUp()
 		return s.serve(ready, started(n))
 	}))

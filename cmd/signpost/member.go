@@ -1,15 +1,9 @@
 package main
 
 import (
-	"cmp"
-	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
-	"net"
 	"net/http"
-	"net/http/httputil"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -17,7 +11,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -197,56 +190,4 @@ func rotationText(dir string, r membership.Rotation) string {
 	t.Line("a copy of a member's identity.key still works, and can get the new token; if one may have leaked, " +
 		"drain and remove that member, and run this command again (doc/manual/security.md)")
 	return t.String()
-}
-
-func pageCommand() *cli.Command {
-	return &cli.Command{
-		Name: "page", Usage: "serve the pool page of a pool of signpost serve to a browser on this machine",
-		Description: forPool + "page --data /var/lib/signpost\n\n" +
-			"Open the printed URL in a browser. From another machine, first open a tunnel, as with\n" +
-			"ssh -L 3004:127.0.0.1:3004 MACHINE. Until you stop the command, every user of this machine can\n" +
-			"operate the pool through it.",
-		Flags: []cli.Flag{
-			memberFlag(),
-			// This flag has no environment variable, because SIGNPOST_LISTEN is meant for the daemon.
-			&cli.StringFlag{Name: flagListen, Value: "127.0.0.1:" + preferredAdmin, Usage: "loopback `ADDR` to listen on"},
-		},
-		Action: runPage,
-	}
-}
-
-func runPage(c *cli.Context) error {
-	client, err := memberClient(c)
-	if err = cmp.Or(err, checkListen(c, flagListen)); err != nil {
-		return err
-	}
-	if admin.CheckListen(c.String(flagListen), false, false) != nil {
-		return misused("--%s %s: the page needs no password, so give a loopback address, and use a tunnel",
-			flagListen, c.String(flagListen))
-	}
-	ln, err := net.Listen("tcp", c.String(flagListen))
-	if err != nil {
-		return fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flagListen, err)
-	}
-	defer ln.Close()
-	setup := directorySetup(c.String(flagData))
-	proxy := &httputil.ReverseProxy{
-		Transport: client.HTTP.Transport,
-		Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(&url.URL{Scheme: "https", Host: client.Local.Address, Path: string(membership.Pool)})
-			r.Out.Header.Del("Accept-Encoding") // fillPage reads the response
-		},
-		ModifyResponse: func(resp *http.Response) error { return fillPage(setup, resp) },
-		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			if !errors.Is(err, context.Canceled) {
-				api.Error(w, http.StatusBadGateway, "signpost serve does not respond on this machine: "+err.Error())
-			}
-		},
-	}
-	page := struct{ Page string }{baseURL(ln) + "/"}
-	err = show(c, page, func(screen.Layout) string { return "the pool page is at " + page.Page + " until you press Ctrl-C\n" })
-	if err != nil {
-		return err
-	}
-	return api.Serve(c.Context, ln, api.GuardLocal(proxy), nil)
 }

@@ -22,7 +22,8 @@ import (
 const (
 	flagDryRun = "dry-run"
 
-	flagOverride = "override"
+	flagOverride   = "override"
+	flagAcceptLoss = "accept-loss"
 
 	defaultEventLimit = 50
 )
@@ -62,9 +63,13 @@ func poolCommand() *cli.Command {
 					"Drain the indexer first: the assigner refuses if publishers would have too few replicas. To\n"+
 					"remove a DNS name that signpost pool add has added, give that name.",
 				func(w *poolChange) (assigner.Done, error) {
+					if w.Bool(flagAcceptLoss) {
+						return w.client.RemoveAcceptingLoss(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
+					}
 					return w.client.Remove(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
 				},
-				boolFlag(flagDryRun, "only report whether the assigner would remove the indexer")),
+				boolFlag(flagDryRun, "only report whether the assigner would remove the indexer"),
+				acceptLossFlag("remove a lost indexer, and give up the content that only it had")),
 			changeCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
 					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.",
@@ -137,6 +142,9 @@ func poolCommand() *cli.Command {
 func reasonFlag() cli.Flag {
 	return stringFlag(flagReason, "", "`TEXT` that gives the reason, shown by signpost pool events")
 }
+
+// acceptLossFlag returns the flag that lets a command give content up. It has no environment variable, which would apply to every command.
+func acceptLossFlag(usage string) cli.Flag { return &cli.BoolFlag{Name: flagAcceptLoss, Usage: usage} }
 
 // poolChange holds the arguments and the client of a signpost pool command that requests a change from the assigner.
 type poolChange struct {

@@ -50,7 +50,8 @@ func adCommand() *cli.Command {
 				"ad skip --publisher 12D3KooW... --reason 'history lost' baguqeera...\n\n"+
 					"If you skip a gap, the chain is treated as starting after it.", tellIndexer(runSkip),
 				stringFlag(flagPublisher, "", "`PEERID` of the chain's publisher (required)"),
-				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement")),
+				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement"),
+				acceptLossFlag("skip a gap even if another replica cannot be merged first, and give up what only that replica has")),
 			nodeCommand("resync", "reprocess a publisher's advertisements", "PEERID",
 				"ad resync --depth 100 12D3KooW...\n\n"+
 					"It fetches all entries again. A change of the policy does not need it.", tellIndexer(runResync),
@@ -86,7 +87,12 @@ func runSkip(c *cli.Context, client *admin.Client) (string, error) {
 		return "", err
 	}
 	reason := cmp.Or(c.String(flagReason), "skipped by an operator")
-	where, err := changeAt(targets, func(t target) error { return t.Skip(c.Context, publisher, ad, reason) })
+	where, err := changeAt(targets, func(t target) error {
+		if c.Bool(flagAcceptLoss) {
+			return t.SkipAcceptingLoss(c.Context, publisher, ad, reason)
+		}
+		return t.Skip(c.Context, publisher, ad, reason)
+	})
 	return ad.String() + " is skipped" + where, err
 }
 

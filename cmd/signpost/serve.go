@@ -31,7 +31,7 @@ func serveCommand() *cli.Command {
 			"These flags apply to the whole pool, whichever machine has them (doc/manual/install.md):" + listPoolFlags(),
 		Flags: slices.Concat([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` to listen on for lookups, announces and the public pages"),
-		}, shared, placementFlags(node.DefaultReplication), []cli.Flag{cacheFlag(), gossipFlags(none)[0]}),
+		}, shared, placementFlags(), []cli.Flag{cacheFlag(), gossipFlags(none)[0]}),
 		Action: restartIfAsked(asService(runServe)),
 	}
 }

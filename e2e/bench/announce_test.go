@@ -68,6 +68,7 @@ func floodAssigner(t *testing.T, journal bool, rate int) string {
 	}
 	poolFile := ownerPool(t, dir, fakes...)
 	args := []string{"assigner", "--listen", harness.AnyPort, "--listen-p2p", "none", "--listen-admin", harness.AnyPort, "--pool", poolFile}
+	args = append(args, "--replication", "1")
 	if journal {
 		args = append(args, "--journal", filepath.Join(dir, "journal"))
 	}

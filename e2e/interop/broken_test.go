@@ -106,7 +106,7 @@ func TestFollowersFindWhatTheReferenceFindsInBrokenChains(t *testing.T) {
 	file := poolFile(t, member.member())
 	_, frontend := startDaemon(t, "frontend", "--listen", "127.0.0.1:0", "--pool", file)
 	startDaemon(t, append([]string{"assigner", "--listen", "127.0.0.1:0", "--listen-admin", "127.0.0.1:0", "--listen-p2p", "none",
-		"--pool", file, "--poll-interval", "200ms", "--allow-private"}, follow...)...)
+		"--pool", file, "--poll-interval", "200ms", "--replication", "1", "--allow-private"}, follow...)...)
 	_, third := startIndexer(t, "none", "--follow", frontend.HTTP)
 	followers := []string{standalone.Find, frontend.HTTP, third.Find}
 

@@ -203,7 +203,8 @@ func followTheReference(t *testing.T, followed string) {
 	file := poolFile(t, first.member(), second.member())
 	_, frontend := startDaemon(t, "frontend", "--listen", "127.0.0.1:0", "--pool", file)
 	pool := &followingSite{
-		args: slices.Concat([]string{"assigner", "--listen", "127.0.0.1:0", "--pool", file, "--poll-interval", "200ms"}, follow),
+		args: slices.Concat([]string{"assigner", "--listen", "127.0.0.1:0", "--pool", file, "--poll-interval", "200ms"},
+			[]string{"--replication", "1"}, follow),
 		find: frontend.HTTP,
 	}
 	sites := []*followingSite{standalone, pool}

@@ -179,7 +179,7 @@ func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	_, new := startIndexer(t, "none", "--assigned-only")
 	file := poolFile(t, old.member(), new.member()+" standby") // the new indexer is a standby, so the old one gets the publisher
 	_, a := startDaemon(t, "assigner", "--listen", "127.0.0.1:0", "--listen-p2p", "none", "--listen-admin", "127.0.0.1:0",
-		"--pool", file, "--poll-interval", "200ms")
+		"--pool", file, "--poll-interval", "200ms", "--replication", "1")
 	pub := startAnnouncing(t, a.HTTP)
 	first := content{"first", multihashes("drained first", 30), overBitswap}
 	waitIndexed(t, findClient(t, old.Find), pub.id, pub.put(first.contextID, first.mhs, first.md))
@@ -385,7 +385,7 @@ func TestMigrationLosesNothing(t *testing.T) {
 	_, new := startIndexer(t, "none", "--assigned-only")
 	file := poolFile(t, frozen.member(), other.member(), new.member())
 	_, a := startDaemon(t, "assigner", "--listen", "127.0.0.1:0", "--listen-p2p", "none", "--listen-admin", "127.0.0.1:0",
-		"--pool", file, "--poll-interval", "200ms")
+		"--pool", file, "--poll-interval", "200ms", "--replication", "1")
 	_, f := startDaemon(t, "frontend", "--listen", "127.0.0.1:0", "--assigner", a.HTTP)
 	all := func() {
 		t.Helper()

@@ -376,6 +376,9 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	}, nil
 }
 
+// assignerToken is the admin token of the separate assigners, which frontends need too.
+const assignerToken = "the-token-of-the-assigners"
+
 // awayFor is the default of --away-for.
 const awayFor = 30 * time.Second
 
@@ -387,7 +390,7 @@ func (m *machine) openAssigner(p *process, log *slog.Logger) (run func(context.C
 		Announces:   assigner.AnnounceConfig{Journal: filepath.Join(p.disk.Dir, "journal")},
 		Operating: assigner.Operating{
 			Admin:       p.host.Listen(adminPort),
-			Access:      admin.Access{Insecure: true},
+			Access:      admin.Access{Token: assignerToken},
 			IntentsFile: filepath.Join(p.disk.Dir, "intents"),
 		},
 		Draining: p.draining,
@@ -415,6 +418,7 @@ func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger
 		Listener: p.host.Listen(findPort),
 		Metrics:  p.host.Listen(metricsPort),
 		Zone:     m.zone(),
+		Token:    func() string { return assignerToken },
 		Draining: p.draining,
 		Logger:   log,
 	}

@@ -131,7 +131,11 @@ func (w *world) machineAt(address string) *machine {
 // abandonLostIndexer allows no further loss, because the model has excused the indexer's content when its disk was destroyed.
 func (w *world) abandonLostIndexer(c health.Condition) {
 	for _, args := range w.suggested(c, "signpost pool remove") {
-		w.logResult(w.primary().operator().Remove(w.ctx, args[0], false, assigner.Wish{}))
+		remove := w.primary().operator().Remove
+		if slices.Contains(args, "--accept-loss") {
+			remove = w.primary().operator().RemoveAcceptingLoss
+		}
+		w.logResult(remove(w.ctx, args[0], false, assigner.Wish{}))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
@@ -77,7 +78,13 @@ func TestLostIndexerIsNamedInPlainWords(t *testing.T) {
 		w.must(w.machine("f2").missNames(cause))
 		w.mustShowNoPlaceholder()
 
-		w.ok(w.machine("a1").operator().Remove(w.ctx, strings.TrimPrefix(cause, "lost indexer "), false, assigner.Wish{}))
+		operator, lost := w.machine("a1").operator(), strings.TrimPrefix(cause, "lost indexer ")
+		for range 3 { // as a script that retries
+			_, err := operator.Remove(w.ctx, lost, false, assigner.Wish{})
+			w.must(expect(errors.Is(err, admin.ErrRefused) && strings.Contains(err.Error(), "--accept-loss"),
+				"removal of a lost indexer: got %v, want a refusal that names the flag", err))
+		}
+		w.ok(operator.RemoveAcceptingLoss(w.ctx, lost, false, assigner.Wish{}))
 		w.within(10*time.Second, "a miss is a 404", func() error { return w.machine("f2").answers(neverPublished, http.StatusNotFound, nil) })
 		w.mustShowNoPlaceholder()
 	})

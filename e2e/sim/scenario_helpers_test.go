@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -109,12 +110,15 @@ func (m *machine) shows(port int, path, text string) error {
 	return expect(strings.Contains(got, text), "%s at %s: got %.1000s, want %q in it", path, m, got, text)
 }
 
-// answers looks up mh and checks the status code. The response must be marked as partial and name the indexer missing, or be complete if
+// countsIndexers matches the header of a response that lacks the results of an indexer with an address.
+var countsIndexers = regexp.MustCompile(`^\d+ indexer`)
+
+// answers looks up mh and checks the status code. The response must be marked as partial because of the indexer missing, or be complete if
 // that argument is nil.
 func (m *machine) answers(mh multihash.Multihash, status int, missing *machine) error {
 	resp, err := m.w.get(m.url(findPort) + "/multihash/" + mh.B58String())
 	partial := resp.header.Get(find.HeaderPartial)
-	named := missing == nil && partial == "" || missing != nil && strings.Contains(partial, missing.url(findPort))
+	named := missing == nil && partial == "" || missing != nil && countsIndexers.MatchString(partial)
 	return cmp.Or(err, expect(resp.status == status && named, "%s: got %d without %q, want %d without %v",
 		m, resp.status, partial, status, missing))
 }

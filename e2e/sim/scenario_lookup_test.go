@@ -78,14 +78,14 @@ func TestLookupsArePartialWhileAnIndexerIsDown(t *testing.T) {
 
 				w.do(fault + " i2")
 				namesIt := func(resp response) bool {
-					return strings.Contains(resp.header.Get(find.HeaderPartial), down.url(findPort))
+					return resp.header.Get(find.HeaderPartial) == "1 indexer"
 				}
 				isUncacheable := func(resp response) error {
 					return expect(resp.header.Get("Cache-Control") == "no-store", "want no-store")
 				}
 				isPartial := func(_ string, resp response) error {
 					found := resp.status == http.StatusOK && strings.Contains(string(resp.body), available.publisher.id.String())
-					return errors.Join(expect(found && namesIt(resp), "want a result that names %s as missing", down), isUncacheable(resp))
+					return errors.Join(expect(found && namesIt(resp), "want a result that counts %s as missing", down), isUncacheable(resp))
 				}
 				isInconclusive := func(path string, resp response) error {
 					asksForRetry := resp.status == http.StatusServiceUnavailable && resp.header.Get("Retry-After") != ""

@@ -51,12 +51,15 @@ func TestSkipOfAGapIsRefusedUntilTheMergeHasFinished(t *testing.T) {
 }
 
 // The operator must learn that a replica cannot be compared, but must still be able to skip the gap.
-func TestSkipOfAGapIsRefusedOnceWhileAReplicaIsDown(t *testing.T) {
+func TestSkipOfAGapNeedsTheFlagWhileAReplicaIsDown(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		skipAt := w.loseAdWhileDown("i2")
 		w.do("crash i2")
-		w.must(isRefusal(skipAt("i1"), "does not respond"))
-		w.must(skipAt("i1"))
+		for range 3 { // as a script that retries
+			w.must(isRefusal(skipAt("i1"), "does not respond"))
+		}
+		p := w.publisher("p1")
+		w.must(w.machine("i1").admin().SkipAcceptingLoss(w.ctx, p.id, p.chain[len(p.chain)-2].cid, "the publisher has lost it"))
 		w.do("start i2; wait 1m; settle")
 	})
 }

@@ -316,11 +316,11 @@ func (w *world) skipUnavailable(p *publisher) {
 			}
 			if restricted && only != m.addr {
 				w.locked(func() { m.noteSkip(a) })
-				skip := func() error { return m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it") }
-				err := skip()
+				const reason = "the publisher has lost it"
+				err := m.admin().Skip(w.ctx, p.id, a.cid, reason)
 				if errors.Is(err, admin.ErrBusy) && strings.Contains(err.Error(), "has skipped the content") {
 					// A holder is ahead, and has no content to merge. The operator confirms the skip, as the refusal suggests.
-					err = skip()
+					err = m.admin().SkipAcceptingLoss(w.ctx, p.id, a.cid, reason)
 				}
 				w.logResult(m, err)
 			}

@@ -120,6 +120,7 @@ func (w *world) run(t *testing.T, body func(w *world)) {
 	w.stepped = make(chan struct{})
 	host := w.net.NewHost(netip.MustParseAddr("127.1.3.1"))
 	w.client = httpClient(host)
+	w.client.Transport = asOperator{w.client.Transport.(*http.Transport)}
 	defer func() {
 		cancel()
 		host.Kill()
@@ -152,6 +153,17 @@ func httpClient(host *simnet.Host) *http.Client {
 		Timeout:   time.Minute,
 		Transport: &http.Transport{DialContext: host.Dialer(2 * time.Second), MaxIdleConnsPerHost: 8},
 	}
+}
+
+// asOperator adds the token of the separate assigners to each request.
+type asOperator struct{ *http.Transport }
+
+func (t asOperator) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	if r.Header.Get("Authorization") == "" {
+		r.Header.Set("Authorization", "Bearer "+assignerToken)
+	}
+	return t.Transport.RoundTrip(r)
 }
 
 func (w *world) shutDown() {

@@ -14,11 +14,9 @@ package answer
 import (
 	"errors"
 	"net/http"
-	"strings"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/content/selection"
-	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // These headers are re-exported and documented by package find.
@@ -29,7 +27,7 @@ const (
 	LeftUncounted = "uncounted"
 )
 
-// HeaderSource has the URL of the fallback index, if all results of a key come from there.
+// HeaderSource has the value "fallback" if all results of a key come from the fallback index. It never has the URL, which may be secret.
 const HeaderSource = "X-Signpost-Source"
 
 // ErrUnavailable is re-exported as find.ErrUnavailable.
@@ -49,7 +47,7 @@ type (
 	}
 )
 
-// MarkPartial sets the headers of a partial response. They name the backends that did not respond, and disable caching.
+// MarkPartial sets the headers of a partial response. They describe the backends that did not respond, and disable caching.
 func MarkPartial(header http.Header, missing string) {
 	header.Set("Cache-Control", "no-store")
 	header.Set(HeaderPartial, missing)
@@ -68,7 +66,7 @@ func PartialOutcome(missing string) string {
 // markSource sets HeaderSource, unless source is empty.
 func markSource(header http.Header, source string) {
 	if source != "" {
-		header.Set(HeaderSource, source)
+		header.Set(HeaderSource, selection.FallbackBackend)
 		header.Add("Access-Control-Expose-Headers", HeaderSource)
 	}
 }
@@ -111,7 +109,7 @@ func Refuse(w http.ResponseWriter, err error, cache *api.CachePolicy) (outcome s
 		if names == selection.Overloaded {
 			text += ": the index is overloaded"
 		} else {
-			text += ": no answer from " + redact.Indexers(strings.Split(names, ", "))
+			text += ": no answer from " + names
 		}
 	}
 	api.Error(w, http.StatusServiceUnavailable, text)

@@ -27,7 +27,7 @@ func (ctl *Controller) NeededForGrowth(members []pool.Seen) *health.Machines {
 // capacityOf returns the input of capacity.Needed.
 func (ctl *Controller) capacityOf(members []pool.Seen, afterGrowth bool) capacity.Pool {
 	requests := ctl.Requests.Current()
-	p := capacity.Pool{Replicas: ctl.Replication, WantedReplicas: ctl.WantedReplicas}
+	p := capacity.Pool{Replicas: ctl.Pool.Replicas(), WantedReplicas: max(ctl.WantedReplicas, ctl.Pool.WantedReplicas())}
 	for _, c := range requests.Copies {
 		isPreset := func(m pool.Seen) bool { return slices.Contains(m.Preset, c.Publisher) }
 		isPinned := len(requests.PinnedTo(c.Publisher)) > 0 || slices.ContainsFunc(members, isPreset)

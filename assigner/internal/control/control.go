@@ -100,7 +100,6 @@ type Config struct {
 	ID peer.ID
 	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool
-	Replication    int // default number of replicas per publisher
 	WantedReplicas int // see host.Host.WantedReplicas
 	PollInterval   time.Duration
 	CallTimeout    time.Duration

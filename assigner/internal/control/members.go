@@ -98,6 +98,7 @@ func (ctl *Controller) checkAddable(l admin.PoolLine) error {
 
 func (ctl *Controller) removeMember(r *request) (Done, error) {
 	dry, name := r.boolParam("dry-run", true), r.value("indexer")
+	acceptLoss := r.boolParam("accept-loss", true)
 	hasName := func(l admin.PoolLine) bool { return l.Name() != "" && l.Name() == name }
 	if r.err == nil && slices.ContainsFunc(ctl.Requests.Current().Added, hasName) {
 		return ctl.removeName(r, name, dry)
@@ -119,6 +120,10 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 	done := Done{Text: fmt.Sprintf("indexer %s at %s is removed from the pool", m.Name(), m.Admin), DryRun: dry}
 	missed := ctl.Pool.Lost.Missed(m.ID(), time.Now())
 	switch {
+	case m.LostDisk && !acceptLoss: // a repeated request finds the indexer in this state
+		return Done{DryRun: dry}, fmt.Errorf("%w: indexer %s has left the pool, and other indexers are still fetching content of %s that "+
+			"only it had; wait for that, or give the content up with %s",
+			admin.ErrRefused, m.Name(), text.Count(missed, "publisher"), advice.PoolAbandon.With(m.Name()))
 	case m.LostDisk:
 		done.Text = fmt.Sprintf("lost indexer %s is removed from the pool", m.Name())
 		done.Note = fmt.Sprintf("the pool abandons content that only this indexer had, which affects %s", text.Count(missed, "publisher"))
@@ -168,7 +173,7 @@ func (ctl *Controller) prepareExit(r *request, m pool.Seen) error {
 	const exitHold = 30 * time.Second
 	delay := time.Until(ctl.Pool.History.NeededUntil(m.Admin))
 	// With one replica, frontends need even an empty indexer, unless it has promised to ingest nothing.
-	if ctl.Replication <= 1 && r.err == nil && ctl.Removable(m) == nil && ctl.requireApproval(r) == nil {
+	if ctl.Pool.Replicas() <= 1 && r.err == nil && ctl.Removable(m) == nil && ctl.requireApproval(r) == nil {
 		ctx, cancel := context.WithTimeout(r.Context(), holdings.PollWithin)
 		defer cancel()
 		if m.Client.Hold(ctx, exitHold, "it is being removed from the pool") == nil { // a broken machine must be removable too
@@ -183,9 +188,8 @@ func (ctl *Controller) prepareExit(r *request, m pool.Seen) error {
 // an address, so the note names it by its peer ID.
 func missedNote(publishers int, id string) string {
 	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
-		"%s shows the removed indexer as lost, and lookups that find nothing return 503. To abandon that content, "+
-		"remove the indexer again by its peer ID: %s",
-		text.Count(publishers, "publisher"), advice.PoolList, advice.PoolRemove.With(id))
+		"%s shows the removed indexer as lost, and lookups that find nothing return 503. To give that content up, run %s",
+		text.Count(publishers, "publisher"), advice.PoolList, advice.PoolAbandon.With(id))
 }
 
 func (ctl *Controller) removeName(r *request, name string, dry bool) (Done, error) {

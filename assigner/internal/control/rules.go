@@ -101,7 +101,8 @@ func listHosts(hosts []string) string {
 
 // effectiveSettings returns the value of IntentsPage.Settings.
 func (ctl *Controller) effectiveSettings() map[string]string {
-	settings := maps.Clone(ctl.Settings)
+	settings := map[string]string{"replication": strconv.Itoa(ctl.Pool.Replicas())}
+	maps.Copy(settings, ctl.Settings)
 	add := func(flag string, groups map[string][]string) {
 		if len(groups) > 0 {
 			settings[flag] = strings.Join(slices.Sorted(maps.Keys(groups)), " or ")

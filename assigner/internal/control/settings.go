@@ -142,7 +142,7 @@ func replication(r *request) setting {
 		change:  func(in *intents.Requests) error { return in.SetCopies(publisher, n) },
 	}
 	if n == 0 {
-		s.summary = fmt.Sprintf("publisher %s uses the pool's default of %s", publisher, text.Count(r.ctl.Replication, "replica"))
+		s.summary = fmt.Sprintf("publisher %s uses the pool's default of %s", publisher, text.Count(r.ctl.Pool.Replicas(), "replica"))
 	}
 	return s
 }

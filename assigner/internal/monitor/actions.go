@@ -44,6 +44,12 @@ func nodeActions(m pool.Seen, alone bool) (as []page.Action) {
 	case answers && !alone:
 		add("Drain", http.MethodPut, control.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
+	if m.LostDisk {
+		return append(as, page.Action{
+			Label: "Give up", Do: actionRequest(http.MethodDelete, control.MembersPath, "indexer", name) + "&accept-loss=true", Apart: true,
+			Ask: "Give up the content that only " + host + " had? Lookups will report it as not found.",
+		})
+	}
 	if m.Facts == nil || m.State == pool.StateLost || m.Facts.Owned() == 0 && !alone {
 		add("Remove", http.MethodDelete, control.MembersPath, "Remove "+host+" from the pool?")
 		as[len(as)-1].Apart = true

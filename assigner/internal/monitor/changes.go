@@ -42,7 +42,7 @@ func (w *ReplicaWatch) currentShortfalls(now time.Time) map[peer.ID]shortfall {
 		members = pool.Only(members, slices.AppendSeq(changed, maps.Keys(w.firstSeen)))
 	}
 	w.counted = state
-	return shortfalls(members, ctl.Replication, ctl.Requests.Current())
+	return shortfalls(members, ctl.Pool.Replicas(), ctl.Requests.Current())
 }
 
 // publisherWatch holds the last evaluation of each publisher. The zero value is ready for use, and is safe for concurrent use.

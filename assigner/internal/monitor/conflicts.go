@@ -17,7 +17,7 @@ func (w *ReplicaWatch) conflicts() []conflict.Conflict {
 	ctl := w.controller
 	return w.lastConflicts.Get(struct{}{}, func(now time.Time) []conflict.Conflict {
 		members := ctl.Pool.Registry.Members(now)
-		return ctl.Conflicts.Update(members, wantedReplicas(members, ctl.Replication, ctl.Requests.Current()), now)
+		return ctl.Conflicts.Update(members, wantedReplicas(members, ctl.Pool.Replicas(), ctl.Requests.Current()), now)
 	})
 }
 

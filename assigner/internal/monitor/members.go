@@ -33,7 +33,7 @@ type PoolPage struct {
 	Frontends []checkin.Frontend `json:",omitempty"`
 	// Following describes the external indexes that the pool keeps up with. Only operators see this field.
 	Following []admin.Followed `json:",omitempty"`
-	// Follows lists the base URLs of those indexes, without credentials. Frontends show them on their home page.
+	// Follows lists the base URLs of those indexes, without credentials. Frontends show their number on their home page.
 	Follows []string `json:",omitempty"`
 	// PoolPolicy identifies the version of the pool's policy. It is empty if there is none.
 	PoolPolicy string `json:",omitempty"`

@@ -61,7 +61,7 @@ func (mon *Monitor) Collect(ch chan<- prometheus.Metric) {
 	p := mon.current().operator
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))
 	ch <- prometheus.MustNewConstMetric(fewReplicas, prometheus.GaugeValue, float64(p.UnderReplicated))
-	if s := mon.Replicas.survival(); s.known && mon.Replicas.controller.Replication > 1 {
+	if s := mon.Replicas.survival(); s.known && mon.Replicas.controller.Pool.Replicas() > 1 {
 		ch <- prometheus.MustNewConstMetric(survives, prometheus.GaugeValue, oneIf(s.survives))
 		if s.zoned {
 			ch <- prometheus.MustNewConstMetric(survivesZone, prometheus.GaugeValue, oneIf(s.survivesZone))

@@ -113,7 +113,8 @@ func (mon *Monitor) remedyFor(k pool.Seen, texts problemText) string {
 	switch {
 	case texts == joining:
 	case k.LostDisk:
-		return "wait while other indexers fetch its content; if they cannot, give up the content that only it had with " + remove
+		return "wait while other indexers fetch its content; if they cannot, give up the content that only it had with " +
+			advice.PoolAbandon.With(k.Host())
 	case k.State == pool.StateDown:
 		return texts.Remedy + "; if it is permanently gone, wait until its publishers have moved, and run " + remove
 	case k.State == pool.StateLost && k.Up: // it keeps crashing, or cannot write, so a restart would not help

@@ -44,7 +44,7 @@ func (w *ReplicaWatch) survival() survival {
 	ctl := w.controller
 	return w.lastSurvival.Get(reliability(ctl.Pool.Registry.Members(time.Now())), func(now time.Time) survival {
 		return w.judged.update(stateOf(ctl.Pool, now), now, func(members []pool.Seen, behind []laggard) survival {
-			return judgeSurvival(members, ctl.Replication, ctl.Requests.Current(), ctl.Pool.Planner.Rebalances(), behind)
+			return judgeSurvival(members, ctl.Pool.Replicas(), ctl.Requests.Current(), ctl.Pool.Planner.Rebalances(), behind)
 		})
 	})
 }

@@ -106,7 +106,7 @@ func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
 		seq, _, _, _ := p.Poller.StartPoll(n, time.Now())
 		p.Poller.FinishPoll(n, seq, &pool.Facts{ID: peer.ID(member), Node: admin.NodeStatus{Replicas: replicas}}, nil, time.Now())
 	}
-	w := NewReplicaWatch(&control.Controller{Config: control.Config{Pool: p, Requests: requests, Replication: 2}})
+	w := NewReplicaWatch(&control.Controller{Config: control.Config{Pool: p, Requests: requests}})
 	w.lastSurvival.Age = time.Hour
 
 	report(first, 2)

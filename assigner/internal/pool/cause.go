@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/network/localuser"
 )
 
 // callError wraps the client's error from a failed call to an indexer. Its text gives the cause, and also the remedy if
@@ -72,6 +73,9 @@ func whyRefused(err error) string {
 	case !errors.As(err, &status), strings.Contains(status.Body, admin.ErrUnauthorized.Error()):
 		return "it rejects the assigner's token: set token-file in its pool line to a copy of the token from the indexer's " +
 			"--admin-token-file"
+	case strings.Contains(status.Body, localuser.ErrOtherUser.Error()):
+		return "it accepts only its own user: start it with --admin-token-file and add token-file to its pool line, " +
+			"or run both daemons as the same user"
 	case strings.Contains(status.Body, "answers only to localhost"):
 		return "it accepts only requests for localhost: start it with --admin-token-file and add token-file to its pool line. " +
 			"If the indexer is on this machine, you can use 127.0.0.1 in that line instead"

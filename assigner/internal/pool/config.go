@@ -18,8 +18,8 @@ import (
 type Config struct {
 	ID           peer.ID // the assigner's ID; may be empty
 	Standby      bool    // this assigner is the standby for another one
-	Replication  int
-	Moves        int // maximum number of rebalancing moves per hour; 0 disables rebalancing
+	Replication  int     // 0 for the default; see replicas.go
+	Moves        int     // maximum number of rebalancing moves per hour; 0 disables rebalancing
 	PollInterval time.Duration
 	CallTimeout  time.Duration
 	Grace        time.Duration

@@ -288,7 +288,7 @@ func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap,
 	}
 	m.Version, m.Time, m.Assigner = mw.mapReader.nextMapVersion(now), now, mw.cfg.ID
 	written = writtenMap{base: m.Version, version: m.Version, facts: make(map[peer.ID]*Facts)}
-	m.Replicas = mw.cfg.Replication
+	m.Replicas = mw.registry.replicas()
 	for _, l := range mw.cfg.Requests.Current().Added {
 		m.Added = append(m.Added, l.String())
 	}

@@ -69,7 +69,7 @@ func (p *Planner) useOwnShares(ctx context.Context) {
 			continue
 		}
 		own := p.cfg.Own()
-		if !lacksOwners(own, members, p.Outcome().Homeless, p.cfg.Replication) {
+		if !lacksOwners(own, members, p.Outcome().Homeless, p.registry.replicas()) {
 			continue
 		}
 		_, errs := fetch.All(full, len(full), func(m Seen) (struct{}, error) { return struct{}{}, p.requestOwnShare(ctx, m, own) })

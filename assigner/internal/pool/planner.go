@@ -1,6 +1,8 @@
 package pool
 
 import (
+	"context"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/invariants"
+	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
 // Planner connects the pure functions of package plan to the pool. It builds their input from the members (view.go), passes the
@@ -20,8 +23,9 @@ type Planner struct {
 	registry *Registry
 	executor *Executor
 	// cleaning is true while plans should delete surplus replicas. Clean sets it.
-	cleaning    atomic.Bool
-	relocations relocations
+	cleaning       atomic.Bool
+	relocations    relocations
+	recordFailures wait.Streak // used only by Plan
 
 	// Registry.mu guards the fields below.
 	moves  *rate.Limiter // limits rebalancing moves
@@ -42,6 +46,17 @@ func newPlanner(cfg *Config, registry *Registry, executor *Executor) *Planner {
 func (p *Planner) Plan(now time.Time) {
 	v := p.plannerInput(now)
 	d := plan.Decide(v)
+	changed, err := p.recordReplicas(v, d)
+	if level := p.recordFailures.Level(err, slog.LevelWarn); err != nil {
+		p.cfg.Logger.Log(context.Background(), level, "cannot record the pool's number of replicas", "err", err)
+		if p.cfg.Replication == 0 {
+			return // a new pool that got its first publisher now would keep one replica
+		}
+	}
+	if changed {
+		v = p.plannerInput(now)
+		d = plan.Decide(v)
+	}
 	p.advanceCleanup(v, d.Steps, now)
 	d.Steps = p.withCleanup(v, d.Steps)
 	if invariants.Fatal() {

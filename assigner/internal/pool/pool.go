@@ -80,6 +80,7 @@ type Connected struct {
 func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	p.Registry.mu.Lock()
 	defer p.Registry.mu.Unlock()
+	p.Registry.listed.Store(int64(len(members)))
 	joined, left := p.Registry.replace(members, now)
 	for _, n := range joined {
 		p.MapReader.admit(n)

@@ -3,6 +3,7 @@ package pool
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -17,6 +18,8 @@ import (
 // Registry holds the list of members, and makes the snapshots of them ([Seen]) that other packages read. It makes no calls to
 // indexers, and depends on no other component.
 type Registry struct {
+	listed atomic.Int64 // the length of the last list given to SetMembers
+
 	cfg *Config
 	// replan is signalled when a new plan may differ from the previous plan.
 	replan chan struct{}

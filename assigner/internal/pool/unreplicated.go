@@ -73,13 +73,17 @@ func (rm *ReplicationMarks) MappedReplicas(id peer.ID, now time.Time) int {
 
 // run keeps the marks up to date until ctx is canceled.
 func (rm *ReplicationMarks) run(ctx context.Context) {
-	if rm.cfg.Replication < 2 {
+	if rm.cfg.Replication == 1 {
 		return
 	}
 	var watches map[peer.ID]*replicationWatch
 	var compared []Seen
 	var failures wait.Streak
 	for range wait.Ticks(ctx, holdings.UnreplicatedEvery) {
+		if rm.registry.replicas() < 2 {
+			watches, compared = nil, nil
+			continue
+		}
 		now := time.Now()
 		members := rm.registry.Members(now)
 		watches = watchReplication(watches, compared, members, now)

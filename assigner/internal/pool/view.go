@@ -46,7 +46,7 @@ func (p *Planner) viewNow(now time.Time) plan.View {
 // viewOf is like viewNow, but has only the given announced publishers, and the roles that narrow keeps.
 func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
 	requests := p.cfg.Requests.Current()
-	v := plan.View{Replication: p.cfg.Replication, Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
+	v := plan.View{Replication: p.registry.replicas(), Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
 	v.Busy = slices.Clone(p.extending)
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -131,10 +132,19 @@ func (p *Pool) StartAssigner(t testing.TB, listen string, flags ...string) {
 	args := append([]string{
 		"assigner", "--listen", listen, "--pool", p.File, "--poll-interval", "200ms",
 		"--identity", filepath.Join(p.Dir, "assigner.key"), "--listen-p2p", "none", "--listen-admin", AnyPort,
-	}, flags...)
+	}, OneReplicaUnless(flags)...)
 	p.Assigner = Spawn(t, p.Dir, "assigner", args...)
 	r := p.Assigner.AwaitReady()
 	p.Announce, p.Admin, p.Gossip = r.HTTP, r.Admin, r.P2P
+}
+
+// OneReplicaUnless returns the flags of an assigner with --replication 1, unless they have that flag. Most tests need to know the one
+// indexer that has a publisher.
+func OneReplicaUnless(flags []string) []string {
+	if slices.ContainsFunc(flags, func(flag string) bool { return strings.HasPrefix(flag, "--replication") }) {
+		return flags
+	}
+	return append([]string{"--replication", "1"}, flags...)
 }
 
 // RestartAssigner starts a killed assigner again on the same announce address.

@@ -57,7 +57,7 @@ func (p *NetPool) StartFrontend(name string, flags ...string) *NetDaemon {
 	p.T.Helper()
 	m := p.AddMachine(name)
 	args := []string{"frontend", "--listen", m.HostPort(NetFindPort), "--listen-metrics", m.HostPort(NetMetricsPort)}
-	return m.StartDaemon(args, flags...)
+	return m.StartDaemon(append(args, "--admin-token-file", p.Token), flags...)
 }
 
 // StartAssigner starts an assigner of the pool.
@@ -67,7 +67,7 @@ func (p *NetPool) StartAssigner(name, poolFile string, flags ...string) *NetDaem
 	return m.StartDaemon([]string{
 		"assigner", "--listen", m.HostPort(NetIngestPort), "--pool", poolFile, "--identity", filepath.Join(p.Dir, name+".key"),
 		"--listen-p2p", "none", "--listen-admin", m.HostPort(NetAdminPort), "--admin-token-file", p.Token,
-	}, flags...)
+	}, OneReplicaUnless(flags)...)
 }
 
 // WritePool writes a pool file that lists the indexers, and returns its path.

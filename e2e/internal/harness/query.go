@@ -273,7 +273,7 @@ func askAll(t *testing.T, base string, mhs []multihash.Multihash, judge func(pat
 }
 
 // KnownIsPartial checks lookups for content on an available indexer while another indexer is unavailable. Every kind of lookup
-// must return results, name the missing indexer, and forbid caching.
+// must return results, have the given text in the partial-result header, and forbid caching.
 func KnownIsPartial(t *testing.T, base string, mhs []multihash.Multihash, missing string) {
 	t.Helper()
 	askAll(t, base, mhs, func(_ string, a Answer) error {

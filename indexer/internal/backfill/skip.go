@@ -29,7 +29,6 @@ type skipMerge struct {
 	publisher peer.ID
 	gap       cid.Cid
 	sources   map[peer.ID]storeapi.ChainSummary // the members whose replicas differ from this one
-	optional  bool                              // the operator has seen an earlier merge fail, and has repeated the request
 
 	done     chan struct{} // closed when err is final
 	err      error         // why some replica was not merged
@@ -48,11 +47,8 @@ type skipMerges struct {
 func (s *skipMerges) add(m *skipMerge) *skipMerge {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if earlier := s.latest[m.publisher]; earlier != nil && earlier.gap == m.gap {
-		if !earlier.reported.Load() {
-			return earlier
-		}
-		m.optional = true
+	if earlier := s.latest[m.publisher]; earlier != nil && earlier.gap == m.gap && !earlier.reported.Load() {
+		return earlier
 	}
 	if s.latest == nil {
 		s.latest = make(map[peer.ID]*skipMerge)
@@ -80,9 +76,9 @@ func (s *skipMerges) forget(publisher peer.ID) {
 // MergeBeforeSkip merges the replicas of a chain that differ from this one, and returns nil once the gap may be skipped. It returns
 // admin.ErrBusy if the merge takes longer than skipWaitsFor.
 //
-// It also returns admin.ErrBusy if a member does not respond or the merge fails, but only the first time. A repeated request succeeds
-// despite such a failure, because the member may never return, and a publisher's new advertisements can interrupt every attempt to merge.
-func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid.Cid) error {
+// It also returns admin.ErrBusy if a member does not respond or the merge fails, unless acceptLoss is true. That choice
+// exists because the member may never return, and a publisher's new advertisements can interrupt every attempt to merge.
+func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid.Cid, acceptLoss bool) error {
 	m, err := c.planSkipMerge(ctx, publisher, gap)
 	if err != nil || m == nil {
 		c.skipMerges.forget(publisher)
@@ -98,9 +94,9 @@ func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid
 		return fmt.Errorf("%w: %s, and the indexer has not finished merging it; repeat the command in a few minutes", admin.ErrBusy, risk)
 	case <-m.done:
 	}
-	if m.err != nil && !m.optional {
+	if m.err != nil && !acceptLoss {
 		m.reported.Store(true)
-		return fmt.Errorf("%w: %s, and merging it has failed: %v; if you repeat the command, the gap is skipped even if that fails again",
+		return fmt.Errorf("%w: %s, and merging it has failed: %v; try again later, or add --accept-loss to skip the gap anyway",
 			admin.ErrBusy, risk, m.err)
 	}
 	c.skipMerges.forget(publisher)

@@ -87,13 +87,22 @@ func (o *Operator) Requeue(_ context.Context, ad cid.Cid) error {
 
 // Skip implements admin.IngestOperator.
 func (o *Operator) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	return o.skip(ctx, publisher, ad, reason, false)
+}
+
+// SkipAcceptingLoss is like the method of admin.Client.
+func (o *Operator) SkipAcceptingLoss(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	return o.skip(ctx, publisher, ad, reason, true)
+}
+
+func (o *Operator) skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string, acceptLoss bool) error {
 	scans, err := o.cfg.Store.Scans(publisher)
 	if err != nil {
 		return err
 	}
 	isGap := slices.ContainsFunc(scans, func(scan store.Scan) bool { return scan.Next == ad })
 	if isGap {
-		if err := o.cfg.Copier.MergeBeforeSkip(ctx, publisher, ad); err != nil {
+		if err := o.cfg.Copier.MergeBeforeSkip(ctx, publisher, ad, acceptLoss); err != nil {
 			return err
 		}
 	}

@@ -53,6 +53,8 @@ type Keeper struct {
 	cfg     Config
 	current atomic.Pointer[policy] // never nil
 	mu      wait.Mutex             // serializes changes, including their writes to disk
+	// overridden has the stored rules if Config.AnyPublisher has replaced their fields Publish and PublishExcept. Otherwise it is nil.
+	overridden *admin.Policy
 }
 
 // Open loads the stored policy, or the default if there is none.
@@ -68,7 +70,9 @@ func Open(cfg Config) (*Keeper, error) {
 			return nil, fmt.Errorf("read policy: %w: %w", store.ErrCorrupt, err)
 		}
 	}
+	k := &Keeper{cfg: cfg}
 	if cfg.AnyPublisher && !rules.Publish {
+		k.overridden = new(rules)
 		// PublishExcept lists the exceptions to Publish. While Publish is false, those are the peers that may publish
 		// for others. With Publish set to true, the list would ban exactly those peers, so clear it.
 		rules.Publish = true
@@ -78,7 +82,6 @@ func Open(cfg Config) (*Keeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read policy: %w", err)
 	}
-	k := &Keeper{cfg: cfg}
 	k.current.Store(p)
 	return k, nil
 }
@@ -199,7 +202,7 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(rules)
+	b, err := json.Marshal(k.storable(rules))
 	if err != nil {
 		return err
 	}
@@ -211,6 +214,17 @@ func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	k.cfg.Changed(Change{before, after})
 	k.cfg.Log.Warn("policy changed on request", "policy", string(b[:min(len(b), 1000)]))
 	return nil
+}
+
+// storable returns rules without the effect of Config.AnyPublisher, which must end with that setting. The exceptions that were added in
+// the meantime are banned peers. They need not be stored as exceptions, but must not stay in the list of allowed ones.
+func (k *Keeper) storable(rules admin.Policy) admin.Policy {
+	if k.overridden != nil {
+		isBanned := func(id peer.ID) bool { return slices.Contains(rules.PublishExcept, id) }
+		rules.PublishExcept = slices.DeleteFunc(slices.Clone(k.overridden.PublishExcept), isBanned)
+		rules.Publish = false
+	}
+	return rules
 }
 
 // Change describes one change of the rules.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
 // maxRetries is the maximum number of times that a fetch repeats its pass over the addresses. These retries handle
@@ -31,6 +32,7 @@ const firstPause = 200 * time.Millisecond
 func (p *Publisher) get(ctx context.Context, r request) (*response, error) {
 	for try := 0; ; try++ {
 		a, err := p.tryEndpoints(ctx, r)
+		err = redact.LocalAddrs(err)
 		responded := err == nil || gotResponse(err)
 		if responded {
 			p.peer.down.Store(false)

@@ -14,6 +14,7 @@ var (
 	StoreRemoveUnfollowed = define(anyDaemon, "store remove-unfollowed")
 
 	PolicyAllow        = define(assigner, "policy allow PROVIDER")
+	PoolAbandon        = define(assigner, "pool remove INDEXER --accept-loss")
 	PoolAdd            = define(assigner, "pool add find=URL ingest=URL admin=URL")
 	PoolAddWithToken   = define(assigner, "pool add find=URL ingest=URL admin=URL token-file=FILE")
 	PoolAllow          = define(assigner, "pool allow PUBLISHER")

@@ -7,7 +7,7 @@
 //	assigner ◄─ all assigners that sent heartbeats ────── indexer
 //	frontend ◄─ the same list (find port, read-only) ──── indexer or assigner
 //
-// An unauthenticated client can read the list, but cannot add to it. The list is kept in memory only, because
+// A frontend can read the list (see admin.PoolOnly), but cannot add to it. The list is kept in memory only, because
 // running assigners restore it with their next heartbeat.
 package discovery
 

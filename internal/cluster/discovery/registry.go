@@ -28,7 +28,7 @@ type entry struct {
 	heard time.Time
 }
 
-// ServeHTTP serves the list, and ignores heartbeats. It needs no authentication.
+// ServeHTTP serves the list, and ignores heartbeats. It does not check the caller.
 func (reg *Registry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if api.Method(w, r, http.MethodGet) {
 		w.Header().Set("Cache-Control", "no-store")

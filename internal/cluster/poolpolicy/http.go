@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
-// Path serves the entries of the policy, on the find port of an indexer and on the public port of an assigner. They do not say who
-// requested a rule, or why.
+// Path serves the entries of the policy to frontends, on the find port of an indexer and on the announce port of an assigner. They do not
+// say who requested a rule, or why.
 const Path = "/signpost/v1/poolpolicy"
 
 // Handler serves Path with the policy that current returns.

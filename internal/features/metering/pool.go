@@ -4,12 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/base/memo"
-	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
@@ -42,7 +40,7 @@ func NewPool(memberURLs func() []string, hc *http.Client) *Pool {
 }
 
 // Report returns the counts of the pool, and can be passed to Handler. For an unresponsive indexer, Report uses the
-// previous counts. If there are no previous counts, Report lists that indexer in the header that marks a partial
+// previous counts. If there are no previous counts, Report counts that indexer in the header that marks a partial
 // response.
 func (p *Pool) Report(ctx context.Context, header http.Header) (*Report, error) {
 	// Other requests share the result, so collecting continues if this client leaves.
@@ -51,7 +49,7 @@ func (p *Pool) Report(ctx context.Context, header http.Header) (*Report, error) 
 		return nil, errors.New("no indexer has reported its counts: try again later")
 	}
 	if len(counts.missing) > 0 {
-		header.Set(find.HeaderPartial, strings.Join(counts.missing, ", "))
+		header.Set(find.HeaderPartial, (&find.PartialError{Missing: counts.missing}).Header())
 		header.Set("Cache-Control", "no-store")
 	}
 	return counts.report, nil
@@ -76,7 +74,7 @@ func (p *Pool) collect(ctx context.Context) (counts poolCounts) {
 			m = p.last[url]
 		}
 		if m == nil {
-			counts.missing = append(counts.missing, text.Host(url))
+			counts.missing = append(counts.missing, url)
 			continue
 		}
 		last[url] = m

@@ -13,6 +13,9 @@ import (
 // VacantHeader is set in the response to a request that has reached no daemon, as at a Point without a handler.
 const VacantHeader = "X-Signpost-Vacant"
 
+// PublicHeader is set in a request that a member passes on from its public port, so that the request does not get the member's rights.
+const PublicHeader = "X-Signpost-Public"
+
 // NoAssigner is the body of such a response at the place of an assigner, for clients that do not see the header.
 const NoAssigner = "no assigner is running on this machine"
 

@@ -4,6 +4,7 @@ package redact
 import (
 	"errors"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,6 +22,26 @@ func Indexers(names []string) string {
 }
 
 const maxNames = 10
+
+// ownAddress matches the addresses of this machine's network in the errors of package net: the local end of a connection, and the DNS
+// server. The submatches are the text to keep.
+var ownAddress = regexp.MustCompile(`((?:tcp|udp)[46]? )\S+->|(lookup \S+) on \S+(: )(?:(?:read|write|dial) (?:tcp|udp) \S+ )?`)
+
+// LocalAddrs returns an error like err, whose message lacks this machine's own address and that of its DNS server. Errors from
+// publishers are public.
+func LocalAddrs(err error) error {
+	if err == nil || !ownAddress.MatchString(err.Error()) {
+		return err
+	}
+	return withoutLocalAddrs{err}
+}
+
+type withoutLocalAddrs struct{ cause error }
+
+func (e withoutLocalAddrs) Error() string {
+	return ownAddress.ReplaceAllString(e.cause.Error(), "$1$2$3")
+}
+func (e withoutLocalAddrs) Unwrap() error { return e.cause }
 
 // ReadError returns the message of an error from reading a request, without the addresses of the connection. Behind a load balancer,
 // both are internal.

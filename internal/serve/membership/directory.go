@@ -27,6 +27,9 @@ const (
 	retiredPrefix = "retired-token " // followed by the generation modulo maxRetired; like tokenKey, for a token that was replaced
 )
 
+// weakening lists the settings that disable a protection. They apply only while a current member has them.
+var weakening = []string{"allow-private", "any-publisher"}
+
 // maxRetired is the number of rotations after which a machine that has missed them no longer recognizes newer members.
 const maxRetired = 8
 
@@ -56,7 +59,7 @@ type Directory struct {
 	Machines  []Machine
 	Assigners Assigners
 	// Settings has the JSON value of each setting that some machine has. If machines disagree, the last change wins. The settings
-	// of a removed machine still apply.
+	// of a former machine still apply, except those in weakening.
 	Settings map[string]json.RawMessage
 
 	setBy    map[string]string // the machine whose value is in Settings
@@ -107,6 +110,9 @@ func parseDirectory(entries poolstate.Set) (*Directory, error) {
 	d.digest = d.entries.Digest()
 	d.Machines = slices.DeleteFunc(d.Machines, func(m Machine) bool { return d.removed[m.ID] })
 	slices.SortFunc(d.Machines, func(a, b Machine) int { return cmp.Compare(a.ID, b.ID) })
+	for _, key := range oldestFirst {
+		d.applySetting(key, entries[key].Value)
+	}
 	for _, id := range []*peer.ID{&d.Assigners.Primary, &d.Assigners.Standby} {
 		if m, _ := d.Machine(*id); !m.Assigner {
 			*id = ""
@@ -134,9 +140,6 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		d.removed[id] = true
 	case kind+" " == awaitedPrefix:
 		err = d.parseBackedUp(subject, value)
-	case kind+" " == settingPrefix:
-		name, machine, _ := strings.Cut(subject, " ")
-		d.Settings[name], d.setBy[name] = json.RawMessage(value), machine
 	case kind+" " == machinePrefix:
 		var m Machine
 		if m.ID, err = userinput.PeerID(subject); err != nil {
@@ -150,6 +153,19 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		_, err = ParseAddress(m.Address)
 	}
 	return err
+}
+
+// applySetting adds an entry to d.Settings if it is a setting that applies. d.Machines must be complete.
+func (d *Directory) applySetting(key, value string) {
+	subject, isSetting := strings.CutPrefix(key, settingPrefix)
+	if !isSetting || value == "" {
+		return
+	}
+	name, machine, _ := strings.Cut(subject, " ")
+	isSetter := func(m Machine) bool { return m.ID.String() == machine }
+	if !slices.Contains(weakening, name) || slices.ContainsFunc(d.Machines, isSetter) {
+		d.Settings[name], d.setBy[name] = json.RawMessage(value), machine
+	}
 }
 
 // displace deletes the entry of the machine at an address, so that it does not reappear when its successor moves. All copies of the

@@ -22,7 +22,13 @@ import (
 const announceTimeout = 3 * time.Second
 
 // Announces returns a handler that passes requests to the public API of an assigner, on this machine or another.
-func (m *Member) Announces() http.Handler { return forwarder{m, Assigner} }
+func (m *Member) Announces() http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.Header.Set(mount.PublicHeader, "true")
+		forwarder{m, Assigner}.ServeHTTP(w, r)
+	})
+}
 
 // forwarder passes requests to a service of the first assigner that responds.
 type forwarder struct {
@@ -104,6 +110,7 @@ func (f forwarder) proxy(w http.ResponseWriter, r *http.Request, to Machine, has
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.SetURL(&url.URL{Scheme: "https", Host: to.Address, Path: string(f.service)})
 			p.Out.Header.Del("Authorization")
+			p.Out.Header[mount.PublicHeader] = r.Header[mount.PublicHeader] // the proxy drops any header that the client names in Connection
 		},
 		ModifyResponse: func(resp *http.Response) error {
 			timer.Stop()

@@ -59,8 +59,9 @@ type Node struct {
 
 	shareFrontendMetrics hooks.ShareMetrics
 
-	indexer  indexerRole
-	caughtUp chan struct{} // see CaughtUp
+	indexer     indexerRole
+	caughtUp    chan struct{} // see CaughtUp
+	mustRestart chan struct{} // see MustRestart
 	// allows and finder belong to the indexer that was opened last. finder leaves the denylist to the frontend.
 	allows atomic.Pointer[func(peer.ID) bool]
 	finder atomic.Pointer[find.Finder]
@@ -72,6 +73,7 @@ type Node struct {
 // Open opens the machine's indexer. The caller must close the Node.
 func Open(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}, wait: assignerWait, caughtUp: make(chan struct{})}
+	n.mustRestart = make(chan struct{})
 	if cfg.Indexer == nil {
 		close(n.caughtUp)
 	}
@@ -110,6 +112,7 @@ func Open(cfg Config) (*Node, error) {
 			return nil, err
 		}
 		n.tasks = append(n.tasks, n.indexer.run, func(ctx context.Context) error { return cfg.Member.GuardNewPool(ctx, n.hasContent) })
+		n.tasks = append(n.tasks, func(ctx context.Context) error { return n.watchProtections(ctx, settings) })
 	}
 	if f := cfg.Frontend; f != nil {
 		n.configureFrontend(f)

@@ -61,6 +61,7 @@ spec:
             - --listen=:3000
             - --pool=/etc/signpost/pool/pool.txt
             - --assigner=http://signpost-assigner-0.signpost-assigners:3001,http://signpost-assigner-1.signpost-assigners:3001
+            - --admin-token-file=/etc/signpost/secret/admin-token
             - --index-secret=/etc/signpost/secret/index-secret
             - --filter-memory=1GiB
             - --filter-dir=/var/cache/signpost

@@ -8,6 +8,7 @@ package overview
 import (
 	"context"
 	_ "embed"
+	"fmt"
 	"html/template"
 	"net"
 	"net/http"
@@ -49,7 +50,7 @@ type Config struct {
 	Counts func(context.Context, http.Header) (*metering.Report, error)
 	// Denylist hides the providers that it denies entirely. It may be nil.
 	Denylist *deny.List
-	// Follows returns the URLs of the indexes that the site follows, as follow.PublicURLs formats them. It may be nil.
+	// Follows returns the URLs of the indexes that the site follows. The page shows only their number. It may be nil.
 	Follows func() []string
 	// Shortfall returns why the index lacks content. It must not block, and may be nil.
 	Shortfall func() judge.Shortfall
@@ -100,14 +101,14 @@ func (d *description) Incomplete() string {
 // view is the data for overviewTemplate.
 type view struct {
 	Announce string // empty if unknown
-	Follows  []string
+	Follows  string // the number of followed indexes, whose URLs may be secret; empty if there are none
 	Table    *table // nil until the providers have been listed once
 }
 
 func render(cfg Config, l *listing, r *http.Request) template.HTML {
 	v := view{Announce: announceURL(cfg, r)}
 	if cfg.Follows != nil {
-		v.Follows = cfg.Follows()
+		v.Follows = countIndexes(len(cfg.Follows()))
 	}
 	if l != nil {
 		v.Table = newTable(l, r.URL.Query())
@@ -115,6 +116,16 @@ func render(cfg Config, l *listing, r *http.Request) template.HTML {
 	var out strings.Builder
 	_ = overviewTemplate.Execute(&out, v) // cannot fail: it writes to memory and uses only existing fields
 	return template.HTML(out.String())
+}
+
+func countIndexes(n int) string {
+	switch n {
+	case 0:
+		return ""
+	case 1:
+		return "1 other index"
+	}
+	return fmt.Sprint(n, " other indexes")
 }
 
 // table is one page of a listing.

@@ -37,7 +37,7 @@ assigner:
   resources:
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 2Gi}
-  extraArgs: [] # such as --replication=2
+  extraArgs: [] # such as --replication=3
   extraEnv: []
   extraPodSpec: {}
   # The Service to which publishers send announces.

@@ -83,6 +83,7 @@ spec:
             - --listen=:3000
             - --pool=/etc/signpost/pool/pool.txt
             - --assigner=http://signpost-assigner-0.signpost-assigners:3001,http://signpost-assigner-1.signpost-assigners:3001
+            - --admin-token-file=/etc/signpost/secret/admin-token
             - --index-secret=/etc/signpost/secret/index-secret
             {{- /* Only what is certainly a new, small pool starts without filters. Without a cluster, lookup finds nothing. */}}
             {{- $filterMemory := "1GiB" }}
