@@ -119,7 +119,7 @@ func (h *handler) initMetrics(reg prometheus.Registerer) {
 	h.answer = factory.NewCounterVec(prometheus.CounterOpts{
 		Name: "signpost_routing_answers_total",
 		Help: "Responses to delegated routing requests, by outcome: found, partial, empty, denied, undecided (503), " +
-			"fallback-partial, fallback-failed (503), failed (500) or canceled (by the client).",
+			"fallback-partial, fallback-failed (503), incomplete (503), failed (500) or canceled (by the client).",
 	}, []string{"outcome"})
 	h.took = factory.NewHistogram(prometheus.HistogramOpts{
 		Name:    "signpost_routing_request_seconds",
