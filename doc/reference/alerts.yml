@@ -223,6 +223,15 @@ groups:
           doc: doc/reference/health.md#follow-behind
           summary: "this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers"
           remedy: "check for frozen or overloaded indexers, and check the network"
+      - alert: SignpostFollowIncomplete
+        expr: signpost_health_condition{code="follow-incomplete"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: follow-incomplete
+          doc: doc/reference/health.md#follow-incomplete
+          summary: "an index given in --follow has providers whose advertisements the default policy rejects, so their content is not found"
+          remedy: "allow the signer and the publisher for the provider in the detail, or block that provider"
       - alert: SignpostComponentFailed
         expr: signpost_health_condition{code="component-failed"} == 1
         for: 2m

@@ -194,6 +194,7 @@ func (f *Follower) Checks() []health.Check {
 	return []health.Check{
 		check(health.FollowFailing, func(_ *tracker, s admin.Followed) string { return cmp.Or(s.Error, DescribeUnmatched(s.Selection)) }),
 		check(health.FollowBehind, (*tracker).describeLag),
+		check(health.FollowIncomplete, func(t *tracker, _ admin.Followed) string { return *t.leftOut.Load() }),
 	}
 }
 
