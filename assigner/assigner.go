@@ -30,6 +30,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
+	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
@@ -303,14 +305,16 @@ func (c Config) withDefaults() Config {
 }
 
 // remedies returns the remedies that name a command, or a setting that only some assigners have.
-func (a *Assigner) remedies(replicas *monitor.ReplicaWatch) map[health.Code]func() string {
+func (a *Assigner) remedies(replicas *monitor.ReplicaWatch) map[health.Code]func() advice.Text {
 	remedies := a.controller.Remedies()
 	remedies[health.ReplicaBehind] = replicas.BehindRemedy
-	remedies[health.JournalFailed] = func() string { return "check the disk of the assigner's directory " + a.cfg.Announces.Journal }
+	remedies[health.JournalFailed] = func() advice.Text {
+		return advice.Textf("check the disk of the assigner's directory %s", text.Name(a.cfg.Announces.Journal))
+	}
 	if !a.cfg.host.Advice.Joined() {
-		remedies[health.JournalFailed] = func() string { return "check the disk of --journal" }
-		remedies[health.AssignersBothActive] = func() string {
-			return "restore the connection from the standby to the primary, and check --standby-for"
+		remedies[health.JournalFailed] = func() advice.Text { return advice.Plain("check the disk of --journal") }
+		remedies[health.AssignersBothActive] = func() advice.Text {
+			return advice.Plain("restore the connection from the standby to the primary, and check --standby-for")
 		}
 	}
 	return remedies

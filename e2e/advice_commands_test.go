@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/base/text"
 )
 
 // refusedByDaemon matches the errors of commands that have reached the right daemon, but whose object does not exist in this test,
@@ -52,7 +53,7 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 			case general == line:
 				t.Errorf("%q lacks --data DIR", line)
 			case d.operator.Joined():
-				check(d.operator.FillPage(line, strings.Clone))
+				check(strings.Replace(line, "--data DIR", "--data "+text.Shell(d.operator.DataDir), 1))
 			case strings.HasPrefix(line, "signpost pool "):
 				check(general + " " + strings.Join(d.access, " "))
 			default:
@@ -67,15 +68,15 @@ func TestSuggestedCommandsConnect(t *testing.T) {
 			case c == advice.PoolAdd && d.operator.Joined():
 			case c == advice.Quarantine, c == advice.QuarantineWithSecret, c == advice.RotateToken: // see below
 			default:
-				check(d.operator.Complete(advice.AtIndexer(c.With(), remote.adminURL, d.indexerToken)))
+				check(d.operator.Complete(advice.AtIndexer(c.With(), remote.adminURL, d.indexerToken)).String())
 			}
 		}
 		remote.Kill()
 		if d.operator.Joined() {
-			check(advice.RotateToken.With(d.operator.DataDir))
-			check(advice.Quarantine.With(remote.dir))
+			check(advice.RotateToken.With(d.operator.DataDir).String())
+			check(advice.Quarantine.With(remote.dir).String())
 		} else {
-			check(advice.QuarantineWithSecret.With(remote.dir, filepath.Join(d.dir, "index-secret")))
+			check(advice.QuarantineWithSecret.With(remote.dir, filepath.Join(d.dir, "index-secret")).String())
 		}
 	})
 }

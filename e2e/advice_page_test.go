@@ -21,7 +21,7 @@ func TestPoolPageExplainsHowToAddAMachine(t *testing.T) {
 	tells(tb, "larger --disk-quota")
 	tb.screenshot(artefacts(t), "pool-add-a-machine")
 	got := read(tb, "the command", chromedp.Evaluate[string](`document.querySelector("#nodes > .steps code").innerText`))
-	if want := advice.JoinCommand("NEW_DIR", s.Pool, 1); got != want {
+	if want := advice.JoinCommand("NEW_DIR", s.Pool, 1).String(); got != want {
 		t.Errorf("the page shows the command %q, want %q", got, want)
 	}
 }

@@ -64,10 +64,8 @@ func (d *deployment) awaitCondition(t *testing.T, code health.Code, text string)
 		return err
 	})
 	t.Logf("%s: %s", code, c.Remedy)
-	for _, line := range suggestedIn(c.Remedy, "") {
-		if d.operator.Joined() && d.operator.Complete(line) != line {
-			t.Errorf("got %q, want the reader's data directory", line)
-		}
+	if d.operator.Joined() && d.operator.Complete(c.Commands.In(c.Remedy)).String() != c.Remedy {
+		t.Errorf("got %q, want the reader's data directory", c.Remedy)
 	}
 	return c
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/testutil/advicetest"
 )
 
 // deployment is a pool of three indexers, run by signpost serve or as separate daemons, as one operator sees it. The operator is not on
@@ -145,9 +146,9 @@ func paste(t *testing.T, line string) harness.Result {
 
 // suggestedIn returns the commands in a message that contain the given words.
 func suggestedIn(message, words string) (lines []string) {
-	for _, part := range advice.Split(message) {
-		if part.IsCommand && strings.Contains(part.Text, words) {
-			lines = append(lines, part.Text)
+	for _, command := range advicetest.CommandsIn(message) {
+		if strings.Contains(command, words) {
+			lines = append(lines, command)
 		}
 	}
 	return lines

@@ -78,16 +78,17 @@ func (ix *Indexer) newBoard() *health.Board {
 }
 
 // remedies returns the remedies that name a command, or the setting that has caused the condition.
-func (ix *Indexer) remedies() map[health.Code]func() string {
-	return map[health.Code]func() string{
-		health.DiskFilling:      func() string { return ix.disk.FillingRemedy() + ix.removalRemedy() },
-		health.Frozen:           func() string { return ix.frozenRemedy() + ix.removalRemedy() },
+func (ix *Indexer) remedies() map[health.Code]func() advice.Text {
+	return map[health.Code]func() advice.Text{
+		health.DiskFilling:      func() advice.Text { return advice.Concat("; ", ix.disk.FillingRemedy(), ix.removalRemedy()) },
+		health.Frozen:           func() advice.Text { return advice.Concat("; ", ix.frozenRemedy(), ix.removalRemedy()) },
 		health.PublisherGap:     ix.lag.GapRemedy,
 		health.PublisherLagging: ix.lag.LaggingRemedy,
 		health.StoreDamaged:     ix.damage.Remedy,
-		health.StoreRestored: func() string {
-			return "wait; if a publisher that the detail names is permanently gone, give up what the snapshot lacks with " +
-				advice.StoreMarkWhole.With()
+		health.MirrorFailing:    ix.mirrorRemedy,
+		health.StoreRestored: func() advice.Text {
+			return advice.Textf("wait; if a publisher that the detail names is permanently gone, give up what the snapshot lacks with %s",
+				advice.StoreMarkWhole.With())
 		},
 	}
 }
@@ -111,7 +112,7 @@ func (ix *Indexer) largestIfFull() []admin.ProviderSize {
 	return ix.meter.Largest()
 }
 
-func (ix *Indexer) removalRemedy() string {
+func (ix *Indexer) removalRemedy() advice.Text {
 	return metering.Removal(ix.largestIfFull(), ix.cfg.AssignedOnly)
 }
 
@@ -136,12 +137,12 @@ func (ix *Indexer) isFullAsPlanned() bool {
 	return !slices.ContainsFunc(ix.store.Publishers(), func(id peer.ID) bool { return !ix.follower.Admission(id).Listed })
 }
 
-func (ix *Indexer) frozenRemedy() string {
+func (ix *Indexer) frozenRemedy() advice.Text {
 	if ix.isFullAsPlanned() {
-		return advice.CoveredByFallback + "; optionally, " + ix.disk.FrozenRemedy()
+		return advice.Textf("%s; optionally, %s", advice.CoveredByFallback, ix.disk.FrozenRemedy())
 	}
 	if ix.isRelieved() {
-		return "no action is needed, because no publisher waits for this indexer; optionally, " + ix.disk.FrozenRemedy()
+		return advice.Textf("no action is needed, because no publisher waits for this indexer; optionally, %s", ix.disk.FrozenRemedy())
 	}
 	return ix.disk.FrozenRemedy()
 }

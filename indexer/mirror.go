@@ -91,6 +91,15 @@ func (ix *Indexer) fetchAd(ctx context.Context, publisher peer.ID, ad cid.Cid) (
 	return source.Block(ctx, ad, ipnihttp.HintAdvertisement)
 }
 
+// mirrorRemedy adds a command to the general remedy if the mirror has missed advertisements.
+func (ix *Indexer) mirrorRemedy() advice.Text {
+	if ix.mirror.Status().Missed == 0 {
+		return advice.Text{}
+	}
+	general, _ := health.Of(health.MirrorFailing)
+	return advice.Textf("%s; to write a publisher's missed advertisements again, run %s", general.Remedy, advice.AdResync.With())
+}
+
 // mirrorCheck returns the health check of the mirrors. It does not access them.
 func (ix *Indexer) mirrorCheck() health.Check {
 	counters := ix.ingester.MirrorFailures()
@@ -103,8 +112,9 @@ func (ix *Indexer) mirrorCheck() health.Check {
 			details = append(details, fmt.Sprintf("--mirror is behind by %s: %v", text.Count(status.Queued, "advertisement"), status.Err))
 		}
 		if missed.Lately(now) > 0 {
-			details = append(details, fmt.Sprintf("--mirror has missed %s: run %s for the publishers in %s",
-				text.Count(int(status.Missed), "advertisement"), advice.AdResync, filepath.Join(ix.cfg.DataDir, mirrorSpoolDir, "missed")))
+			list := text.Name(filepath.Join(ix.cfg.DataDir, mirrorSpoolDir, "missed"))
+			details = append(details, fmt.Sprintf("--mirror has missed %s of the publishers in %s",
+				text.Count(int(status.Missed), "advertisement"), list))
 		}
 		if err := ix.mirrorFrom.Status().Err; err != nil && ix.mirrorFrom != ix.mirror {
 			details = append(details, fmt.Sprintf("--mirror-from: %v", err))

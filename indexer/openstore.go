@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/signpost-index/signpost/indexer/internal/damage"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/store"
@@ -83,7 +84,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 		st, obstacle = ix.damage.Replace(ctx, cfg)
 	}
 	if obstacle != nil {
-		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v; without them, stop the daemon, "+
+		return nil, advice.Errorf("%w; it was not replaced from other replicas: %v; without them, stop the daemon, "+
 			"and restore a snapshot or run %s; %s", err, obstacle, ix.cfg.host.Advice.Quarantine(ix.cfg.DataDir), damage.StartEmpty)
 	}
 	return st, nil

@@ -42,7 +42,7 @@ func (r *relayStore) Put(ctx context.Context, v relay.Value, mhs []multihash.Mul
 	seq, err := r.store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
 	switch {
 	case errors.Is(err, store.ErrFrozen):
-		return fmt.Errorf("%w: the indexer is frozen; for the remedy, run %s on its machine", relay.ErrNoContent, advice.Health)
+		return advice.Errorf("%w: the indexer is frozen; for the remedy, run %s on its machine", relay.ErrNoContent, advice.Health.With())
 	case errors.Is(err, store.ErrNoSpace):
 		return fmt.Errorf("%w: %w", relay.ErrNoContent, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // HeaderError is the response header that names the kind of an error.
@@ -88,6 +89,9 @@ func WriteError(w http.ResponseWriter, err error) (known bool) {
 	for _, k := range errorKinds {
 		if errors.Is(err, k.err) {
 			w.Header().Set(HeaderError, k.name)
+			if commands := advice.CommandsOf(err); commands != "" {
+				w.Header().Set(advice.Header, string(commands))
+			}
 			api.Error(w, k.status, oneLine(err.Error()))
 			return true
 		}
@@ -124,7 +128,8 @@ func (e *remoteError) Unwrap() []error {
 func ReadError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
 	name := resp.Header.Get(HeaderError)
-	return &remoteError{kind: kindOf(status, name), status: status, named: name != ""}
+	commands := advice.Commands(resp.Header.Get(advice.Header))
+	return commands.InError(&remoteError{kind: kindOf(status, name), status: status, named: name != ""})
 }
 
 // kindOf returns the sentinel for an error response, or nil if there is none. It uses the name from HeaderError. For

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
 )
 
@@ -84,10 +85,10 @@ func (f *Frontend) newBoard() *health.Board {
 		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
 		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
 	f.registry.MustRegister(certexpiry.Collector{})
-	remedies := map[health.Code]func() string{}
+	remedies := map[health.Code]func() advice.Text{}
 	if f.cfg.CurrentAssigners == nil {
-		remedies[health.AssignerSilent] = func() string {
-			return "check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url"
+		remedies[health.AssignerSilent] = func() advice.Text {
+			return advice.Plain("check that assigner, the network, and the URLs in --assigner and the assigner's --advertise-url")
 		}
 	}
 	return health.NewOn(f.cfg.host.Advice, remedies, health.Config{Checks: checks, Logger: f.log, Registerer: f.registry})

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
@@ -106,7 +107,16 @@ type Definition struct {
 }
 
 // seeHealth ends a remedy whose command depends on the deployment.
-var seeHealth = "; for the exact command, run " + advice.Health.With()
+var seeHealth = "; for the exact command, run " + advice.Health.With().String()
+
+// advice returns the general remedy, whose only possible command is that of seeHealth.
+func (d Definition) advice() advice.Text {
+	if !strings.HasSuffix(d.Remedy, seeHealth) {
+		return advice.Plain(d.Remedy)
+	}
+	_, commands := advice.Health.With().Unpack()
+	return commands.In(d.Remedy)
+}
 
 // definitions lists all codes in display order. The remedies are also those of the alert rules, so they must hold however the daemon was
 // started. A daemon that knows better passes its own to NewOn.

@@ -61,6 +61,8 @@ type Condition struct {
 	Detail   string    // from the latest check
 	Meaning  string
 	Remedy   string
+	// Commands identifies the commands in Remedy, so that the signpost command can add the flags that its user needs. It is opaque.
+	Commands advice.Commands `json:",omitempty"`
 	// From is the reporting daemon, such as "10.0.0.1:3002" or "frontend 10.0.0.9:3000". It is empty for the daemon
 	// that was queried.
 	From string `json:",omitempty"`
@@ -71,8 +73,12 @@ type Condition struct {
 // This is an implementation detail of Signpost.
 func (c Code) Since(t time.Time) Condition {
 	d, _ := Of(c)
-	return Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning, Remedy: d.Remedy}
+	condition := Condition{Code: c, Severity: d.Severity, Since: t.UTC().Truncate(time.Second), Meaning: d.Meaning}
+	condition.Remedy, condition.Commands = d.advice().Unpack()
+	return condition
 }
+
+func (c Condition) advice() advice.Text { return c.Commands.In(c.Remedy) }
 
 // Report is the response to GET /signpost/v1/health. Conditions are sorted with the most severe first.
 type Report struct {
@@ -107,7 +113,7 @@ type Config struct {
 type Board struct {
 	cfg      Config
 	setup    advice.Setup
-	remedies map[Code]func() string
+	remedies map[Code]func() advice.Text
 	now      func() time.Time
 
 	mu        sync.Mutex // guards the fields below; held while calling Check.Look
@@ -121,10 +127,10 @@ type Board struct {
 func New(cfg Config) *Board { return NewOn(advice.Setup{}, nil, cfg) }
 
 // NewOn is like New, for a daemon with the given setup. While a condition is present, its function in remedies is called after each
-// check, and a result other than "" replaces the remedy of the code. NewOn is internal to Signpost, and may change.
+// check, and a result that is not empty replaces the remedy of the code. NewOn is internal to Signpost, and may change.
 //
 // This is an implementation detail of Signpost.
-func NewOn(setup advice.Setup, remedies map[Code]func() string, cfg Config) *Board {
+func NewOn(setup advice.Setup, remedies map[Code]func() advice.Text, cfg Config) *Board {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	b := &Board{cfg: cfg, setup: setup, remedies: remedies, now: time.Now, present: make(map[Code]Condition)}
 	seen := make(map[Code]bool)
@@ -199,7 +205,8 @@ func (b *Board) runChecks(now time.Time) {
 		case detail == "":
 			continue
 		}
-		c.Severity, c.Detail, c.Remedy = check.severity(), detail, b.remedy(check.Code)
+		c.Severity, c.Detail = check.severity(), detail
+		c.Remedy, c.Commands = b.remedy(check.Code).Unpack()
 		b.present[check.Code] = c
 	}
 }
@@ -213,12 +220,12 @@ func (c Check) severity() Severity {
 	return d.Severity
 }
 
-func (b *Board) remedy(code Code) string {
+func (b *Board) remedy(code Code) advice.Text {
 	d, _ := Of(code)
 	if specific := b.remedies[code]; specific != nil {
-		return cmp.Or(specific(), d.Remedy)
+		return cmp.Or(specific(), d.advice())
 	}
-	return d.Remedy
+	return d.advice()
 }
 
 // levels maps severities to log levels. Info maps to the zero value, slog.LevelInfo.
@@ -247,7 +254,7 @@ func (b *Board) serve(w http.ResponseWriter, r *http.Request, reader advice.Setu
 	said.Conditions = slices.Clone(said.Conditions)
 	for i := range said.Conditions {
 		c := &said.Conditions[i]
-		c.Detail, c.Remedy = reader.Complete(c.Detail), reader.Complete(c.Remedy)
+		c.Remedy, c.Commands = reader.Complete(c.advice()).Unpack()
 	}
 	api.JSON(w, http.StatusOK, said)
 }

@@ -54,7 +54,8 @@ func depth(code Code) int {
 // if one of the problem's conditions can cause c.
 func (p Problem) includes(c Condition) bool {
 	if p.Code == c.Code {
-		return c.Code != PoolNodeSilent || advice.Shape(p.Remedy) == advice.Shape(c.Remedy) // a different remedy implies a different cause
+		// A different remedy implies a different cause.
+		return c.Code != PoolNodeSilent || advice.Shape(p.advice()) == advice.Shape(c.advice())
 	}
 	if p.Severity == Info && c.Severity != Info {
 		return false
@@ -92,7 +93,7 @@ func Problems(conditions []Condition) (all []Problem) {
 		}
 	}
 	for i := range all {
-		all[i].Remedy = all[i].combinedRemedy()
+		all[i].Remedy, all[i].Commands = all[i].combinedRemedy().Unpack()
 	}
 	slices.SortStableFunc(all, func(x, y Problem) int { return worseFirst(x.Condition, y.Condition) })
 	return all
@@ -103,28 +104,29 @@ const maxNamedDaemons = 3
 
 // combinedRemedy returns one remedy for the most severe reports of the root cause. If they need different things, it says which daemon
 // needs what.
-func (p Problem) combinedRemedy() string {
+func (p Problem) combinedRemedy() advice.Text {
 	var shapes []string
-	remedies, daemons := make(map[string][]string), make(map[string][]string) // by shape
+	remedies, daemons := make(map[string][]advice.Text), make(map[string][]string) // by shape
 	for _, c := range p.At {
 		if c.Code != p.Code || c.Severity != p.At[0].Severity {
 			continue
 		}
-		shape := advice.Shape(c.Remedy)
+		shape := advice.Shape(c.advice())
 		if remedies[shape] == nil {
 			shapes = append(shapes, shape)
 		}
-		remedies[shape] = append(remedies[shape], c.Remedy)
+		remedies[shape] = append(remedies[shape], c.advice())
 		daemons[shape] = append(daemons[shape], cmp.Or(c.From, "the assigner"))
 	}
 	if len(shapes) == 1 {
 		return advice.Merge(remedies[shapes[0]])
 	}
-	var clauses []string
+	var clauses []advice.Text
 	for _, shape := range shapes {
-		clauses = append(clauses, "for "+text.Some(daemons[shape], maxNamedDaemons, ", ")+": "+advice.Merge(remedies[shape]))
+		named := text.Some(daemons[shape], maxNamedDaemons, ", ")
+		clauses = append(clauses, advice.Textf("for %s: %s", named, advice.Merge(remedies[shape])))
 	}
-	return strings.Join(clauses, "; ")
+	return advice.Concat("; ", clauses...)
 }
 
 // Tally formats the number of problems of each severity, as in "1 critical, 2 warnings". It returns "" if no problem

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
@@ -145,7 +146,8 @@ type Problem struct {
 	Code     string // a code from package health, used to link to the manual
 	Text     string // description of the problem
 	Remedy   string
-	Since    time.Time // when it first appeared in any component; zero if unknown
+	Commands advice.Commands // those in Remedy
+	Since    time.Time       // when it first appeared in any component; zero if unknown
 	Places   []Trouble
 	More     int      // number of entries omitted from Places
 	Effects  []string // other conditions that this problem causes, as sentences without a full stop
@@ -359,6 +361,8 @@ type Action struct {
 	Do string
 	// Ask is the confirmation prompt.
 	Ask string
+	// Commands lists the commands in Ask.
+	Commands advice.Commands
 	// Field is set if the action prompts the operator for a value. It names the query parameter for that value, or is
 	// "body" if the value is the request body. FieldLabel is the label of the input field.
 	Field, FieldLabel string

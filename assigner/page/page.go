@@ -34,6 +34,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pagedata"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/webui"
 )
@@ -115,6 +116,7 @@ func (s *pageData) ShowsMoves() bool {
 // pageData holds the data that is passed to the templates.
 type pageData struct {
 	cfg    Config
+	reader advice.Setup // completes suggested commands
 	Access Access
 	Pool   *Pool
 	Nodes  []Node // all indexers, with those that need attention first
@@ -173,7 +175,7 @@ func Handler(cfg Config) http.Handler {
 		defer renders.Release(1)
 		q := r.URL.Query()
 		s, status := templateData(cfg, q)
-		s.Largest = pagedata.Largest(r.Context())
+		s.Largest, s.reader = pagedata.Largest(r.Context()), pagedata.Reader(r.Context())
 		name := "page"
 		if q.Get("part") == "live" {
 			name, status = "live", http.StatusOK // with an error status, the browser would log an error at every refresh

@@ -12,10 +12,10 @@ func TestPageOfOneMachine(t *testing.T) {
 	machine := func(name string) Node {
 		return Node{ID: newID(t), Name: name, State: "active", Actions: []Action{{Label: "Freeze", Do: "PUT /freeze"}}}
 	}
-	join := advice.JoinCommand("NEW_DIR", "a:3002", 0)
+	join, commands := advice.JoinCommand("NEW_DIR", "a:3002", 0).Unpack()
 	p := &Pool{
 		Nodes:   []Node{machine("a:3002")},
-		Actions: []Action{{Label: "Add a machine", Ask: "To add a machine, run " + join}},
+		Actions: []Action{{Label: "Add a machine", Ask: "To add a machine, run " + join, Commands: commands}},
 	}
 	p.UnderReplicated = 2
 	check := func(pool string, want map[string]bool) {

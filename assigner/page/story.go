@@ -9,7 +9,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 )
@@ -33,9 +32,7 @@ func (p *Pool) plain(s string) string {
 		}
 		return text.Short(id)
 	}
-	s = advice.MapProse(s[:min(len(s), utf8.UTFMax*limitFor(s))], func(prose string) string {
-		return daemonURL.ReplaceAllString(text.ReplaceIDs(prose, name), "$1$2")
-	})
+	s = daemonURL.ReplaceAllString(text.ReplaceIDs(s[:min(len(s), utf8.UTFMax*maxText)], name), "$1$2")
 	// Truncate only after the IDs have been replaced, so that no ID is cut in the middle.
 	return cut(s)
 }

@@ -31,7 +31,6 @@ var templateFuncs = template.FuncMap{
 	"bytes":       bytesText,
 	"machines":    machinesText,
 	"rate":        text.Rate,
-	"remedy":      remedy,
 	"cut":         cut,
 	"reason":      func(why string) string { return cut(text.StepReason(why)) },
 	"cause":       func(err string) string { return cut(text.Cause(err)) },
@@ -154,8 +153,7 @@ func redundancy(p *Pool) string {
 
 // cut reduces a string from an untrusted source to one line of at most maxText characters.
 func cut(s string) string {
-	limit := limitFor(s)
-	return api.PlainText(s[:min(len(s), utf8.UTFMax*limit)], limit)
+	return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText)
 }
 
 // wrapPoints matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are never split.
@@ -163,9 +161,8 @@ var wrapPoints = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
 // wrappable escapes an external string, and allows line breaks after its dots and slashes.
 func wrappable(s string) template.HTML {
-	return withCommands(s, func(prose string) string {
-		return wrapPoints.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(prose, " %", "\u00a0%")), "$1<wbr>$2")
-	})
+	escaped := template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%"))
+	return template.HTML(wrapPoints.ReplaceAllString(escaped, "$1<wbr>$2"))
 }
 
 // short abbreviates a peer ID for use in running text.

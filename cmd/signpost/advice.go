@@ -1,22 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"crypto/tls"
-	"encoding/json"
-	"html"
-	"io"
 	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -31,6 +26,13 @@ const metaSetup = "setup"
 func setupOf(app *cli.App) advice.Setup {
 	setup, _ := app.Metadata[metaSetup].(advice.Setup)
 	return setup
+}
+
+// suggest returns the words of a message for stderr, with its commands completed for the user of the running command.
+func suggest(c *cli.Context, message advice.Text) string {
+	layout := screen.For(c.App.ErrWriter, false)
+	layout.Setup = setupOf(c.App)
+	return layout.Suggest(message)
 }
 
 // clientSetup returns the Setup of a command with the flag --admin, after useMember. chosen reports whether the user set that flag.
@@ -116,40 +118,6 @@ func completeReport(setup advice.Setup, url string, r health.Report) {
 	}
 	for i := range r.Conditions {
 		c := &r.Conditions[i]
-		c.Detail, c.Remedy = setup.Complete(c.Detail), setup.Complete(c.Remedy)
+		c.Remedy, c.Commands = setup.Complete(c.Commands.In(c.Remedy)).Unpack()
 	}
-}
-
-// maxRelayedPage limits the size of a response in which fillPage completes commands. A larger one passes unchanged.
-const maxRelayedPage = 16 << 20
-
-// fillPage puts this machine's data directory into the commands of a response that signpost pool page relays.
-func fillPage(setup advice.Setup, resp *http.Response) error {
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxRelayedPage))
-	if err != nil {
-		return err
-	}
-	if len(body) > 0 && len(body) < maxRelayedPage {
-		body = []byte(setup.FillPage(string(body), escaperFor(resp.Header.Get("Content-Type"))))
-		resp.ContentLength = int64(len(body))
-		resp.Header.Set("Content-Length", strconv.Itoa(len(body)))
-	}
-	resp.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(body), resp.Body), resp.Body}
-	return nil
-}
-
-func escaperFor(contentType string) func(string) string {
-	switch {
-	case strings.HasPrefix(contentType, "text/html"):
-		return html.EscapeString
-	case strings.HasPrefix(contentType, "application/json"):
-		return func(s string) string {
-			quoted, _ := json.Marshal(s) // a string can always be encoded
-			return string(quoted[1 : len(quoted)-1])
-		}
-	}
-	return strings.Clone
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/testutil/advicetest"
 )
 
 // mentioned matches the words that follow the name of the binary. A formatting verb stands for words that are not known.
@@ -94,6 +94,27 @@ func concatenation(expr ast.Expr) string {
 	return "%s"
 }
 
+var (
+	plainFormatter = regexp.MustCompile(`^(fmt\.\w+|misused|\w+\.(Line|say))$`)
+	catalogCommand = regexp.MustCompile(`^advice\.\w+\.With$`)
+)
+
+// untypedCommandsIn returns the places where a command of the catalog is formatted into a plain string.
+func untypedCommandsIn(file *ast.File) (places []token.Pos) {
+	for node := range ast.Preorder(file) {
+		call, ok := node.(*ast.CallExpr)
+		if !ok || !plainFormatter.MatchString(types.ExprString(call.Fun)) {
+			continue
+		}
+		for _, arg := range call.Args {
+			if inner, ok := arg.(*ast.CallExpr); ok && catalogCommand.MatchString(types.ExprString(inner.Fun)) {
+				places = append(places, arg.Pos())
+			}
+		}
+	}
+	return places
+}
+
 // TestMessagesUseTheCatalog keeps a new suggestion from escaping TestSuggestedCommandsConnect, which runs the catalog of package advice.
 func TestMessagesUseTheCatalog(t *testing.T) {
 	app, files := newApp(io.Discard, io.Discard), token.NewFileSet()
@@ -125,6 +146,9 @@ func TestMessagesUseTheCatalog(t *testing.T) {
 				return err
 			}
 			messagesIn(file, false, func(at token.Pos, message string) { check(files.Position(at).String(), message) })
+			for _, at := range untypedCommandsIn(file) {
+				t.Errorf("%s: this command is not completed for its reader; use advice.Textf or advice.Errorf", files.Position(at))
+			}
 		}
 		return nil
 	})
@@ -138,9 +162,9 @@ func TestGeneralRemediesHoldInEveryDeployment(t *testing.T) {
 	app := newApp(io.Discard, io.Discard)
 	neverUnderServe := []health.Code{health.FilterFailed, health.FilterBehind, health.PoolFileStale}
 	for _, d := range health.Definitions() {
-		for _, part := range advice.Split(d.Remedy) {
-			if part.IsCommand && part.Text != advice.Health.With() {
-				t.Errorf("%s: %q needs flags that depend on the deployment; pass that remedy to health.NewOn", d.Code, part.Text)
+		for _, command := range advicetest.CommandsIn(d.Remedy) {
+			if command != advice.Health.With().String() {
+				t.Errorf("%s: %q needs flags that depend on the deployment; pass that remedy to health.NewOn", d.Code, command)
 			}
 		}
 		if slices.Contains(neverUnderServe, d.Code) {
@@ -155,15 +179,5 @@ func TestGeneralRemediesHoldInEveryDeployment(t *testing.T) {
 				t.Errorf("%s: %s does not exist in every deployment", d.Code, flag[0])
 			}
 		}
-	}
-}
-
-func TestTerminalKeepsSuggestedCommandsIntact(t *testing.T) {
-	const publisher = "12D3KooWLjeDyvuv7rbfG2wWNvWn7ybmmU88PirmSckuqCgXBAph"
-	command := advice.Setup{DataDir: "/var/lib/signpost"}.Complete(advice.AdResync.With(publisher))
-	layout := screen.Layout{Width: 40, Names: map[string]string{publisher: "Example Storage"}}
-	got := screen.Fold(layout.Lines(publisher+" lags; run "+command+", and wait\n"), layout.Width)
-	if !strings.HasPrefix(got, "Example Storage") || !strings.Contains(got, command) {
-		t.Errorf("got %q, want the publisher's name, and %q on one line", got, command)
 	}
 }

@@ -137,14 +137,13 @@ func show(c *cli.Context, answer any, format func(screen.Layout) string) error {
 		return screen.JSON(c.App.Writer).Encode(answer)
 	}
 	s := layoutFor(c, c.App.Writer)
-	_, err := fmt.Fprint(c.App.Writer, s.Lines(setupOf(c.App).Complete(format(s))))
+	_, err := fmt.Fprint(c.App.Writer, s.Lines(format(s)))
 	return err
 }
 
 // printDone reports what a command has done. It prints text to stderr or, with --json, JSON to stdout.
 func printDone(c *cli.Context, d assigner.Done) error {
-	setup := setupOf(c.App)
-	d.Text, d.Note = setup.Complete(d.Text), setup.Complete(d.Note)
+	d.Text, d.Note, d.Commands = suggest(c, d.Commands.In(d.Text)), suggest(c, d.Commands.In(d.Note)), ""
 	if c.Bool(flagJSON) {
 		return show(c, d, nil)
 	}

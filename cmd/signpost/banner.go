@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/features/follow"
@@ -33,6 +34,9 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 		limit = humanize.IBytes(uint64(quota))
 	}
 
+	layout := screen.For(c.App.ErrWriter, false)
+	layout.Setup = member.Host().Advice
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "signpost serve: %s, data in %s\n", title, text.Name(dir))
 	fmt.Fprintf(&b, "  lookups and announces  %s\n", describeListener(public, member.Address()))
@@ -49,10 +53,10 @@ func printBanner(c *cli.Context, member *membership.Member, public net.Listener,
 		fmt.Fprintf(&b, "  falls back to          no other index, so --%s has no effect\n", flagFallbackMerge)
 	}
 	fmt.Fprintf(&b, "  disk quota             %s\n", limit)
-	fmt.Fprintf(&b, "  state                  %s\n", member.Host().Advice.Complete(advice.PoolList.With()))
+	fmt.Fprintf(&b, "  state                  %s\n", layout.Suggest(advice.PoolList.With()))
 	if alone {
 		fmt.Fprintf(&b, "To add a machine, copy %s to it, and run this there:\n", text.Name(filepath.Join(dir, membership.TokenFile)))
-		fmt.Fprintf(&b, "  %s\n", advice.JoinCommand("DIR", member.Address(), quota))
+		fmt.Fprintf(&b, "  %s\n", layout.Suggest(advice.JoinCommand("DIR", member.Address(), quota)))
 	}
 	rule := strings.Repeat("=", bannerWidth)
 	fmt.Fprintf(c.App.ErrWriter, "\n%s\n%s%s\n\n", rule, &b, rule) // a single write, so that no log line interrupts it

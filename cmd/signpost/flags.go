@@ -96,6 +96,7 @@ func wideFlag() cli.Flag {
 // layoutFor returns the layout for a command's output to w.
 func layoutFor(c *cli.Context, w io.Writer) screen.Layout {
 	s := screen.For(w, c.Bool(flagWide))
+	s.Setup = setupOf(c.App)
 	if names, known := c.App.Metadata[metaNames].(func() map[string]string); known && s.Width > 0 {
 		s.Names = names()
 	}

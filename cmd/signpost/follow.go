@@ -103,7 +103,7 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		}
 		if f.Selection != nil && len(f.Selection.Removable) > 0 {
 			t.Line("  --%s has stopped %s; to free the space, run %s",
-				flagFollowOnly, text.Count(f.Selection.Stopped, "publisher"), advice.StoreRemoveUnfollowed.With())
+				flagFollowOnly, text.Count(f.Selection.Stopped, "publisher"), s.Suggest(advice.StoreRemoveUnfollowed.With()))
 		}
 		if f.Invalid > 0 {
 			t.Line("  skipped %s in the provider list", text.Count(f.Invalid, "invalid record"))

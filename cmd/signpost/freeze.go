@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 func freezeCommand() *cli.Command {
@@ -20,7 +21,8 @@ func unfreezeCommand() *cli.Command {
 	return nodeCommand("unfreeze", "let a frozen indexer ingest new content again", "", "unfreeze\n\n"+
 		"The indexer refuses if it would freeze again immediately, so free disk space first. It then\n"+
 		"fetches the content that it skipped for the publishers that it still owns. With only --data, the\n"+
-		"command fails if this machine is not frozen but another is.", frozenProblem().remedy(tellIndexer(runUnfreeze)))
+		"command fails if this machine is not frozen but another is.",
+		frozenProblem().remedy(advice.Unfreeze, tellIndexer(runUnfreeze)))
 }
 
 func runUnfreeze(c *cli.Context, client *admin.Client) (string, error) {

@@ -221,7 +221,7 @@ func problemLines(s screen.Layout, found []health.Problem) string {
 			}
 			t.Line("          %s", strings.Trim(c.From+": "+c.Detail, ": "))
 		}
-		t.Line("          do: %s", p.Remedy)
+		t.Line("          do: %s", s.Suggest(p.Commands.In(p.Remedy)))
 	}
 	return t.String()
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
@@ -53,16 +53,16 @@ func damageProblem() problem {
 
 // remedy is like onThisMachine, but the action fails if only other machines have the problem. It does not act on those, because an
 // operator may have frozen one on purpose, and a repair can give up data.
-func (p problem) remedy(action cli.ActionFunc) cli.ActionFunc {
+func (p problem) remedy(command advice.Command, action cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		if err := p.checkElsewhere(c); err != nil {
+		if err := p.checkElsewhere(c, command); err != nil {
 			return err
 		}
 		return onThisMachine(action)(c)
 	}
 }
 
-func (p problem) checkElsewhere(c *cli.Context) error {
+func (p problem) checkElsewhere(c *cli.Context, command advice.Command) error {
 	member := unnamedMember(c)
 	if member == nil {
 		return nil
@@ -74,7 +74,7 @@ func (p problem) checkElsewhere(c *cli.Context) error {
 	ctx, cancel := context.WithTimeout(c.Context, surveyTimeout)
 	defer cancel()
 	nodes, errs := fetch.All(targets, surveyAtOnce, func(t target) (admin.NodeStatus, error) { return t.Node(ctx) })
-	var others []string
+	var others []advice.Text
 	for i, t := range targets {
 		switch {
 		case t.id == member.Local.ID && (errs[i] != nil || p.affects(nodes[i])):
@@ -82,13 +82,13 @@ func (p problem) checkElsewhere(c *cli.Context) error {
 		case errs[i] != nil:
 			fmt.Fprintf(c.App.ErrWriter, "%s does not respond, and may be %s\n", t.address, p.adjective)
 		case p.affects(nodes[i]):
-			there := setupOf(c.App)
-			there.Indexer = t.address
-			others = append(others, fmt.Sprintf("%s is %s: run %s", t.address, p.adjective, there.Complete(c.Command.HelpName)))
+			there := advice.AtIndexer(command.With(), t.address, "")
+			others = append(others, advice.Textf("%s is %s: run %s", t.address, p.adjective, there))
 		}
 	}
 	if len(others) == 0 {
 		return nil
 	}
-	return fmt.Errorf("nothing was changed, because the indexer of this machine is not %s; %s", p.adjective, strings.Join(others, "; "))
+	return advice.Errorf("nothing was changed, because the indexer of this machine is not %s; %s",
+		p.adjective, advice.Concat("; ", others...))
 }

@@ -130,7 +130,8 @@ func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, e
 	}
 	switch len(found) {
 	case 0:
-		return "", misused("%q: give a peer ID, such as 12D3KooW..., or a name that %s shows", given, advice.PoolList)
+		return "", misused("%w", advice.Errorf("%q: give a peer ID, such as 12D3KooW..., or a name that %s shows",
+			given, advice.PoolList.With()))
 	case 1:
 		return peer.Decode(found[0])
 	}

@@ -51,7 +51,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			return slices.ContainsFunc(l.Pool.Members,
 				func(m assigner.Member) bool { return m.ID == d.Indexer && m.State == assigner.StateDrained })
 		})
-		verdict, problems := "not known: run "+advice.Health.With(), []health.Problem(nil)
+		verdict, problems := "not known: run "+s.Suggest(advice.Health.With()), []health.Problem(nil)
 		token, _ := readToken(c.String(flagAdminToken)) // already validated when the client was created
 		if r, err := health.Ask(c.Context, askingClient(c), c.String(flagAdmin), token); err == nil {
 			verdict = summary([]daemon{{Report: r}})
@@ -59,7 +59,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 				func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
 		}
 		return memberTable(s, l.Pool, verdict) + settingLines(l.Wishes.Settings, l.Wishes.Origins) +
-			intentLines(l.Wishes, time.Now()) + problemLines(s, problems)
+			intentLines(s, l.Wishes, time.Now()) + problemLines(s, problems)
 	})
 }
 
@@ -77,7 +77,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		}
 		problem := cmp.Or(m.Error, m.FrozenWhy)
 		if m.Error == "" && m.LostShare > 0 {
-			problem = fmt.Sprintf("%.2g %% of its postings may be lost: %s", 100*m.LostShare, advice.PoolReindex)
+			problem = fmt.Sprintf("%.2g %% of its postings may be lost: %s", 100*m.LostShare, s.Suggest(advice.PoolReindex.With()))
 		}
 		rate, lag := text.Rate(m.MultihashesPerSecond), humanize.Comma(int64(m.PendingAds))
 		if m.Plain || m.Usage < 0 || !m.AsOf.IsZero() { // the figures are unavailable or stale
@@ -269,7 +269,7 @@ func copyLines(copies []admin.Copy) (lines string) {
 }
 
 // intentLines formats one line for each change that operators have requested (each intent).
-func intentLines(p assigner.IntentsPage, now time.Time) string {
+func intentLines(s screen.Layout, p assigner.IntentsPage, now time.Time) string {
 	var t screen.Text
 	in := p.Intents
 	for _, l := range in.Added {
@@ -300,7 +300,8 @@ func intentLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("exempt     %s is excluded from advice%s", e.Indexer, originText(e.Wish, now))
 	}
 	for _, w := range in.Proposals {
-		t.Line("waiting    for a second operator: %s%s; confirm with %s", w.Text, originText(w.Wish, now), advice.PoolConfirm.With(w.ID))
+		confirm := s.Suggest(advice.PoolConfirm.With(w.ID))
+		t.Line("waiting    for a second operator: %s%s; confirm with %s", w.Text, originText(w.Wish, now), confirm)
 	}
 	if t.Len() > 0 && !p.Kept {
 		t.Line("The assigner does not save these requests to disk, because it has no --intents file.")

@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/owner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/network/localuser"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -53,14 +54,13 @@ func runPage(c *cli.Context) error {
 		return fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flagListen, err)
 	}
 	defer ln.Close()
-	setup := directorySetup(c.String(flagData))
+	dataDir := url.QueryEscape(absolute(c.String(flagData)))
 	proxy := &httputil.ReverseProxy{
 		Transport: client.HTTP.Transport,
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.SetURL(&url.URL{Scheme: "https", Host: client.Local.Address, Path: string(membership.Pool)})
-			r.Out.Header.Del("Accept-Encoding") // fillPage reads the response
+			r.Out.Header.Set(advice.DataDirHeader, dataDir)
 		},
-		ModifyResponse: func(resp *http.Response) error { return fillPage(setup, resp) },
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			if !errors.Is(err, context.Canceled) {
 				api.Error(w, http.StatusBadGateway, "signpost serve does not respond on this machine: "+err.Error())

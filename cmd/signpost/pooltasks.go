@@ -111,7 +111,7 @@ func followTask(
 		done.Note = strings.TrimPrefix(done.Note+"; once it is confirmed, run this command again with --"+flagResume, "; ")
 		return printDone(c, done)
 	}
-	f.say("%s", done.Text)
+	f.say("%s", suggest(c, done.Commands.In(done.Text)))
 	if _, err := f.fetchTask(c.Context); err != nil {
 		return err
 	}
@@ -185,15 +185,14 @@ func (f *follower) follow(ctx context.Context) error {
 		return f.handleUpdate(ctx, t)
 	})
 	if errors.Is(err, context.Canceled) {
-		return fmt.Errorf(
-			"%s continues at the assigner as far as it can without this command; "+
-				"run %s to reattach", f.id, f.resumeCommand())
+		return advice.Errorf("%s continues at the assigner as far as it can without this command; run %s to reattach",
+			f.id, f.resumeCommand())
 	}
 	return err
 }
 
 // resumeCommand returns the command that continues the task.
-func (f *follower) resumeCommand() string {
+func (f *follower) resumeCommand() advice.Text {
 	switch {
 	case f.kind == assigner.TaskReindex:
 		return advice.PoolReindexResume.With()
@@ -208,7 +207,7 @@ func (f *follower) resumeCommand() string {
 func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
 		if f.printedStates[s.Indexer] != s.State && s.State != assigner.StepPending {
-			f.say("%s  %s  %s", s.Indexer, s.State, setupOf(f.c.App).Complete(s.Text))
+			f.say("%s  %s  %s", s.Indexer, s.State, s.Text)
 		}
 		f.printedStates[s.Indexer] = s.State
 	}
@@ -224,13 +223,22 @@ func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool
 	case assigner.TaskFailed:
 		for _, s := range t.Steps {
 			if s.State == assigner.StepFailed {
-				return true, fmt.Errorf("%s has stopped at indexer %s: %s; %s retries the step, and %s skips that indexer",
-					t.ID, s.Indexer, api.PlainText(s.Text, 0), f.resumeCommand(), advice.TaskSkip.With(t.ID))
+				return true, f.stepError(t, s)
 			}
 		}
 	}
 	f.command(ctx, t)
 	return false, nil
+}
+
+// stepError describes a failed step, and the ways to continue.
+func (f *follower) stepError(t assigner.Task, s assigner.TaskStep) error {
+	remedy := advice.Textf("%s retries the step, and %s skips that indexer", f.resumeCommand(), advice.TaskSkip.With(t.ID))
+	if s.PassedOver > 0 {
+		force := advice.AtIndexer(advice.StoreForceWhole.With(), s.Admin, "")
+		remedy = advice.Textf("%s; to mark its index as complete anyway, run %s", remedy, force)
+	}
+	return advice.Errorf("%s has stopped at indexer %s: %s; %s", t.ID, s.Indexer, api.PlainText(s.Text, 0), remedy)
 }
 
 const flagThenMarkWhole = "then-mark-whole"
@@ -253,8 +261,8 @@ func reindexCommand() *cli.Command {
 
 func runPoolReindex(c *cli.Context, client *assigner.Client) error {
 	if c.Bool(flagResume) && c.Bool(flagDetach) {
-		return misused("--%s always waits for the task; to continue without waiting, use %s or %s",
-			flagResume, advice.TaskResume, advice.TaskRetry)
+		return misused("%w", advice.Errorf("--%s always waits for the task; to continue without waiting, use %s or %s",
+			flagResume, advice.TaskResume.With(), advice.TaskRetry.With()))
 	}
 	set := assigner.ReindexSettings{BackWithin: c.Duration(flagBackWithin), MarkWhole: c.Bool(flagThenMarkWhole)}
 	return followTask(c, client, assigner.TaskReindex, nil, func(indexers []string) (assigner.Done, error) {

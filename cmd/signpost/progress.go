@@ -111,7 +111,8 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 	where, err := changeAt(targets, func(t target) error {
 		return t.Sync(c.Context, publisher, admin.SyncOptions{Depth: depth, Resync: true})
 	})
-	return fmt.Sprintf("resync of %s started%s; %s shows the progress", publisher, where, advice.PublisherStatus.With(publisher)), err
+	started := advice.Textf("resync of %s started%s; %s shows the progress", publisher, where, advice.PublisherStatus.With(publisher))
+	return suggest(c, started), err
 }
 
 // indexerProgress is a publisher's progress at one indexer.
@@ -205,7 +206,7 @@ func (s statusSource) progress(c *cli.Context) ([]indexerProgress, error) {
 	p, err := fetchProgress(c.Context, s.node, s.states, s.only)
 	if errors.Is(err, admin.ErrNotFound) {
 		explain := advice.Setup{Assigner: advice.UnknownAssigner}.Complete(advice.PoolExplain.With(s.only))
-		return nil, fmt.Errorf("this indexer has no publisher %s; %s shows which indexer has it", s.only, explain)
+		return nil, advice.Errorf("this indexer has no publisher %s; %s shows which indexer has it", s.only, explain)
 	}
 	return []indexerProgress{p}, explainAdminError(c, "indexer", err)
 }

@@ -36,7 +36,7 @@ func TestTablesFitATerminal(t *testing.T) {
 				FreezeSeconds: &full, MultihashesPerSecond: 0.5702, PendingAds: 12345, Error: refused,
 				Copies: []admin.Copy{{From: b, To: a, Publishers: 12345, Done: 0.5, SecondsLeft: full}}},
 			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}}}, "1 critical, 2 warnings"),
-		"wishes": intentLines(assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
+		"wishes": intentLines(s, assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
 			Pins: []assigner.Pin{{Publisher: a, Indexers: []peer.ID{a, b}}}}}, now),
 		"publishers": publisherTable(s, []admin.Publisher{{ID: a, State: "inactive", LastContact: now.Add(-50 * time.Minute), LastAd: ad.String(), Pending: 12345,
 			LastError: refused, LastErrorTime: now.Add(-time.Minute)}}, now),
@@ -50,7 +50,7 @@ func TestTablesFitATerminal(t *testing.T) {
 		"tasks": taskLines(s, assigner.TasksPage{Tasks: []assigner.Task{{ID: "upgrade-3", State: assigner.TaskRunning, Wish: wish,
 			Steps: []assigner.TaskStep{{Indexer: a, State: assigner.StepAway, Since: now, Text: "waits until two others that answer have what it has"}}}}}),
 	} {
-		text = screen.Fold(s.Lines(text), screen.Width)
+		text = screen.Fold(s.Lines(text), screen.Width, "")
 		for line := range strings.Lines(text) {
 			if n := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); n > screen.Width {
 				t.Errorf("%s: a line of %d characters:\n%s", name, n, text)

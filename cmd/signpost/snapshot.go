@@ -318,7 +318,7 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 	case !ok:
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot does not say whether the index had other machines. If signpost serve starts a new\n"+
 			"pool with it, lookups that find nothing return 503 until you confirm that the pool is complete:\n"+
-			"  "+advice.Setup{DataDir: cfg.Dir}.Complete(advice.PoolRemove.With(membership.UnknownMachinesAddress())))
+			"  "+advice.Setup{DataDir: cfg.Dir}.Complete(advice.PoolRemove.With(membership.UnknownMachinesAddress())).String())
 	case len(roster.Indexers) > 0:
 		fmt.Fprintf(c.App.ErrWriter, "the pool also had %s. Join this machine to the running pool, or restore those too\n",
 			api.PlainText(strings.Join(slices.Sorted(maps.Values(roster.Indexers)), ", "), 0))

@@ -50,16 +50,17 @@ func storeCommand() *cli.Command {
 			nodeCommand("repair", "remove the damaged parts of the index", "",
 				"store repair\n\n"+
 					"Afterwards, restore the lost postings: doc/manual/recovery.md has the steps.",
-				damageProblem().remedy(storeJob(admin.JobRepair)), detach),
+				damageProblem().remedy(advice.StoreRepair, storeJob(admin.JobRepair)), detach),
 			nodeCommand("reindex", "reprocess all advertisements, to restore lost postings", "",
 				"store reindex\n\n"+
 					"In a pool, use signpost pool reindex, which waits for the work to finish. Otherwise, run\n"+
-					"signpost store mark-whole when signpost status shows no lag.", damageProblem().remedy(tellIndexer(runReindex))),
+					"signpost store mark-whole when signpost status shows no lag.",
+				damageProblem().remedy(advice.StoreReindex, tellIndexer(runReindex))),
 			nodeCommand("mark-whole", "declare the index complete again after a re-index", "",
 				"store mark-whole\n\n"+
 					"As long as postings may be missing, some lookups that find nothing return an error. After this\n"+
 					"command, they report a normal miss again. Run it when no publisher is lagging.",
-				damageProblem().remedy(tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
+				damageProblem().remedy(advice.StoreMarkWhole, tellIndexer(func(c *cli.Context, client *admin.Client) (string, error) {
 					return "the index is marked as complete again", client.MarkWhole(c.Context, c.Bool(flagForce))
 				})), boolFlag(flagForce, "proceed even if publishers are still syncing")),
 			providerCommand("remove-provider", "remove a provider and all its content", "PEERID",
@@ -122,7 +123,7 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	if s.LostShare > 0 {
 		out += fmt.Sprintf("postings of %.4f %% of all multihashes were lost to damage: "+
 			"lookups of the affected multihashes fail if they find nothing;\n"+
-			"%s restores them\n", 100*s.LostShare, advice.StoreReindex)
+			"%s restores them\n", 100*s.LostShare, layout.Suggest(advice.StoreReindex.With()))
 	}
 	if s.Job != nil {
 		out += jobText(s.Job) + "\n"
@@ -170,7 +171,8 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 			return err
 		}
 		if c.Bool(flagDetach) {
-			return printDone(c, assigner.Done{Text: string(kind) + " started; " + advice.StoreStatus.With() + " shows the progress"})
+			started := advice.Textf("%s started; %s shows the progress", kind, advice.StoreStatus.With())
+			return printDone(c, assigner.Done{Text: suggest(c, started)})
 		}
 		status, err := awaitJob(c.Context, client, kind)
 		if err != nil {
@@ -222,7 +224,7 @@ func runReindex(c *cli.Context, client *admin.Client) (string, error) {
 			"The indexer's log names these publishers. Assign them again to restore their lost postings",
 			text.Count(done.PassedOver, "publisher"))
 	}
-	return said + ". When the indexer has finished, run " + advice.StoreMarkWhole.With(), err
+	return said + ". When the indexer has finished, run " + suggest(c, advice.StoreMarkWhole.With()), err
 }
 
 func removeProviderAtIndexer(c *cli.Context, client *admin.Client) (string, error) {

@@ -100,7 +100,7 @@ func runCheck(c *cli.Context) error {
 		err = check()
 	}
 	if errors.Is(err, store.ErrInUse) {
-		err = fmt.Errorf("%w; to check a running indexer, use %s", err, advice.StoreCheck)
+		err = advice.Errorf("%w; to check a running indexer, use %s", err, advice.StoreCheck.With())
 	}
 	if err != nil {
 		return cli.Exit(errors.Join(err, printChecked(c, r, false)), exitUnchecked)
@@ -148,10 +148,10 @@ func printChecked(c *cli.Context, r checkResult, repaired bool) error {
 	if r.Sound && !c.Bool(flagJSON) {
 		fmt.Fprintln(c.App.ErrWriter, "nothing is damaged")
 	}
-	return show(c, r, func(screen.Layout) string { return checkedText(r, repaired) })
+	return show(c, r, func(s screen.Layout) string { return checkedText(s, r, repaired) })
 }
 
-func checkedText(r checkResult, repaired bool) string {
+func checkedText(s screen.Layout, r checkResult, repaired bool) string {
 	var t screen.Text
 	for _, line := range r.Damage {
 		t.Line("%s", line)
@@ -169,13 +169,13 @@ func checkedText(r checkResult, repaired bool) string {
 		t.Line("the store could not be repaired: all of it is quarantined, and the indexer starts with a new one. " +
 			"It fetches everything again")
 		t.Line("from the publishers below. Until then, lookups that find nothing fail. When no publisher is lagging, "+
-			"run %s", advice.StoreMarkWhole)
+			"run %s", s.Suggest(advice.StoreMarkWhole.With()))
 	case r.LostShare > 0:
 		t.Line(
 			"postings of %.4f %% of all multihashes may be lost, and lookups of those multihashes fail if they find nothing. "+
 				"On its next start, the",
 			100*r.LostShare)
-		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run %s", advice.StoreMarkWhole)
+		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run %s", s.Suggest(advice.StoreMarkWhole.With()))
 	case !slices.ContainsFunc(r.Damage, isLog):
 		t.Line("the store is repaired, and nothing is lost")
 	default:

@@ -45,7 +45,7 @@ func runRemoveUnfollowed(c *cli.Context) error {
 		if err != nil {
 			return err
 		}
-		return removeUnfollowed(c, node.Following, func(ids []peer.ID) (string, error) { return removeFromIndexer(c.Context, client, ids) })
+		return removeUnfollowed(c, node.Following, func(ids []peer.ID) (string, error) { return removeFromIndexer(c, client, ids) })
 	})(c)
 }
 
@@ -76,7 +76,8 @@ func removeUnfollowed(c *cli.Context, following []admin.Followed, remove func([]
 	return printDone(c, done)
 }
 
-func removeFromIndexer(ctx context.Context, client *admin.Client, providers []peer.ID) (note string, err error) {
+func removeFromIndexer(c *cli.Context, client *admin.Client, providers []peer.ID) (note string, err error) {
+	ctx := c.Context
 	for _, id := range providers {
 		if err := client.RemoveProvider(ctx, id); err != nil && !errors.Is(err, admin.ErrNotFound) {
 			return "", err
@@ -84,7 +85,7 @@ func removeFromIndexer(ctx context.Context, client *admin.Client, providers []pe
 	}
 	frozen, err := compactStore(ctx, client)
 	if frozen {
-		note = "to resume ingestion, run " + advice.Unfreeze.With()
+		note = "to resume ingestion, run " + suggest(c, advice.Unfreeze.With())
 	}
 	return note, err
 }
@@ -113,7 +114,7 @@ func removeFromPool(c *cli.Context, pool *assigner.Client, providers []peer.ID) 
 		}
 		frozen, err := compactStore(c.Context, t.Client)
 		if frozen {
-			notes = append(notes, "to resume ingestion, run "+advice.PoolUnfreeze.With(t.address))
+			notes = append(notes, "to resume ingestion, run "+suggest(c, advice.PoolUnfreeze.With(t.address)))
 		}
 		return err
 	})

@@ -9,7 +9,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -108,7 +107,7 @@ func (w *world) unrelayedDamage(relayed []health.Condition) (conditions []health
 
 // suggested returns the arguments and flags of each command in a condition's remedy that starts with the given words.
 func (w *world) suggested(c health.Condition, command string) (calls [][]string) {
-	for _, part := range advice.Split(c.Remedy) {
+	for _, part := range c.Commands.In(c.Remedy).Parts() {
 		if args, ok := strings.CutPrefix(part.Text, command); ok && part.IsCommand {
 			calls = append(calls, strings.Fields(args))
 		}

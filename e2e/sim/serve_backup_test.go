@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/internal/content/backupfile"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/checkpoints"
-	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
@@ -32,14 +31,12 @@ func (w *world) backUp() {
 	}
 	dir, err := os.MkdirTemp(w.dir, "backup-")
 	w.must(err)
-	directory, err := membership.ReadDirectory(at.proc.disk.Dir)
-	w.must(err)
 	client := *at.commandClient()
 	client.HTTP = &http.Client{Transport: checkpointExporter{w, client.HTTP.Transport}}
 	cfg := backup.Config{TakeConfig: snapshot.TakeConfig{URL: dir, Logger: slog.New(slog.DiscardHandler)}}
 
 	w.backup = poolBackup{taken: time.Now(), secret: at.currentImage()[secretfile.IndexSecretName]}
-	if w.backup.snapshots, err = backup.Pool(w.ctx, &client, directory, cfg); err != nil {
+	if w.backup.snapshots, err = backup.Pool(w.ctx, &client, at.proc.disk.Dir, cfg); err != nil {
 		w.locked(func() { w.report(violation{property: recovers, text: "the backup fails: " + err.Error()}) })
 	}
 }

@@ -30,8 +30,8 @@ func (m *Mirror) Missed(publisher peer.ID, ad cid.Cid, cause error) {
 		cause = errors.Join(cause, listMissed(filepath.Join(m.spool.dir, missedDir), publisher))
 	}
 	m.missed.warnings.Do(func() {
-		m.cfg.Logger.Warn("the mirror has missed an ad; "+advice.AdResync.With(publisher)+" writes it again",
-			"publisher", publisher, "ad", ad, "missed", total, "err", cause)
+		m.cfg.Logger.Warn("the mirror has missed an ad", "publisher", publisher, "ad", ad, "missed", total, "err", cause,
+			"remedy", advice.Textf("to write it again, run %s", advice.AdResync.With(publisher)))
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/capacity"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 )
 
@@ -134,7 +135,7 @@ func missingRoom(members []pool.Seen, leaving pool.Seen) int64 {
 }
 
 // AddIndexers says how to add the given machines to this pool. If needed is nil, it says how to add one.
-func (ctl *Controller) AddIndexers(needed *health.Machines) string {
+func (ctl *Controller) AddIndexers(needed *health.Machines) advice.Text {
 	if needed == nil {
 		return ctl.AddIndexer()
 	}
@@ -142,6 +143,6 @@ func (ctl *Controller) AddIndexers(needed *health.Machines) string {
 }
 
 // addNeededIndexers says how to add the machines that the pool needs now, or one if it has enough.
-func (ctl *Controller) addNeededIndexers() string {
+func (ctl *Controller) addNeededIndexers() advice.Text {
 	return ctl.AddIndexers(ctl.Needed(ctl.Pool.Registry.Members(time.Now())))
 }

@@ -50,7 +50,7 @@ func (ctl *Controller) clean(r *request) (Done, error) {
 	}
 	if !dry {
 		ctl.Pool.Planner.Clean()
-		notes = append(notes, ctl.reuseAdvice(freed))
+		notes = append(notes, r.suggest("%s", ctl.reuseAdvice(freed)))
 	}
 	done.Note = strings.Join(slices.DeleteFunc(notes, func(s string) bool { return s == "" }), "; ")
 	return done, nil
@@ -107,16 +107,16 @@ func (ctl *Controller) findDuplicates(ctx context.Context, dry bool) (_ []plan.R
 }
 
 // reuseAdvice says how to make the space usable that a cleanup frees on some indexers. Only a frozen one may need an operator.
-func (ctl *Controller) reuseAdvice(freed []peer.ID) string {
-	var commands []string
+func (ctl *Controller) reuseAdvice(freed []peer.ID) advice.Text {
+	var commands []advice.Text
 	for _, m := range ctl.Pool.Registry.Members(time.Now()) {
 		if slices.Contains(freed, m.ID()) && m.Facts.Node.Frozen {
-			commands = append(commands, m.Direct(advice.StoreCompact.With())+" and "+advice.PoolUnfreeze.With(m.Host()))
+			commands = append(commands, advice.Concat(" and ", m.Direct(advice.StoreCompact.With()), advice.PoolUnfreeze.With(m.Host())))
 		}
 	}
 	if len(commands) == 0 {
-		return ""
+		return advice.Text{}
 	}
-	return "frozen indexers may stay frozen: once a dry run shows that the cleanup has ended, run " + strings.Join(commands, ", then ") +
-		" to use their space again"
+	return advice.Textf("frozen indexers may stay frozen: once a dry run shows that the cleanup has ended, run %s to use their space again",
+		advice.Concat(", then ", commands...))
 }

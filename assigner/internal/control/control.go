@@ -169,6 +169,8 @@ type Done struct {
 	Note string `json:",omitempty"`
 	// Proposal is set if the command was not executed because it awaits a second operator. It is the proposal's ID.
 	Proposal string `json:",omitempty"`
+	// Commands identifies the commands in Text and Note, so that the signpost command can add the flags that its user needs. It is opaque.
+	Commands advice.Commands `json:",omitempty"`
 }
 
 // catchUpTimeout bounds how long a command waits to read the latest operator settings from the indexers.
@@ -235,7 +237,7 @@ func (ctl *Controller) dispatch(handlers methods) http.HandlerFunc {
 		}
 		v, err := handlers[method](r)
 		if r.URL.Query().Get("by") == pageCaller {
-			v, err = ctl.completeForPage(v, err)
+			v, err = ctl.completeForPage(r, v, err)
 		}
 		if err == nil {
 			api.JSON(w, http.StatusOK, v)
@@ -258,6 +260,7 @@ func (ctl *Controller) action(f func(*request) (Done, error)) func(*http.Request
 		if errors.Is(err, errNeedsApproval) {
 			done, err = ctl.propose(r, done.Text)
 		}
+		done.Commands = done.Commands.And(r.suggested)
 		if done.DryRun {
 			return done, err
 		}

@@ -62,7 +62,7 @@ func (ctl *Controller) getPlan(*http.Request) (any, error) {
 	for _, m := range members {
 		if w, waits := d.Waits[m.ID()]; waits {
 			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s waits for %s", m.Host(), pool.DescribeWait(w, members)))
-		} else if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining {
+		} else if content, _ := m.UnassignedContent(); content != "" && m.State == pool.StateDraining {
 			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s cannot finish: %s", m.Host(), content))
 		}
 	}

@@ -68,8 +68,7 @@ func (ctl *Controller) noRoom(now time.Time) string {
 			}
 		}
 		if len(pinned) > 0 {
-			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: %s",
-				id, strings.Join(pinned, ", "), ctl.unpinRemedy(id, members)))
+			summary = append(summary, fmt.Sprintf("%s is pinned, and %s", id, strings.Join(pinned, ", ")))
 		}
 	}
 	return strings.Join(summary, "; ")
@@ -88,7 +87,7 @@ func (ctl *Controller) stuckDrains(now time.Time) string {
 
 // stuckDrain returns why a member's drain is stuck, or "" if it is not.
 func (ctl *Controller) stuckDrain(m pool.Seen) string {
-	if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
+	if content, _ := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
 		return fmt.Sprintf("indexer %s: %s", m.Name(), content)
 	}
 	if m.Leaving.Stalled || ctl.Pool.Planner.Outcome().Stuck[m.ID()] > 0 {

@@ -65,7 +65,7 @@ func (ctl *Controller) updateRoster() error {
 // token file must therefore be named in the pool file, or be in the pool file's directory.
 func (ctl *Controller) checkAddable(l admin.PoolLine) error {
 	if ctl.Unlist != nil {
-		return fmt.Errorf("%w: the machines of this pool join with a token; %s", admin.ErrBadRequest, ctl.AddIndexer())
+		return advice.Errorf("%w: the machines of this pool join with a token; %s", admin.ErrBadRequest, ctl.AddIndexer())
 	}
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
@@ -121,14 +121,14 @@ func (ctl *Controller) removeMember(r *request) (Done, error) {
 	missed := ctl.Pool.Lost.Missed(m.ID(), time.Now())
 	switch {
 	case m.LostDisk && !acceptLoss: // a repeated request finds the indexer in this state
-		return Done{DryRun: dry}, fmt.Errorf("%w: indexer %s has left the pool, and other indexers are still fetching content of %s that "+
-			"only it had; wait for that, or give the content up with %s",
+		return Done{DryRun: dry}, advice.Errorf("%w: indexer %s has left the pool, and other indexers are still fetching content of %s "+
+			"that only it had; wait for that, or give the content up with %s",
 			admin.ErrRefused, m.Name(), text.Count(missed, "publisher"), advice.PoolAbandon.With(m.Name()))
 	case m.LostDisk:
 		done.Text = fmt.Sprintf("lost indexer %s is removed from the pool", m.Name())
 		done.Note = fmt.Sprintf("the pool abandons content that only this indexer had, which affects %s", text.Count(missed, "publisher"))
 	case missed > 0:
-		done.Note = missedNote(missed, m.ID().String())
+		done.Note = r.missedNote(missed, m.ID().String())
 	case m.Publishers() > 0:
 		done.Note = fmt.Sprintf("other indexers take over its %s", text.Count(m.Publishers(), "publisher"))
 	}
@@ -186,10 +186,10 @@ func (ctl *Controller) prepareExit(r *request, m pool.Seen) error {
 
 // missedNote explains what happens to publishers that have content only on removed indexers. Such an indexer no longer has
 // an address, so the note names it by its peer ID.
-func missedNote(publishers int, id string) string {
-	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
+func (r *request) missedNote(publishers int, id string) string {
+	return r.suggest("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
 		"%s shows the removed indexer as lost, and lookups that find nothing return 503. To give that content up, run %s",
-		text.Count(publishers, "publisher"), advice.PoolList, advice.PoolAbandon.With(id))
+		text.Count(publishers, "publisher"), advice.PoolList.With(), advice.PoolAbandon.With(id))
 }
 
 func (ctl *Controller) removeName(r *request, name string, dry bool) (Done, error) {
@@ -204,7 +204,7 @@ func (ctl *Controller) removeName(r *request, name string, dry bool) (Done, erro
 		}
 	}
 	if missed > 0 {
-		done.Note = missedNote(missed, "PEER-ID")
+		done.Note = r.missedNote(missed, "PEER-ID")
 	}
 	if dry {
 		return done, nil
@@ -234,17 +234,18 @@ func (ctl *Controller) Removable(m pool.Seen) error {
 	}
 	needing := plan.Needing(ctl.Pool.Planner.Peek(time.Now()), m.ID())
 	if len(needing) == 0 {
-		if content := m.UnassignedContent(); content != "" {
-			return fmt.Errorf("%w: content would disappear from lookups without indexer %s: %s", admin.ErrRefused, m.Name(), content)
+		if content, remedy := m.UnassignedContent(); content != "" {
+			return advice.Errorf("%w: content would disappear from lookups without indexer %s: %s; %s",
+				admin.ErrRefused, m.Name(), content, remedy)
 		}
 		return nil
 	}
-	first := "drain it first (" + advice.PoolDrain.With(m.Host()) + "), and remove it when it is drained"
+	first := advice.Textf("drain it first (%s), and remove it when it is drained", advice.PoolDrain.With(m.Host()))
 	if !m.Up {
-		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) +
-			": remove the indexer after that time, or restart it so that it keeps its publishers"
+		first = advice.Textf("it is not responding, so its publishers move to other indexers at %s: "+
+			"remove the indexer after that time, or restart it so that it keeps its publishers", pool.Clock(m.LostAt))
 	}
-	return fmt.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
+	return advice.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
 }
 
@@ -312,7 +313,7 @@ func (ctl *Controller) MergeMap(m *admin.PoolMap, tokenFile string) {
 		if member || len(mm.Publishers) == 0 || !ctl.Requests.Lost() || ctl.mapMerged {
 			continue
 		}
-		remedy := "add it with " + advice.PoolAdd.With("find="+mm.Find, "ingest=URL", "admin="+mm.Admin)
+		remedy := fmt.Sprintf("add it to the pool again, with find=%s and admin=%s", mm.Find, mm.Admin)
 		if ctl.Setup.Joined() {
 			remedy = "restart it with --join"
 		}

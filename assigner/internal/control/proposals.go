@@ -56,7 +56,7 @@ func (ctl *Controller) propose(r *request, description string) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	waiting := "waiting for a second operator; confirm with " + advice.PoolConfirm.With(p.ID)
+	waiting := r.suggest("waiting for a second operator; confirm with %s", advice.PoolConfirm.With(p.ID))
 	return Done{Text: waiting, Note: p.Text, Proposal: p.ID}, nil
 }
 

@@ -65,10 +65,10 @@ func parseProviderRule(r *request) providerRule {
 	case "allow":
 		rule.summary = fmt.Sprintf("allowed %s in the whole pool", id)
 		if r.ctl.Requests.Policy().Deletes(id) {
-			rule.summary += "; to index its deleted content again, run " + advice.AdResync.With()
+			rule.summary += r.suggest("; to index its deleted content again, run %s", advice.AdResync.With())
 		}
 		if !r.ctl.Requests.Current().Policy.Allows(id) {
-			rule.summary += "; as a publisher, it stays denied until you run " + advice.PoolAllow.With(id)
+			rule.summary += r.suggest("; as a publisher, it stays denied until you run %s", advice.PoolAllow.With(id))
 		}
 		rule.applyTo = func(ctx context.Context, ix ownRules) error { return ix.Allow(ctx, id) }
 	case "delegate":

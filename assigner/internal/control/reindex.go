@@ -9,7 +9,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
@@ -109,8 +108,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 	case !set.MarkWhole:
 		return s.withState(StepDone, now, "%s", skippedNote)
 	case skippedNote != "":
-		return s.withState(StepFailed, now, "%s, so the index is not marked as complete; "+
-			"to mark it anyway, run %s", skippedNote, m.Direct(advice.StoreForceWhole.With()))
+		return s.withState(StepFailed, now, "%s, so the index is not marked as complete", skippedNote)
 	}
 	// Tell the indexer to mark its index as complete. Use force, so that running syncs do not prevent this. The
 	// re-index has finished, so those syncs have nothing to do with the lost index entries.

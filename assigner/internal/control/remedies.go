@@ -2,9 +2,9 @@ package control
 
 import (
 	"cmp"
+	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -16,18 +16,19 @@ import (
 )
 
 // Remedies returns the remedies for those of the pool's health conditions that a command can end.
-func (ctl *Controller) Remedies() map[health.Code]func() string {
-	return map[health.Code]func() string{
+func (ctl *Controller) Remedies() map[health.Code]func() advice.Text {
+	return map[health.Code]func() advice.Text{
 		health.AssignerNoRoom: ctl.noRoomRemedy,
 		health.DrainStuck:     ctl.stuckDrainRemedy,
-		health.UnderReplicated: func() string {
-			return "wait if the replicas are being restored; otherwise restart or unfreeze indexers, or " + ctl.addNeededIndexers()
+		health.UnderReplicated: func() advice.Text {
+			return advice.Textf("wait if the replicas are being restored; otherwise restart or unfreeze indexers, or %s",
+				ctl.addNeededIndexers())
 		},
 	}
 }
 
 // AddIndexer says how to add an indexer to this pool.
-func (ctl *Controller) AddIndexer() string {
+func (ctl *Controller) AddIndexer() advice.Text {
 	return ctl.Setup.AddIndexers(1, 0, nil, ctl.joinOptions())
 }
 
@@ -46,8 +47,8 @@ func (ctl *Controller) joinOptions() advice.JoinOptions {
 }
 
 // noRoomRemedy suggests a new indexer only for publishers that are not pinned, because it would not help the others.
-func (ctl *Controller) noRoomRemedy() string {
-	var remedies []string
+func (ctl *Controller) noRoomRemedy() advice.Text {
+	var remedies []advice.Text
 	members := ctl.Pool.Registry.Members(time.Now())
 	for _, id := range ctl.Pool.Planner.Outcome().HomelessExamples() {
 		remedy := cmp.Or(ctl.unpinRemedy(id, members), ctl.addNeededIndexers())
@@ -55,47 +56,51 @@ func (ctl *Controller) noRoomRemedy() string {
 			remedies = append(remedies, remedy)
 		}
 	}
-	return strings.Join(remedies, "; ")
+	return advice.Concat("; ", remedies...)
 }
 
-// unpinRemedy says how to undo what has pinned a publisher, or returns "" if it is not pinned.
-func (ctl *Controller) unpinRemedy(publisher peer.ID, members []pool.Seen) string {
-	var steps []string
+// unpinRemedy says how to undo what has pinned a publisher, or returns an empty message if it is not pinned.
+func (ctl *Controller) unpinRemedy(publisher peer.ID, members []pool.Seen) advice.Text {
+	var steps []advice.Text
 	if slices.ContainsFunc(members, func(m pool.Seen) bool { return slices.Contains(m.Preset, publisher) }) {
-		steps = append(steps, "delete the publisher from preset= in the pool file")
+		steps = append(steps, advice.Plain("delete the publisher from preset= in the pool file"))
 	}
 	if len(ctl.Requests.Current().PinnedTo(publisher)) > 0 {
-		steps = append(steps, "unpin the publisher with "+advice.PoolUnpin.With(publisher))
+		steps = append(steps, advice.Textf("unpin the publisher with %s", advice.PoolUnpin.With(publisher)))
 	}
-	return strings.Join(steps, ", and ")
+	return advice.Concat(", and ", steps...)
 }
 
-func (ctl *Controller) stuckDrainRemedy() string {
-	var remedies []string
+func (ctl *Controller) stuckDrainRemedy() advice.Text {
+	var waiting, unmovable []advice.Text
 	members := ctl.Pool.Registry.Members(time.Now())
-	fix := "fix the cause in the detail, or"
+	fix := advice.Plain("fix the cause in the detail, or")
 	if needed := ctl.Needed(members); needed != nil {
-		fix = ctl.AddIndexers(needed) + "; or"
+		fix = advice.Textf("%s; or", ctl.AddIndexers(needed))
 	}
 	for _, m := range members {
-		if ctl.stuckDrain(m) != "" {
-			remedies = append(remedies, fix+" cancel the drain with "+advice.PoolUndrain.With(m.Host()))
+		if ctl.stuckDrain(m) == "" {
+			continue
+		}
+		cancel := advice.Textf("cancel the drain with %s", advice.PoolUndrain.With(m.Host()))
+		if content, remedy := m.UnassignedContent(); content == "" || m.Publishers() > 0 {
+			waiting = append(waiting, advice.Concat(" ", fix, cancel))
+		} else if len(unmovable) < maxListedIndexers {
+			unmovable = append(unmovable, advice.Concat("; or ", remedy, cancel))
 		}
 	}
-	if len(remedies) == 0 {
-		return ""
-	}
-	return advice.Merge(remedies)
+	return advice.Concat("; ", append(unmovable, advice.Merge(waiting))...)
 }
 
 // pageCaller is the parameter "by" of the pool page's requests.
 const pageCaller = "the pool page"
 
 // completeForPage completes the commands in the result of a request, which the pool page shows as it is.
-func (ctl *Controller) completeForPage(result any, err error) (any, error) {
-	complete := ctl.Setup.ForPage().Complete
+func (ctl *Controller) completeForPage(r *http.Request, result any, err error) (any, error) {
+	complete := ctl.Setup.ForPage(r.Header).Complete
 	if done, ok := result.(Done); ok {
-		done.Text, done.Note = complete(done.Text), complete(done.Note)
+		done.Text, done.Note = complete(done.Commands.In(done.Text)).String(), complete(done.Commands.In(done.Note)).String()
+		done.Commands = ""
 		result = done
 	}
 	return result, advice.Reword(err, complete)

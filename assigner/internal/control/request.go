@@ -28,6 +28,15 @@ type request struct {
 	approval *intents.Wish
 	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
+	// suggested lists the commands that the result may contain.
+	suggested advice.Commands
+}
+
+// suggest is like advice.Textf, but returns only the words, which are meant for the result of the request. It records the commands.
+func (r *request) suggest(format string, args ...any) string {
+	words, commands := advice.Textf(format, args...).Unpack()
+	r.suggested = r.suggested.And(commands)
+	return words
 }
 
 // invalid records an invalid parameter in r.err.
@@ -86,8 +95,8 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
 	m, ok := r.ctl.Pool.Registry.Find(adminURL(indexer), id)
 	if !ok {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from %s",
-			admin.ErrNotFound, indexer, advice.PoolList))
+		r.err = cmp.Or(r.err, advice.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from %s",
+			admin.ErrNotFound, indexer, advice.PoolList.With()))
 	}
 	return m
 }

@@ -58,10 +58,10 @@ func drain(r *request) setting {
 	}}
 	s.summary = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
-		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; %s shows when it is drained",
-			m.Name(), text.Count(m.Publishers(), "publisher"), r.ctl.describeDrain(m.ID()), advice.PoolList)
+		s.summary = r.suggest("indexer %s hands off its %s%s; %s shows when it is drained",
+			m.Name(), text.Count(m.Publishers(), "publisher"), r.ctl.describeDrain(m.ID()), advice.PoolList.With())
 		if missing := missingRoom(r.ctl.Pool.Registry.Members(time.Now()), m); missing > 0 {
-			s.summary += fmt.Sprintf(". The other indexers lack room for about %s of its content, so the drain waits until you %s",
+			s.summary += r.suggest(". The other indexers lack room for about %s of its content, so the drain waits until you %s",
 				humanize.IBytes(uint64(missing)), r.ctl.AddIndexer())
 		}
 	}
@@ -240,7 +240,7 @@ func policy(r *request) setting {
 	if deny != "" {
 		summary += ", and nothing more is fetched from it"
 	} else if r.ctl.Requests.Policy().Blocks(id) {
-		summary = fmt.Sprintf("publisher %s is not denied, but it stays blocked until you run %s", id, advice.PolicyAllow.With(id))
+		summary = r.suggest("publisher %s is not denied, but it stays blocked until you run %s", id, advice.PolicyAllow.With(id))
 	} else if r.ctl.Requests.Policy().Stops(id) {
 		summary = fmt.Sprintf("publisher %s is not denied, but it stays stopped until it announces, or --follow-only selects it", id)
 	}

@@ -105,7 +105,7 @@ func (ctl *Controller) changeTask(r *request) (Done, error) {
 func pauseDrain(r *request, indexer, do string) setting {
 	id := r.peer("", indexer)
 	if do != "pause" && do != "resume" {
-		r.err = cmp.Or(r.err, fmt.Errorf("%w: a drain can only be paused or resumed; to cancel it, run %s",
+		r.err = cmp.Or(r.err, advice.Errorf("%w: a drain can only be paused or resumed; to cancel it, run %s",
 			admin.ErrRefused, advice.PoolUndrain.With(indexer)))
 	}
 	r.event.Indexer = id

@@ -152,7 +152,7 @@ func firstUnfinished(tasks []Task) (Task, bool) {
 func (s *taskStore) Begin(t Task) (Task, error) {
 	err := s.change(func(tasks []Task) ([]Task, error) {
 		if a, ok := firstUnfinished(tasks); ok {
-			return nil, fmt.Errorf("%w: %s is %s: finish it first, or end it (%s)",
+			return nil, advice.Errorf("%w: %s is %s: finish it first, or end it (%s)",
 				admin.ErrRefused, a.ID, a.State, advice.TaskEnd.With(a.ID))
 		}
 		last := 0

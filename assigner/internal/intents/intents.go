@@ -363,8 +363,8 @@ func (in *Requests) Propose(p Proposal) (Proposal, error) {
 func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	n := slices.IndexFunc(in.Proposals, func(p Proposal) bool { return p.ID == id })
 	if n < 0 {
-		return Proposal{}, fmt.Errorf("%w: no request %.100q is waiting for a second operator; "+
-			"%s shows the pending requests", admin.ErrNotFound, id, advice.PoolList)
+		return Proposal{}, advice.Errorf("%w: no request %.100q is waiting for a second operator; "+
+			"%s shows the pending requests", admin.ErrNotFound, id, advice.PoolList.With())
 	}
 	p := in.Proposals[n]
 	in.Proposals = slices.Delete(slices.Clone(in.Proposals), n, n+1)

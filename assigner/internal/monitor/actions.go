@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // actionRequest returns the method and URL of an action with one query parameter, in the format of page.Action.Do.
@@ -116,7 +117,8 @@ func (mon *Monitor) poolActions(noRebalance, alone bool) []page.Action {
 			Ask: "Delete replicas beyond the configured number?"},
 	}
 	if mon.Setup.Joined() {
-		as[0] = page.Action{Label: "Add a machine", Ask: "To " + mon.AddIndexer()}
+		as[0] = page.Action{Label: "Add a machine"}
+		as[0].Ask, as[0].Commands = advice.Textf("To %s", mon.AddIndexer()).Unpack()
 	}
 	if alone {
 		return as[:1]

@@ -39,7 +39,7 @@ func isBroken(p page.Publisher) bool {
 }
 
 // publisherRemedy replaces the remedy of a condition that only dead and broken publishers cause.
-var publisherRemedy = "no action is needed, because the publishers are at fault; " + advice.PoolList.With() + " shows them"
+var publisherRemedy = advice.Textf("no action is needed, because the publishers are at fault; %s shows them", advice.PoolList.With())
 
 // relayed returns the health conditions of a responding member. A condition that only dead and broken publishers cause gets
 // the severity Info. An indexer cannot tell that by itself, because it does not know whether its replicas fare better.
@@ -65,10 +65,12 @@ func (mon *Monitor) relayed(m pool.Seen, members []pool.Seen, waiting backlog) (
 		case health.PublishersUnreachable:
 			excused = mon.networks.works(m.Facts, c.Since) && onlyBroken(isUnreachable)
 		}
+		remedy := m.Direct(c.Commands.In(c.Remedy))
 		if excused {
-			c.Severity, c.Remedy = health.Info, publisherRemedy
+			c.Severity, remedy = health.Info, publisherRemedy
 		}
-		c.From, c.Detail, c.Remedy = m.Host(), m.Direct(c.Detail), m.Direct(c.Remedy)
+		c.From = m.Host()
+		c.Remedy, c.Commands = remedy.Unpack()
 		all = append(all, c)
 	}
 	return all

@@ -33,15 +33,13 @@ func (w *ReplicaWatch) BehindDetail(now time.Time) string {
 		conflict.Describe(w.controller.Pool.Registry.Members(now), example))
 }
 
-// BehindRemedy returns the remedy for the conflicts, or "" if there are none.
-func (w *ReplicaWatch) BehindRemedy() string {
-	var remedies []string
+// BehindRemedy returns the remedy for the conflicts, which is empty if there are none.
+func (w *ReplicaWatch) BehindRemedy() advice.Text {
+	var remedies []advice.Text
 	for _, c := range w.conflicts() {
-		remedies = append(remedies, "check that the indexers reach each other, and wait if the publisher may recover; "+
-			"otherwise give up the additions and removals that only one replica has, with "+advice.PoolDiscard.With(c.Publisher, c.Discard))
-	}
-	if len(remedies) == 0 {
-		return ""
+		remedies = append(remedies, advice.Textf("check that the indexers reach each other, and wait if the publisher may recover; "+
+			"otherwise give up the additions and removals that only one replica has, with %s",
+			advice.PoolDiscard.With(c.Publisher, c.Discard)))
 	}
 	return advice.Merge(remedies)
 }

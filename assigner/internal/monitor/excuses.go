@@ -45,7 +45,7 @@ func (mon *Monitor) rateDaemonsOfDownMachines(all []health.Condition) {
 		c := &all[i]
 		isAboutAssigner := c.Code == health.AssignerDown || c.Code == health.AssignerSilent
 		if isAboutAssigner && mon.IsHarmless(health.AssignerDown) || c.Code == health.FrontendDown && mon.IsHarmless(c.Code) {
-			c.Severity, c.Remedy = health.Info, "no separate action is needed, because the whole machine is down"
+			c.Severity, c.Remedy, c.Commands = health.Info, "no separate action is needed, because the whole machine is down", ""
 		}
 	}
 }

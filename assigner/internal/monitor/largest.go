@@ -31,10 +31,11 @@ type largestWatch struct {
 	collecting bool
 }
 
-// withLargest passes the largest providers to a handler of the pool page.
-func (mon *Monitor) withLargest(next http.Handler) http.Handler {
+// withOperatorData passes what only operators see to a handler of the pool page: the largest providers, and the flags for commands.
+func (mon *Monitor) withOperatorData(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		next.ServeHTTP(w, r.WithContext(pagedata.WithLargest(r.Context(), mon.largestProviders())))
+		ctx := pagedata.WithLargest(r.Context(), mon.largestProviders())
+		next.ServeHTTP(w, r.WithContext(pagedata.WithReader(ctx, mon.Setup.ForPage(r.Header))))
 	})
 }
 

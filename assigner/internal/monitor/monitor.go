@@ -103,7 +103,7 @@ func (mon *Monitor) Handler(access page.Access) http.Handler {
 		History:   func(id peer.ID) []page.Turn { return mon.history(id, operate) },
 	})
 	if operate {
-		return mon.withLargest(h)
+		return mon.withOperatorData(h)
 	}
 	return h
 }
@@ -195,7 +195,6 @@ func (mon *Monitor) events(about string, operate bool) (shown []page.Event) {
 	if !operate {
 		return publicCopy(shown)
 	}
-	mon.completeEvents(shown)
 	return shown
 }
 
@@ -210,8 +209,6 @@ func (mon *Monitor) publisher(id peer.ID, operate bool) *page.Detail {
 		if d != nil {
 			alone := len(mon.Pool.Registry.Members(time.Now())) == 1
 			d.Explained, d.Actions = true, publisherActions(id, mon.Requests.Current(), alone)
-			mon.complete(&d.Waiting)
-			mon.completeEvents(d.Events)
 		}
 		return d
 	}

@@ -86,7 +86,7 @@ func (p partialIndex) rate(c *health.Condition) {
 	switch {
 	case !p.isFull || !isConsequenceOfQuota(c.Code):
 	case p.isCovered:
-		c.Severity, c.Remedy = health.Info, advice.CoveredByFallback
+		c.Severity, c.Remedy, c.Commands = health.Info, advice.CoveredByFallback, ""
 	case c.Code == health.AssignerNoRoom:
 		c.Severity = health.Warning
 		if len(p.waiting) > 0 {

@@ -90,7 +90,6 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	open = publicCopy(p)
 	open.Events = slices.DeleteFunc(open.Events, func(e page.Event) bool { return private(e.Kind) })
 	p.Problems = mon.problems(now, known, summary.Missing, true)
-	mon.completePool(p)
 	return p, open
 }
 

@@ -95,12 +95,14 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 			}
 		}
 		if c, texts := conditionOf(k, urgent); c.Code != "" {
+			remedy := mon.remedyFor(k, texts.problemText)
 			if c.Code == health.Frozen {
-				c.Severity, texts.Remedy = mon.rateFrozen(k, texts.problemText, room)
-			} else {
-				texts.Remedy = mon.remedyFor(k, texts.problemText)
+				c.Severity, remedy = mon.rateFrozen(k, texts.problemText, room)
+			} else if k.HasPinned {
+				remedy = advice.Concat("; ", remedy, k.UnpinRemedy())
 			}
-			c.From, c.Remedy, texts.Name, texts.Actions = k.Host(), texts.Remedy, k.Host(), nodeActions(k, len(known) == 1)
+			c.Remedy, c.Commands = remedy.Unpack()
+			c.From, texts.Name, texts.Actions = k.Host(), k.Host(), nodeActions(k, len(known) == 1)
 			all, cards[c] = append(all, c), texts
 		}
 	}
@@ -108,23 +110,23 @@ func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) 
 }
 
 // remedyFor returns the remedy for an unusable member to which conditionOf has given these texts.
-func (mon *Monitor) remedyFor(k pool.Seen, texts problemText) string {
+func (mon *Monitor) remedyFor(k pool.Seen, texts problemText) advice.Text {
 	remove := advice.PoolRemove.With(k.Host())
 	switch {
 	case texts == joining:
 	case k.LostDisk:
-		return "wait while other indexers fetch its content; if they cannot, give up the content that only it had with " +
-			advice.PoolAbandon.With(k.Host())
+		return advice.Textf("wait while other indexers fetch its content; if they cannot, give up the content that only it had with %s",
+			advice.PoolAbandon.With(k.Host()))
 	case k.State == pool.StateDown:
-		return texts.Remedy + "; if it is permanently gone, wait until its publishers have moved, and run " + remove
+		return advice.Textf("%s; if it is permanently gone, wait until its publishers have moved, and run %s", texts.Remedy, remove)
 	case k.State == pool.StateLost && k.Up: // it keeps crashing, or cannot write, so a restart would not help
-		return "fix the cause at the end of its log, or remove it with " + remove
+		return advice.Textf("fix the cause at the end of its log, or remove it with %s", remove)
 	case k.State == pool.StateLost:
-		return texts.Remedy + ", or remove it with " + remove
+		return advice.Textf("%s, or remove it with %s", texts.Remedy, remove)
 	case k.State == pool.StateUnknown && mon.Setup.Joined():
-		return "start it, and check that its pool port is reachable; if it is permanently gone, run " + remove
+		return advice.Textf("start it, and check that its pool port is reachable; if it is permanently gone, run %s", remove)
 	}
-	return texts.Remedy
+	return advice.Plain(texts.Remedy)
 }
 
 // conditionOf returns the health condition of a member that is unusable or frozen. For any other member, the
@@ -138,7 +140,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 			texts.Moves = k.LostAt
 		}
 		if k.HasPinned {
-			texts.Text, texts.Moves = texts.Text+"; "+k.PinnedNote()+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
+			texts.Text, texts.Moves = texts.Text+"; "+pool.PinnedNote+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
 		}
 		switch {
 		case k.State == pool.StateRefusing:
@@ -198,7 +200,7 @@ func (mon *Monitor) problems(now time.Time, known []pool.Seen, missing map[strin
 //
 // unfindable maps an indexer's name to the number of publishers that cannot be found because of that indexer.
 func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map[string]int, details bool) page.Problem {
-	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
+	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Commands: p.Commands, Since: p.Since}
 	for _, c := range p.At {
 		at, ok := cards[c]
 		at.Name = c.From

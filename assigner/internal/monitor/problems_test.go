@@ -40,7 +40,7 @@ func TestRemedyFitsTheMemberAndTheDeployment(t *testing.T) {
 	} {
 		mon := New(Config{Controller: new(control.Controller)})
 		mon.Setup.DataDir, tc.member.Admin = tc.dataDir, "https://a:1"
-		if got := mon.remedyFor(tc.member, stateProblems[tc.member.State]); !strings.HasPrefix(got, tc.want) {
+		if got := mon.remedyFor(tc.member, stateProblems[tc.member.State]).String(); !strings.HasPrefix(got, tc.want) {
 			t.Errorf("%s: got %q, want %q", tc.member.State, got, tc.want)
 		}
 	}

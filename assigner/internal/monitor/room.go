@@ -39,38 +39,39 @@ func (mon *Monitor) roomOf(members []pool.Seen, conditions []health.Condition) r
 
 // rateFilling sets the severity and the remedy of a member's condition health.DiskFilling.
 func (mon *Monitor) rateFilling(c *health.Condition, room roomStatus) {
+	remedy := c.Commands.In(c.Remedy)
 	switch {
 	case room.partial.isCovered:
-		c.Severity, c.Remedy = health.Info, advice.CoveredByFallback
+		c.Severity, remedy = health.Info, advice.Plain(advice.CoveredByFallback)
 	case room.needed != nil:
-		c.Remedy += "; or " + mon.AddIndexers(room.needed)
+		remedy = advice.Textf("%s; or %s", remedy, mon.AddIndexers(room.needed))
 	case room.forGrowth != nil:
-		c.Remedy += "; or, if the growth continues, " + mon.AddIndexers(room.forGrowth)
+		remedy = advice.Textf("%s; or, if the growth continues, %s", remedy, mon.AddIndexers(room.forGrowth))
 	default:
-		c.Severity, c.Remedy = health.Info, hasRoomRemedy+c.Remedy
+		c.Severity, remedy = health.Info, advice.Textf("%s%s", hasRoomRemedy, remedy)
 	}
+	c.Remedy, c.Commands = remedy.Unpack()
 }
 
 // rateFrozen returns the severity and the remedy of a member's condition health.Frozen, to which conditionOf has given these texts.
-func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) (health.Severity, string) {
-	resume := "resume ingestion with " + advice.PoolUnfreeze.With(k.Host())
+func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) (health.Severity, advice.Text) {
+	resume := advice.Textf("resume ingestion with %s", advice.PoolUnfreeze.With(k.Host()))
+	var removal advice.Text
 	if texts == frozenFull || texts == frozenForFollowed {
-		resume = advice.MakeRoom(string(k.Facts.Node.FrozenBy))
+		makeRoom := advice.MakeRoom(string(k.Facts.Node.FrozenBy))
 		if k.Facts.Node.FrozenBy != admin.FrozenByQuota { // any larger quota ends the freeze
-			resume += advice.ResumesWithRoom
+			makeRoom += advice.ResumesWithRoom
 		}
+		resume, removal = advice.Plain(makeRoom), metering.Removal(k.Facts.Node.LargestProviders, true)
 	}
-	removal := ""
-	if texts == frozenFull || texts == frozenForFollowed {
-		removal = metering.Removal(k.Facts.Node.LargestProviders, true)
-	}
+	remedy := advice.Concat("; ", resume, removal)
 	switch {
 	case room.partial.isCovered:
-		return health.Info, advice.CoveredByFallback + "; optionally, " + resume
+		return health.Info, advice.Textf("%s; optionally, %s", advice.CoveredByFallback, resume)
 	case room.needed != nil:
-		return health.Warning, resume + removal + "; or " + mon.AddIndexers(room.needed)
+		return health.Warning, advice.Textf("%s; or %s", remedy, mon.AddIndexers(room.needed))
 	case room.lacksReplicas && k.Facts.Owned() > 0: // its publishers cannot move, for example because they are pinned
-		return health.Warning, resume + removal
+		return health.Warning, remedy
 	}
-	return health.Info, hasRoomRemedy + resume + removal
+	return health.Info, advice.Textf("%s%s", hasRoomRemedy, remedy)
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 type largestKey struct{}
@@ -19,4 +20,17 @@ func WithLargest(ctx context.Context, largest []admin.ProviderSize) context.Cont
 func Largest(ctx context.Context) []admin.ProviderSize {
 	largest, _ := ctx.Value(largestKey{}).([]admin.ProviderSize)
 	return largest
+}
+
+type readerKey struct{}
+
+// WithReader returns a context that says how the reader of the page runs commands.
+func WithReader(ctx context.Context, reader advice.Setup) context.Context {
+	return context.WithValue(ctx, readerKey{}, reader)
+}
+
+// Reader returns the Setup that WithReader has added to ctx, or the zero value.
+func Reader(ctx context.Context) advice.Setup {
+	reader, _ := ctx.Value(readerKey{}).(advice.Setup)
+	return reader
 }

@@ -68,17 +68,22 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// PinnedNote returns the note that is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
-func (s Seen) PinnedNote() string {
-	const note = "publishers that are pinned to it stay assigned until you "
+// PinnedNote is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
+const PinnedNote = "publishers that are pinned to it stay assigned until you unpin them"
+
+// UnpinRemedy says how to let the pinned publishers of the member move.
+func (s Seen) UnpinRemedy() advice.Text {
 	if len(s.Preset) > 0 {
-		return note + "delete them from preset= in the pool file and unpin any others with " + advice.PoolUnpin.With()
+		return advice.Textf("to move its pinned publishers, delete them from preset= in the pool file, and unpin any others with %s",
+			advice.PoolUnpin.With())
 	}
-	return note + "unpin them with " + advice.PoolUnpin.With()
+	return advice.Textf("to move its pinned publishers, unpin them with %s", advice.PoolUnpin.With())
 }
 
 // Direct directs the commands in a message from or about the member at that member.
-func (s Seen) Direct(message string) string { return advice.AtIndexer(message, s.Admin, s.TokenFile) }
+func (s Seen) Direct(message advice.Text) advice.Text {
+	return advice.AtIndexer(message, s.Admin, s.TokenFile)
+}
 
 // Trouble describes the member's problem: the cause, the remedy if one is known, and when the member's publishers will
 // be reassigned.
@@ -101,7 +106,7 @@ func (s Seen) Trouble() string {
 		msg += "; its publishers are moving to other indexers"
 	}
 	if s.HasPinned {
-		msg += "; " + s.PinnedNote()
+		msg += "; " + PinnedNote
 	}
 	return msg
 }

@@ -175,10 +175,9 @@ func (r *Record) Detail() string {
 	case share > 0:
 		detail = fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 	case len(s.Accepted) > 0:
-		detail = "the store was marked as complete, but other replicas may have index entries that it has lost " +
-			"(a second " + advice.StoreForceWhole.With() + " gives them up)"
+		detail = "the store was marked as complete, but other replicas may have index entries that it has lost"
 	case *r.checked.Load() != "":
-		return "a check has found damage, which " + advice.StoreRepair.With() + " drops: " + *r.checked.Load()
+		return "a check has found damage: " + *r.checked.Load()
 	default:
 		return ""
 	}
@@ -192,14 +191,22 @@ func (r *Record) Detail() string {
 const StartEmpty = "as a last resort, give up the content that only this indexer has by restarting it with an empty data directory"
 
 // Remedy returns the remedy of the health condition. It ends with a step that works without other replicas and without the publishers.
-func (r *Record) Remedy() string {
-	const seeDetail = "do what the condition's detail says"
-	if r.damagedRows() != "" || r.Incomplete() && r.store.Condition().LostShare == 0 {
-		return seeDetail + "; " + StartEmpty
+func (r *Record) Remedy() advice.Text {
+	first := advice.Plain("do what the condition's detail says")
+	isShareLost := r.store.Condition().LostShare > 0
+	switch {
+	case r.damagedRows() != "", isShareLost:
+	case len(r.state.Load().Accepted) > 0:
+		first = advice.Textf("wait for the other replicas, or give up what only they have with %s", advice.StoreForceWhole.With())
+	case *r.checked.Load() != "":
+		first = advice.Textf("drop the damaged parts with %s", advice.StoreRepair.With())
 	}
-	return fmt.Sprintf("%s, or replace the failing disk and run %s; when it has finished, run %s; "+
+	if r.damagedRows() != "" || r.Incomplete() && !isShareLost {
+		return advice.Textf("%s; %s", first, StartEmpty)
+	}
+	return advice.Textf("%s, or replace the failing disk and run %s; when it has finished, run %s; "+
 		"if it cannot finish, give up the lost index entries with %s",
-		seeDetail, advice.StoreReindex, advice.StoreMarkWhole, advice.StoreForceWhole)
+		first, advice.StoreReindex.With(), advice.StoreMarkWhole.With(), advice.StoreForceWhole.With())
 }
 
 // failsRepeatedly reports whether the disk has needed too many repairs.

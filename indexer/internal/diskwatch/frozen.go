@@ -150,9 +150,9 @@ func (w *Watch) checkRoom() error {
 	if why.by == "" {
 		return nil
 	}
-	remedy := advice.MakeRoom(string(why.by))
+	remedy := advice.Plain(advice.MakeRoom(string(why.by)))
 	if !w.IsFilledByLedger() {
-		remedy = fmt.Sprintf("%s; to reclaim the space of removed content, run %s", remedy, advice.StoreCompact)
+		remedy = advice.Textf("%s; to reclaim the space of removed content, run %s", remedy, advice.StoreCompact.With())
 	}
-	return fmt.Errorf("%w: %s: the indexer would freeze again immediately; %s", admin.ErrDiskFull, why.description, remedy)
+	return advice.Errorf("%w: %s: the indexer would freeze again immediately; %s", admin.ErrDiskFull, why.description, remedy)
 }

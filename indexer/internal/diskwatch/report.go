@@ -148,21 +148,23 @@ func (w *Watch) checkFrozen(time.Time) string {
 }
 
 // FillingRemedy returns the remedy for health.DiskFilling.
-func (w *Watch) FillingRemedy() string { return advice.MakeRoom(string(w.last.Load().nearestBy)) }
+func (w *Watch) FillingRemedy() advice.Text {
+	return advice.Plain(advice.MakeRoom(string(w.last.Load().nearestBy)))
+}
 
 // FrozenRemedy returns the remedy for health.Frozen.
-func (w *Watch) FrozenRemedy() string {
+func (w *Watch) FrozenRemedy() advice.Text {
 	r := w.last.Load()
 	if w.storedReason().by == admin.FrozenByQuota && cmp.Or(r.reachedLimit(), r.nearestBy) == admin.FrozenByQuota {
-		return advice.MakeRoom(string(admin.FrozenByQuota)) + "; it then resumes automatically"
+		return advice.Plain(advice.MakeRoom(string(admin.FrozenByQuota)) + "; it then resumes automatically")
 	}
 	if w.IsFull() && r.near {
-		return advice.MakeRoom(string(cmp.Or(r.reachedLimit(), r.nearestBy))) + advice.ResumesWithRoom
+		return advice.Plain(advice.MakeRoom(string(cmp.Or(r.reachedLimit(), r.nearestBy))) + advice.ResumesWithRoom)
 	}
 	if by := r.reachedLimit(); by != "" {
-		return advice.MakeRoom(string(by)) + ", and then run " + advice.Unfreeze.With()
+		return advice.Textf("%s, and then run %s", advice.MakeRoom(string(by)), advice.Unfreeze.With())
 	}
-	return "to resume ingestion, run " + advice.Unfreeze.With()
+	return advice.Textf("to resume ingestion, run %s", advice.Unfreeze.With())
 }
 
 func (w *Watch) checkMeasured(time.Time) string {

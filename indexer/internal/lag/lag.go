@@ -190,20 +190,21 @@ func (v lagReport) describeGaps() string {
 	return fmt.Sprintf("%s; such as %s at %s: %s", text.Count(len(v.gaps), "publisher"), g.publisher, g.ad, g.why)
 }
 
-// GapRemedy returns the remedy for the gap that the health condition names, or "" if there is none.
-func (w *Watch) GapRemedy() string {
+// GapRemedy returns the remedy for the gap that the health condition names. It is empty if there is none.
+func (w *Watch) GapRemedy() advice.Text {
 	gaps := w.result().gaps
 	if len(gaps) == 0 {
-		return ""
+		return advice.Text{}
 	}
-	return "ask the publisher to serve the advertisement, or skip it with " + advice.AdSkip.With(gaps[0].publisher, gaps[0].ad)
+	skip := advice.AdSkip.With(gaps[0].publisher, gaps[0].ad)
+	return advice.Textf("ask the publisher to serve the advertisement, or skip it with %s", skip)
 }
 
-// LaggingRemedy returns the remedy for the publisher that the health condition names, or "" if there is none.
-func (w *Watch) LaggingRemedy() string {
+// LaggingRemedy returns the remedy for the publisher that the health condition names. It is empty if there is none.
+func (w *Watch) LaggingRemedy() advice.Text {
 	stalled := w.result().stalled()
 	if len(stalled) == 0 {
-		return ""
+		return advice.Text{}
 	}
-	return "to see the response of the publisher's server, run " + advice.PublisherStatus.With(stalled[0].publisher)
+	return advice.Textf("to see the response of the publisher's server, run %s", advice.PublisherStatus.With(stalled[0].publisher))
 }

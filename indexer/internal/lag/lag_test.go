@@ -159,7 +159,7 @@ func TestLaggingRemedyNamesTheStalledPublisher(t *testing.T) {
 	stalled := publisherLag{publisher: "stalled", lag: time.Hour}
 	var w Watch
 	w.last.Store(&lagReport{behind: []publisherLag{walking, stalled}})
-	if got := w.LaggingRemedy(); !strings.Contains(got, stalled.publisher.String()) {
+	if got := w.LaggingRemedy().String(); !strings.Contains(got, stalled.publisher.String()) {
 		t.Errorf("got %q, want it to name %s", got, stalled.publisher)
 	}
 }

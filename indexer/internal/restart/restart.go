@@ -88,8 +88,8 @@ func (p Pool) CatchUp(ctx context.Context) {
 			progress, progressedAt = current, time.Now()
 		}
 		if time.Since(progressedAt) >= stalledAfter || time.Since(start) >= catchUpWithin {
-			p.Log.Warn("this indexer is still behind other replicas; check "+advice.Health.With()+" before you restart another one",
-				"publishers", describe(targets))
+			p.Log.Warn("this indexer is still behind other replicas",
+				"publishers", describe(targets), "remedy", advice.Textf("check %s before you restart another one", advice.Health.With()))
 			return
 		}
 		if !wait.For(ctx, s.pause) {

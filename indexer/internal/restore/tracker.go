@@ -20,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
@@ -205,8 +204,8 @@ func (r *Tracker) Detail() string {
 	if waiting == nil {
 		return ""
 	}
-	return fmt.Sprintf("restored from a snapshot, and not caught up yet with %s: %s; %s ends the wait",
-		text.Count(len(*waiting), "publisher"), text.Some(*waiting, namedWaiting, ", "), advice.StoreMarkWhole)
+	return fmt.Sprintf("restored from a snapshot, and not caught up yet with %s: %s",
+		text.Count(len(*waiting), "publisher"), text.Some(*waiting, namedWaiting, ", "))
 }
 
 // Waiting reports whether the indexer has yet to catch up with a publisher.

@@ -96,33 +96,14 @@ func define(t target, syntax string) Command {
 // Catalog returns all commands that Signpost can suggest.
 func Catalog() []Command { return slices.Clone(catalog) }
 
-// With returns the text of the command, with the arguments in place of its first parameters. Further parameters remain as
-// placeholders for the operator.
-func (c Command) With(args ...any) string {
-	words := strings.Fields(c.syntax)
-	for i, word := range words {
-		if !isParameter(word) || len(args) == 0 {
-			continue
-		}
-		words[i] = quote(fmt.Sprint(args[0]))
-		if !accepts(word, words[i]) {
-			words[i] = "'" + words[i] + "'"
-		}
-		args = args[1:]
+// With returns a message that consists of the command, with the arguments in place of its first parameters. Further parameters remain
+// as placeholders for the operator.
+func (c Command) With(args ...any) Text {
+	made := call{command: c}
+	for _, arg := range args {
+		made.args = append(made.args, fmt.Sprint(arg))
 	}
-	return prefix + strings.Join(words, " ")
+	return Text{made.String(), encode(made)}
 }
-
-// String returns the text of the command, with placeholders for all parameters.
-func (c Command) String() string { return c.With() }
 
 func isParameter(word string) bool { return word != strings.ToLower(word) }
-
-// accepts reports whether a word of a message can be the argument for a parameter, as opposed to a flag or the next word of the
-// sentence. Only the random ID of a request can look like an English word.
-func accepts(parameter, word string) bool {
-	if word == "" || word[0] == '-' {
-		return false
-	}
-	return parameter == "REQUEST" || strings.Trim(word, "abcdefghijklmnopqrstuvwxyz") != ""
-}

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// Logger returns a logger that completes the commands in its messages, and in the attributes "detail", "remedy" and "err".
+// Logger returns a logger that completes the commands of each attribute that is a Text or an error.
 func (s Setup) Logger(log *slog.Logger) *slog.Logger {
 	if s == (Setup{}) {
 		return log
@@ -13,18 +13,23 @@ func (s Setup) Logger(log *slog.Logger) *slog.Logger {
 	return slog.New(logHandler{log.Handler(), s})
 }
 
+// LogValue makes a logger without a Setup print the words of the message.
+func (t Text) LogValue() slog.Value { return slog.StringValue(t.words) }
+
 type logHandler struct {
 	slog.Handler
 	setup Setup
 }
 
 func (h logHandler) Handle(ctx context.Context, r slog.Record) error {
-	completed := slog.NewRecord(r.Time, r.Level, h.setup.Complete(r.Message), r.PC)
+	completed := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	for attr := range r.Attrs {
-		if attr.Key == "detail" || attr.Key == "remedy" || attr.Key == "err" {
-			before := attr.Value.String()
-			if after := h.setup.Complete(before); after != before {
-				attr.Value = slog.StringValue(after)
+		if kind := attr.Value.Kind(); kind == slog.KindAny || kind == slog.KindLogValuer {
+			switch value := attr.Value.Any().(type) {
+			case Text:
+				attr.Value = slog.StringValue(h.setup.Complete(value).String())
+			case error:
+				attr.Value = slog.AnyValue(Reword(value, h.setup.Complete))
 			}
 		}
 		completed.AddAttrs(attr)

@@ -24,7 +24,7 @@ type JoinOptions struct {
 
 // JoinCommand returns the command that adds a machine. It includes the quota unless that is 0, because the machine would otherwise fetch
 // all of a followed index.
-func JoinCommand(dir, member string, quotaBytes int64) string {
+func JoinCommand(dir, member string, quotaBytes int64) Text {
 	if quotaBytes <= 0 {
 		return Join.With(dir, member)
 	}
@@ -37,7 +37,7 @@ func JoinCommand(dir, member string, quotaBytes int64) string {
 }
 
 // AddIndexers says how to add the indexers that Machines describes.
-func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to JoinOptions) string {
+func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to JoinOptions) Text {
 	if to.QuotaBytes > 0 {
 		to.QuotaBytes = cmp.Or(bytesEach, to.QuotaBytes)
 	}
@@ -46,14 +46,14 @@ func (s Setup) AddIndexers(n int, bytesEach int64, zones []string, to JoinOption
 		if n > 1 {
 			target = "each"
 		}
-		return "add " + Machines("machine", n, bytesEach, zones) + ": copy join-token from a member's data directory to " + target +
-			", and there run " + JoinCommand("NEW_DIR", to.Member, to.QuotaBytes)
+		return Textf("add %s: copy join-token from a member's data directory to %s, and there run %s",
+			Machines("machine", n, bytesEach, zones), target, JoinCommand("NEW_DIR", to.Member, to.QuotaBytes))
 	}
 	command := PoolAdd
 	if to.WithToken {
 		command = PoolAddWithToken
 	}
-	return "add " + Machines("indexer", n, bytesEach, zones) + ": run " + command.With()
+	return Textf("add %s: run %s", Machines("indexer", n, bytesEach, zones), command.With())
 }
 
 // Machines describes new machines, as in "2 machines with 1.0 TiB of space each (1 in zone a, 1 in zone b)". The noun is "machine" or
@@ -89,7 +89,7 @@ func Machines(noun string, n int, bytesEach int64, zones []string) string {
 }
 
 // Quarantine returns the command that sets aside the damaged files in the data directory of this machine's stopped indexer.
-func (s Setup) Quarantine(dir string) string {
+func (s Setup) Quarantine(dir string) Text {
 	if s.SecretFile != "" {
 		return QuarantineWithSecret.With(dir, s.SecretFile)
 	}
@@ -112,29 +112,29 @@ func MakeRoom(limit string) string {
 const ResumesWithRoom = "; it resumes automatically once a tenth of its space is left before the limit"
 
 // Shape returns a remedy without the arguments of its commands. Remedies of the same shape give the same advice about different objects.
-func Shape(remedy string) string {
-	return mapCommands(remedy, func(call *invocation) {
-		call.text, call.access = call.command.String(), nil
-	})
+func Shape(remedy Text) string {
+	return remedy.mapCommands(func(c *call) { c.args, c.access = nil, nil }).words
 }
 
 // maxMerged limits the number of commands that Merge lists in one place. The others appear when those have been run.
 const maxMerged = 5
 
 // Merge combines remedies of the same Shape. Where their commands differ, it lists them with semicolons, as a shell accepts them.
-func Merge(remedies []string) string {
-	parts := Split(remedies[0])
-	variants := make([][]string, len(parts))
+func Merge(remedies []Text) (merged Text) {
+	if len(remedies) == 0 {
+		return Text{}
+	}
+	variants := make([][]string, len(remedies[0].Parts()))
 	for _, remedy := range remedies {
-		for i, part := range Split(remedy) {
-			if i < len(parts) && len(variants[i]) < maxMerged && !slices.Contains(variants[i], part.Text) {
+		for i, part := range remedy.Parts() {
+			if i < len(variants) && len(variants[i]) < maxMerged && !slices.Contains(variants[i], part.Text) {
 				variants[i] = append(variants[i], part.Text)
+				merged.commands = merged.commands.And(remedy.commands)
 			}
 		}
 	}
-	var b strings.Builder
 	for _, texts := range variants {
-		b.WriteString(strings.Join(texts, "; "))
+		merged.words += strings.Join(texts, "; ")
 	}
-	return b.String()
+	return merged
 }

@@ -2,6 +2,8 @@ package advice
 
 import (
 	"cmp"
+	"net/http"
+	"net/url"
 	"os"
 	"strings"
 
@@ -45,50 +47,51 @@ func (s Setup) WithoutPaths() Setup {
 	return public
 }
 
-// ForPage returns the Setup for the operators' pool page. Any member can relay the page of a joined pool; see FillPage.
-func (s Setup) ForPage() Setup {
-	if s.Joined() {
-		return s.WithoutPaths()
-	}
-	return s
-}
+// DataDirHeader is the request header in which signpost pool page gives its data directory, escaped as in a URL query. Any member can
+// relay the page of a joined pool.
+const DataDirHeader = "X-Signpost-Data-Dir"
 
-// FillPage puts the data directory into a document whose commands were completed by the result of ForPage. escape encodes text in the
-// document's format.
-func (s Setup) FillPage(document string, escape func(string) string) string {
-	return strings.ReplaceAll(document, flagData+" "+UnknownDir, flagData+" "+escape(quote(s.DataDir)))
+// ForPage returns the Setup of the operator who has sent a request from the pool page.
+func (s Setup) ForPage(header http.Header) Setup {
+	if !s.Joined() {
+		return s
+	}
+	reader := s.WithoutPaths()
+	dir, _ := url.QueryUnescape(header.Get(DataDirHeader)) // empty if invalid
+	reader.DataDir = cmp.Or(dir, reader.DataDir)
+	return reader
 }
 
 // Complete gives each command in a message the flags that it needs on this machine. It is idempotent.
-func (s Setup) Complete(message string) string {
-	return mapCommands(message, func(call *invocation) {
+func (s Setup) Complete(message Text) Text {
+	return message.mapCommands(func(c *call) {
 		switch {
-		case call.command.target == noDaemon:
+		case c.command.target == noDaemon:
 		case s.Joined():
-			s.completeForMember(call)
-		case call.access[flagData] == "":
-			s.completeForAdminPort(call)
+			s.completeForMember(c)
+		case c.access[flagData] == "":
+			s.completeForAdminPort(c)
 		}
 	})
 }
 
-func (s Setup) completeForMember(call *invocation) {
-	machine := cmp.Or(call.access[flagAdmin], s.Indexer)
-	call.access = map[string]string{flagData: s.DataDir}
-	if call.command.target == indexer {
-		call.access[flagAdmin] = text.Host(machine)
+func (s Setup) completeForMember(c *call) {
+	machine := cmp.Or(c.access[flagAdmin], s.Indexer)
+	c.access = map[string]string{flagData: s.DataDir}
+	if c.command.target == indexer {
+		c.access[flagAdmin] = text.Host(machine)
 	}
 }
 
-func (s Setup) completeForAdminPort(call *invocation) {
+func (s Setup) completeForAdminPort(c *call) {
 	own := s.Indexer
-	switch call.command.target {
+	switch c.command.target {
 	case assigner:
 		own = s.Assigner
 	case anyDaemon:
 		own = cmp.Or(s.Assigner, s.Indexer)
 	}
-	access := call.access
+	access := c.access
 	if access[flagAdmin] == "" && own != "" {
 		access[flagAdmin], access[flagTokenFile] = own, s.TokenFile
 	}
@@ -105,27 +108,10 @@ func (s Setup) completeForAdminPort(call *invocation) {
 
 // AtIndexer directs the commands for an indexer in a message at the given one. An assigner applies it to messages from and about an
 // indexer. tokenFile may be empty.
-func AtIndexer(message, adminURL, tokenFile string) string {
-	return mapCommands(message, func(call *invocation) {
-		if t := call.command.target; t == indexer || t == owners {
-			call.access = map[string]string{flagAdmin: adminURL, flagTokenFile: tokenFile}
+func AtIndexer(message Text, adminURL, tokenFile string) Text {
+	return message.mapCommands(func(c *call) {
+		if t := c.command.target; t == indexer || t == owners {
+			c.access = map[string]string{flagAdmin: adminURL, flagTokenFile: tokenFile}
 		}
 	})
 }
-
-// Reword returns an error that wraps err, and whose text has been passed through a function such as Setup.Complete. It returns nil
-// if err is nil.
-func Reword(err error, change func(string) string) error {
-	if err == nil {
-		return nil
-	}
-	return &rewordedError{change(err.Error()), err}
-}
-
-type rewordedError struct {
-	text string
-	err  error
-}
-
-func (e *rewordedError) Error() string { return e.text }
-func (e *rewordedError) Unwrap() error { return e.err }

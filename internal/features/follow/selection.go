@@ -191,8 +191,8 @@ func (s *selector) update(listed providersByPublisher, complete bool) {
 		s.log.Warn("--follow-only has IDs that no followed index lists as a publisher or provider", "ids", text.All(status.Unmatched))
 	}
 	if len(status.Removable) > 0 && len(before.Removable) == 0 {
-		s.log.Info("--follow-only has stopped publishers; to free their space, run "+advice.StoreRemoveUnfollowed.With(),
-			"publishers", status.Stopped)
+		s.log.Info("--follow-only has stopped publishers", "publishers", status.Stopped,
+			"remedy", advice.Textf("to free their space, run %s", advice.StoreRemoveUnfollowed.With()))
 	}
 }
 

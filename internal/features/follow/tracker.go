@@ -360,7 +360,7 @@ func (t *tracker) publish(s admin.Followed, now time.Time) {
 	switch {
 	case before.InitialSync == nil && s.InitialSync != nil:
 		t.logged = now
-		t.log.Info("initial sync started; "+advice.States.With()+" shows its progress", "publishers", s.Behind)
+		t.log.Info("initial sync started", "publishers", s.Behind, "progress", advice.States.With())
 	case s.InitialSync != nil && !s.Paused && now.Sub(t.logged) >= logProgressEvery:
 		t.logged = now
 		t.log.Info("initial sync", "progress", ProgressBar(s),

@@ -85,15 +85,16 @@ func Explain(detail string, largest []admin.ProviderSize) string {
 	return detail + "; " + Describe(largest)
 }
 
-// Removal returns the end of the remedy for a full disk: the command that deletes the largest provider. It returns "" if there is none.
+// Removal returns the end of the remedy for a full disk: the command that deletes the largest provider. It is empty if there is none.
 // In a pool the command applies to all members, because the provider's content would otherwise return from its other replicas.
-func Removal(largest []admin.ProviderSize, inPool bool) string {
+func Removal(largest []admin.ProviderSize, inPool bool) advice.Text {
 	switch {
 	case len(largest) == 0:
-		return ""
+		return advice.Text{}
 	case inPool:
-		return "; if the largest provider is unwanted, block it and delete its content with " +
-			advice.PoolRemoveProvider.With(largest[0].Provider)
+		return advice.Textf("if the largest provider is unwanted, block it and delete its content with %s",
+			advice.PoolRemoveProvider.With(largest[0].Provider))
 	}
-	return "; if the largest provider is unwanted, delete its content with " + advice.StoreRemoveProvider.With(largest[0].Provider)
+	return advice.Textf("if the largest provider is unwanted, delete its content with %s",
+		advice.StoreRemoveProvider.With(largest[0].Provider))
 }

@@ -184,7 +184,7 @@ func (m *Member) adoptBackup() error {
 	}
 	if len(others) > 0 {
 		m.cfg.Log.Warn("lookups that find nothing return 503 until the other machines of the backup have joined, "+
-			"or you have given them up with "+m.cfg.setup().Complete(advice.PoolRemove.With()), "machines", others)
+			"or you have given them up with "+m.cfg.setup().Complete(advice.PoolRemove.With()).String(), "machines", others)
 	}
 	return m.cfg.markPoolRestored(wholePool)
 }

@@ -83,7 +83,7 @@ func parseToken(text string) (t token, err error) {
 // CreateToken writes the token of a pool that does not exist yet to a new file.
 func CreateToken(path string) error {
 	if _, err := os.Lstat(path); err == nil {
-		return fmt.Errorf("%s already exists; to replace the token of a pool, use %s", path, advice.RotateToken)
+		return advice.Errorf("%s already exists; to replace the token of a pool, use %s", path, advice.RotateToken.With())
 	}
 	_, err := secretfile.ReadOrCreate(path, []byte(newToken().text()+"\n"))
 	return err

@@ -33,7 +33,7 @@ func (n *Node) ready(isolated func(localURL string) bool) (ready bool, reason st
 	case <-n.caughtUp:
 	default:
 		if n.Indexer() == nil {
-			return false, "this machine's indexer does not start; " + advice.Health.With() + " gives the cause"
+			return false, "this machine's indexer does not start; " + advice.Health.With().String() + " gives the cause"
 		}
 		return false, "this machine is catching up with the other replicas"
 	}

@@ -106,7 +106,7 @@ func reportLost(s *state.State, fn func(Damage) error) error {
 	}
 	return fn(Damage{Part: partLost, What: fmt.Sprintf("postings of %.4f %% of all multihashes, lost to earlier damage", 100*lost),
 		Err: errors.New("lookups of the affected multihashes fail if they find nothing, " +
-			"until you re-index and run " + advice.StoreMarkWhole.With())})
+			"until you re-index and run " + advice.StoreMarkWhole.With().String())})
 }
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }

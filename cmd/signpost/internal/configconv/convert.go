@@ -323,7 +323,7 @@ func (conv *Conversion) replication() {
 	}
 	if hasPresets && a.PresetReplication != replication {
 		conv.note("Assignment.PresetReplication", "%s applies to preset publishers too; "+
-			"run %s for each of them", cliflag.Replication, advice.PoolReplication.With("PEERID", a.PresetReplication))
+			"run %s for each of them", cliflag.Replication, advice.PoolReplication.With("PEERID", a.PresetReplication).String())
 	}
 }
 
@@ -356,11 +356,11 @@ func (conv *Conversion) assignerPolicy() {
 	var commands []string
 	exception := advice.PoolDeny
 	if !policy.Allow {
-		commands = append(commands, advice.PoolDenyAll.With())
+		commands = append(commands, advice.PoolDenyAll.With().String())
 		exception = advice.PoolAllow
 	}
 	for _, id := range policy.Except {
-		commands = append(commands, exception.With(id))
+		commands = append(commands, exception.With(id).String())
 	}
 	if len(commands) > 0 {
 		conv.AddToDo("Assignment.Policy", "start the assigner, and before any announces arrive run: %s", strings.Join(commands, "; "))

@@ -70,7 +70,7 @@ var reportedSettings = []struct {
 		[]string{"Indexer.ShutdownTimeout"},
 		"after SIGTERM, Signpost keeps serving for the time set in drain-for, and then gives requests 5s to finish",
 	},
-	{[]string{"Indexer.UnfreezeOnStart"}, "run " + advice.Unfreeze.With() + ", which needs no restart"},
+	{[]string{"Indexer.UnfreezeOnStart"}, "run " + advice.Unfreeze.With().String() + ", which needs no restart"},
 	{
 		[]string{"Indexer.DHStoreURL", "Indexer.DHStoreClusterURLs", "Indexer.DHBatchSize", "Indexer.DHStoreHttpClientTimeout"},
 		"Signpost has no double-hashed lookups",

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
@@ -29,7 +30,9 @@ func Report(err error, setup advice.Setup, stderr io.Writer) int {
 		return 0
 	}
 	if said := Text(err); said != "" {
-		fmt.Fprintf(stderr, "signpost: %s\n", setup.Complete(said))
+		layout := screen.For(stderr, false)
+		layout.Setup = setup
+		fmt.Fprintf(stderr, "signpost: %s\n", layout.Suggest(advice.CommandsOf(err).In(said)))
 	}
 	if exit, ok := errors.AsType[cli.ExitCoder](err); ok {
 		return exit.ExitCode()

@@ -51,7 +51,7 @@ func (im *Import) carrySettings(r *Result, known storetheindex.Registry) error {
 		lostWrites = "storetheindex ran without a write-ahead log, so it may have lost its last writes at each stop"
 	}
 	r.note(true, lostWrites+", and its data does not show which writes were lost: "+
-		advice.AdResync.With("PEERID")+" restores a publisher's content")
+		advice.AdResync.With("PEERID").String()+" restores a publisher's content")
 	r.note(true, "signpost config import converts the other settings, such as listen addresses, gossip peers and the mirror")
 	return nil
 }
@@ -69,7 +69,7 @@ func (im *Import) carryPolicy(r *Result) error {
 	r.AnyPublisher = r.AnyPublisher && policy.Publish
 	if policy.Publish && !rules.Publish {
 		r.note(r.AnyPublisher,
-			"some publishers publish for other providers, which needs --"+cliflag.AnyPublisher+", or "+advice.PolicyPublish.With())
+			"some publishers publish for other providers, which needs --"+cliflag.AnyPublisher+", or "+advice.PolicyPublish.With().String())
 		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but no publisher did so; "+
 			"the indexer allows this only with --"+cliflag.AnyPublisher)
 	}
@@ -80,7 +80,7 @@ func (im *Import) carryPolicy(r *Result) error {
 		}
 	}
 	r.note(blocked > 0, "the policy blocks "+text.Count(blocked, "provider")+", whose content is imported but not returned by lookups")
-	r.note(!configconv.IsDefaultPolicy(rules), "the policy applies to this indexer only: "+advice.PolicyShow.With()+" prints it, "+
+	r.note(!configconv.IsDefaultPolicy(rules), "the policy applies to this indexer only: "+advice.PolicyShow.With().String()+" prints it, "+
 		"and doc/manual/policy.md says how to copy it to other indexers")
 	encoded, err := json.Marshal(rules)
 	if err != nil {

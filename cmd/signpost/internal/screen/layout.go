@@ -32,11 +32,15 @@ type Layout struct {
 	Width  int // terminal width; 0 disables abbreviation and omission
 	Colors bool
 	Names  map[string]string // names to show instead of peer IDs on a terminal
+	Setup  advice.Setup      // completes suggested commands
+
+	terminal *terminal // nil for other outputs
 }
 
 // For returns the Layout for output to w. If wide is true, nothing is abbreviated or omitted, even on a terminal.
 func For(w io.Writer, wide bool) (s Layout) {
 	if t, ok := w.(*terminal); ok {
+		s.terminal = t
 		s.Colors = os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 		if !wide {
 			s.Width = t.width()
@@ -56,9 +60,21 @@ func (s Layout) Lines(all string) string {
 	if s.Width == 0 {
 		return all
 	}
-	return advice.MapProse(all, func(prose string) string {
-		return text.ReplaceIDs(prose, func(id string) string { return cmp.Or(s.Names[id], text.Short(id)) })
-	})
+	var b strings.Builder
+	for _, part := range s.terminal.suggested().In(all).Parts() {
+		if !part.IsCommand {
+			part.Text = text.ReplaceIDs(part.Text, func(id string) string { return cmp.Or(s.Names[id], text.Short(id)) })
+		}
+		b.WriteString(part.Text)
+	}
+	return b.String()
+}
+
+// Suggest returns the words of a message with its commands completed. A terminal then neither abbreviates nor wraps those commands.
+func (s Layout) Suggest(message advice.Text) string {
+	words, commands := s.Setup.Complete(message).Unpack()
+	s.terminal.keepIntact(commands)
+	return words
 }
 
 // Cut sanitizes untrusted text. On a terminal, it also truncates the text to the given number of characters.
@@ -174,7 +190,7 @@ func (t *Text) Line(format string, args ...any) {
 }
 
 // foldTo wraps line at spaces to fit width, and indents the continuation lines. It never splits a word or a command.
-func foldTo(line string, indent, width int) string {
+func foldTo(line advice.Text, indent, width int) string {
 	all, last := "", ""
 	for _, word := range words(line) {
 		long := utf8.RuneCountInString(strings.TrimRight(word, " "))
@@ -187,9 +203,9 @@ func foldTo(line string, indent, width int) string {
 }
 
 // words splits a line after each space. A suggested command counts as one word, because it could not be copied with a line break.
-func words(line string) []string {
+func words(line advice.Text) []string {
 	all := []string{""}
-	for _, part := range advice.Split(line) {
+	for _, part := range line.Parts() {
 		pieces := []string{part.Text}
 		if !part.IsCommand {
 			pieces = strings.SplitAfter(part.Text, " ")

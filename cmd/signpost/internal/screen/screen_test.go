@@ -3,6 +3,8 @@ package screen
 import (
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 func TestLongLinesAreFoldedAtSpaces(t *testing.T) {
@@ -15,7 +17,7 @@ func TestLongLinesAreFoldedAtSpaces(t *testing.T) {
 		"at " + long + " and " + word:    "at " + long + "\n  and " + word,
 		strings.Repeat("w", 80) + " end": strings.Repeat("w", 80) + "\n  end",
 	} {
-		if got := foldTo(in, 2, Width); got != want {
+		if got := foldTo(advice.Plain(in), 2, Width); got != want {
 			t.Errorf("%q\nis  %q\nwant %q", in, got, want)
 		}
 	}
@@ -36,7 +38,7 @@ func TestLongLinesBreakAtSpaces(t *testing.T) {
 		{"\x1b[31mdown\x1b[0m  and of wide cells\n", "down  and of wide\n    cells\n"},
 		{"a question without a line end ", "a question without a line end "},
 	} {
-		if got := Fold(c[0], 20); got != c[1] {
+		if got := Fold(c[0], 20, ""); got != c[1] {
 			t.Errorf("%q became %q, want %q", c[0], got, c[1])
 		}
 	}

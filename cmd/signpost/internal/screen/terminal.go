@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // terminal writes to a terminal. It wraps long lines at spaces, and keeps the progress line below all other output.
@@ -22,6 +23,27 @@ type terminal struct {
 
 	mu       sync.Mutex
 	progress string
+	commands advice.Commands // see Layout.Suggest
+}
+
+// keepIntact adds to the suggested commands. It does nothing if t is nil.
+func (t *terminal) keepIntact(commands advice.Commands) {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.commands = commands.And(t.commands)
+}
+
+// suggested returns the commands that were last passed to keepIntact. There are none if t is nil.
+func (t *terminal) suggested() advice.Commands {
+	if t == nil {
+		return ""
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.commands
 }
 
 const (
@@ -64,7 +86,7 @@ func (t *terminal) width() int {
 func (t *terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	out := Fold(plainWithColors(string(p)), t.width())
+	out := Fold(plainWithColors(string(p)), t.width(), t.commands)
 	if t.progress != "" {
 		out = clearLine + out + t.progress
 	}
@@ -78,14 +100,14 @@ func (t *terminal) Write(p []byte) (int, error) {
 var coloring = regexp.MustCompile("\x1b\\[[0-9]+m")
 
 // Fold wraps newline-terminated lines at spaces to fit width. A line that is wrapped loses its colors. JSON, and
-// lines with carriage returns or other escape sequences, are left unchanged.
-func Fold(all string, width int) string {
+// lines with carriage returns or other escape sequences, are left unchanged. No command in intact is wrapped.
+func Fold(all string, width int, intact advice.Commands) string {
 	var b strings.Builder
 	for line := range strings.Lines(all) {
 		text, whole := strings.CutSuffix(line, "\n")
 		text = coloring.ReplaceAllString(text, "")
 		if whole && utf8.RuneCountInString(text) > width && !strings.ContainsAny(text, "\r\x1b") && !strings.ContainsAny(text[:1], "{[") {
-			line = foldTo(text, len(text)-len(strings.TrimLeft(text, " "))+4, width) + "\n"
+			line = foldTo(intact.In(text), len(text)-len(strings.TrimLeft(text, " "))+4, width) + "\n"
 		}
 		b.WriteString(line)
 	}
@@ -112,7 +134,7 @@ func FillHelp(width int) func(text string, indent int) string {
 		lines := strings.Split(text, "\n")
 		for n, line := range lines {
 			if !strings.HasPrefix(line, "  ") { // indented examples stay intact for copying
-				lines[n] = foldTo(line, 0, width-indent)
+				lines[n] = foldTo(advice.Plain(line), 0, width-indent)
 			}
 		}
 		return strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n"+strings.Repeat(" ", indent))
