@@ -465,6 +465,30 @@ func TestInvalidLookupParametersAreRejected(t *testing.T) {
 	}
 }
 
+// A CDN that ignores the query string would give a narrowed answer to all clients.
+func TestNarrowedAnswersAreNotCacheable(t *testing.T) {
+	t.Parallel()
+	stored := storeOf(deals(providerNumber(0), 3)...)
+	for name, h := range map[string]http.Handler{"alone": frontendOf(stored), "pool": frontendOf(poolOf(0, indexerOf(t, stored)))} {
+		for target, want := range map[string]bool{
+			cidRoute:                       true,
+			cidRoute + "?cascade=ipfs-dht": true,
+			cidRoute + "?limit=1":          false,
+			cidRoute + "?fallback=false":   false,
+			cidRoute + "?provider=" + providerNumber(1).ID.String():           false,
+			routingRoute + "?filter-protocols=transport-graphsync-filecoinv1": true,
+			routingRoute + "?filter-protocols=transport-bitswap":              false,
+			routingRoute + "?fallback=false":                                  false,
+		} {
+			for _, accept := range []string{api.MediaJSON, api.MediaNDJSON} {
+				if got := lookUp(t, h, target, accept).header.Get("Cache-Control"); strings.HasPrefix(got, "public") != want {
+					t.Errorf("%s, %s as %s: got %q, want cacheable: %t", name, target, accept, got, want)
+				}
+			}
+		}
+	}
+}
+
 // filteringClient imitates a Finder that a third party might write. It embeds a Client, and overrides Find to hide all results.
 type filteringClient struct{ *find.Client }
 

@@ -74,7 +74,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 	case partial != nil:
 		h.markPartial(w, partial)
 	case h.cfg.isComplete():
-		header.Set("Cache-Control", h.cfg.CachePolicy.Hit())
+		header.Set("Cache-Control", cacheControl(h.cfg.CachePolicy.Hit(), &q))
 		header["Vary"] = varyHit
 	}
 	// Do not overwrite the "Connection: close" that a draining server sets.
@@ -111,9 +111,18 @@ func (h *handler) jsonEncoding() answer.Encoding {
 func (h *handler) writeMiss(w http.ResponseWriter, q *selection.Query) {
 	h.metrics.missed.Inc()
 	if h.cfg.isComplete() {
-		w.Header().Set("Cache-Control", answer.MissCacheControl(h.cfg.CachePolicy, q))
+		w.Header().Set("Cache-Control", cacheControl(h.cfg.CachePolicy.Miss(), q))
 	}
 	api.Error(w, http.StatusNotFound, "no results for query")
+}
+
+// cacheControl returns the usual Cache-Control value, unless the query asks for only a part of the answer. A cache that ignores the query
+// string would serve that part to all clients.
+func cacheControl(usual string, q *selection.Query) string {
+	if q.LocalOnly || q.Narrows() {
+		return "no-store"
+	}
+	return usual
 }
 
 // format implements answer.Format for /cid and /multihash.

@@ -209,7 +209,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		h.recordOutcome(r, "found", nil)
 	case a.Streamed:
 	case a.Body == nil && !ndjson:
-		h.send(w, r, q, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err}, false)
+		h.send(w, r, q, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err, Filtered: a.Filtered}, false)
 	default:
 		h.send(w, r, q, a, ndjson)
 	}
@@ -260,10 +260,15 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, q *query, a *answ
 		answer.MarkPartial(header, partial.Header())
 	case a.Count == 0:
 		outcome = "empty"
-		header["Cache-Control"] = []string{answer.MissCacheControl(h.cache, &q.Query)}
+		header["Cache-Control"] = []string{h.cache.Miss()}
 	default:
 		header["Cache-Control"] = []string{h.cache.HitOrStale()}
 		header["Last-Modified"] = []string{fastpath.Date()}
+	}
+	// A cache that ignores the query string would serve these answers to all clients. Other filtered answers stay cacheable, because
+	// Kubo and Helia always send a filter.
+	if q.LocalOnly || a.Count == 0 && a.Filtered {
+		header["Cache-Control"] = []string{"no-store"}
 	}
 	h.recordOutcome(r, outcome, nil)
 	if ndjson {

@@ -71,15 +71,6 @@ func markSource(header http.Header, source string) {
 	}
 }
 
-// MissCacheControl returns the Cache-Control value for a miss. A miss that has skipped the fallback must not be cached, because a cache
-// that ignores the query string would serve it to all clients.
-func MissCacheControl(cache *api.CachePolicy, q *selection.Query) string {
-	if q.LocalOnly {
-		return "no-store"
-	}
-	return cache.Miss()
-}
-
 // Refuse writes the error response for a lookup that has no usable results, and returns the outcome:
 //
 //   - "denied" (410) if a denylist blocks the lookup;
