@@ -48,6 +48,9 @@ func configurableCommand(name string) *cli.Command {
 		}
 		c.App.Metadata[metaSettings] = s
 		noteStrayVariables(c.App)
+		if name == "serve" {
+			noteIgnoredVariables(c.App)
+		}
 		signal.Ignore(syscall.SIGPIPE) // unlike other commands, a daemon must survive a closed log pipe
 		return s.Explain(action(s.Ctx))
 	}
@@ -211,6 +214,20 @@ func noteStrayVariables(app *cli.App) {
 		if strings.HasPrefix(canonical, settings.EnvPrefix) && !slices.Contains(known, name) && !serviceLink.MatchString(name) {
 			fmt.Fprintf(app.ErrWriter, "note: the environment variable %s is not a setting; did you mean %s?\n",
 				text.Name(name), settings.Nearest(known, canonical))
+		}
+	}
+}
+
+// noteIgnoredVariables prints a note for each environment variable of a feature that only separate daemons have. signpost serve refuses
+// the flags of those features, but a variable may be meant for another daemon.
+func noteIgnoredVariables(app *cli.App) {
+	flags := slices.Concat(replacedInIndexer, replacedInAssigner, replacedInFrontend)
+	slices.Sort(flags)
+	for _, flag := range slices.Compact(flags) {
+		isOwn := slices.ContainsFunc(app.Command("serve").Flags, func(f cli.Flag) bool { return f.Names()[0] == flag })
+		if variable := settings.Env(flag)[0]; !isOwn && os.Getenv(variable) != "" {
+			fmt.Fprintf(app.ErrWriter, "note: signpost serve ignores the environment variable %s, which is for separate daemons\n",
+				variable)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store/objects"
 )
@@ -51,9 +52,9 @@ func checkPaths(c *cli.Context) error {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, syscall.ENOTDIR), err == nil && wantDir && !info.IsDir():
-			errs = append(errs, misused("--%s %s: a file is in the place of a directory; give another path", flag, path))
+			errs = append(errs, misused("--%s %s: a file is in the place of a directory; give another path", flag, text.Name(path)))
 		case err == nil && !wantDir && info.IsDir():
-			errs = append(errs, misused("--%s %s: this is a directory; give a file", flag, path))
+			errs = append(errs, misused("--%s %s: this is a directory; give a file", flag, text.Name(path)))
 		case err == nil && flag == flagData && hasFlag(c, flagDiskQuota):
 			errs = append(errs, checkDataDir(c))
 		}

@@ -173,7 +173,8 @@ func secretFiles(c *cli.Context, dataDir string, point admin.Checkpoint) (map[st
 			"keep a copy elsewhere", err, flagIndexSecret, flagWithoutSecret)
 	}
 	if store.SecretID(b) != point.Secret {
-		return nil, misused("--%s %s: this is not the indexer's secret; give the file that the indexer uses", flagIndexSecret, text.Name(secret))
+		return nil, misused("--%s %s: this is not the indexer's secret; give the file that the indexer uses",
+			flagIndexSecret, text.Name(secret))
 	}
 	files[snapshot.SecretFile] = secret
 	return files, nil

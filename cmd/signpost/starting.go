@@ -17,6 +17,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/standin"
@@ -144,10 +145,10 @@ func openMember(c *cli.Context, dir string) (*membership.Client, error) {
 			if c.Command.Name == "health" {
 				code = exitUnknown
 			}
-			return nil, cli.Exit(fmt.Sprintf("--%s %s: %s%s", flagData, dir, startingPrefix, waitingToJoin), code)
+			return nil, cli.Exit(fmt.Sprintf("--%s %s: %s%s", flagData, text.Name(dir), startingPrefix, waitingToJoin), code)
 		}
 	}
-	return nil, cli.Exit(fmt.Errorf("--%s %s: %w", flagData, dir, err), exitMisused)
+	return nil, cli.Exit(fmt.Errorf("--%s %s: %w", flagData, text.Name(dir), err), exitMisused)
 }
 
 // isSameDir reports whether two paths name the same directory, which need not exist.

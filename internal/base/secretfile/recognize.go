@@ -108,7 +108,9 @@ func RecognizeDir(dir string, entries []fs.DirEntry) string {
 			matches, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
 			return len(matches) == 0
 		}
-		_, found := slices.BinarySearchFunc(entries, pattern, func(e fs.DirEntry, name string) int { return strings.Compare(e.Name(), name) })
+		_, found := slices.BinarySearchFunc(entries, pattern, func(e fs.DirEntry, name string) int {
+			return strings.Compare(e.Name(), name)
+		})
 		return !found
 	}
 	for _, layout := range layouts {

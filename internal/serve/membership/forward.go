@@ -110,7 +110,8 @@ func (f forwarder) proxy(w http.ResponseWriter, r *http.Request, to Machine, has
 		Rewrite: func(p *httputil.ProxyRequest) {
 			p.SetURL(&url.URL{Scheme: "https", Host: to.Address, Path: string(f.service)})
 			p.Out.Header.Del("Authorization")
-			p.Out.Header[mount.PublicHeader] = r.Header[mount.PublicHeader] // the proxy drops any header that the client names in Connection
+			// The proxy drops any header that the client names in Connection.
+			p.Out.Header[mount.PublicHeader] = r.Header[mount.PublicHeader]
 		},
 		ModifyResponse: func(resp *http.Response) error {
 			timer.Stop()

@@ -37,7 +37,8 @@ const (
 	stdinList = "stdin"
 )
 
-var errEmptyList = errors.New("the list has no CIDs to advertise (with --" + cliflag.AllowEmpty + ", an empty file withdraws its previous list)")
+var errEmptyList = errors.New("the list has no CIDs to advertise (with --" + cliflag.AllowEmpty +
+	", an empty file withdraws its previous list)")
 
 // CIDList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
 // anything. An invalid list therefore has no effect, and a list from a pipe can be forwarded to the serving process again

@@ -210,7 +210,8 @@ func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
 		}
 		const maxNamed = 3
 		say.event("removed", map[string]any{"what": what, "ad": "", "kept": r.KeptBy},
-			"%s is no longer listed, but the same content stays published from %s", text.Name(what), text.Some(quoted(others), maxNamed, ", "))
+			"%s is no longer listed, but the same content stays published from %s",
+			text.Name(what), text.Some(quoted(others), maxNamed, ", "))
 	}
 	s.noteStillServed(ctx, before, say)
 	return nil

@@ -168,7 +168,8 @@ func (s *Settings) applyFile() error {
 		return nil
 	}
 	if len(s.File.sections) > 0 && !s.File.Has(s.Role.Name) {
-		fmt.Fprintf(s.Ctx.App.ErrWriter, "warning: %s has no section %s, so none of its settings apply\n", text.Name(s.File.path), s.Role.Name)
+		fmt.Fprintf(s.Ctx.App.ErrWriter, "warning: %s has no section %s, so none of its settings apply\n",
+			text.Name(s.File.path), s.Role.Name)
 	}
 	var problems problems
 	for _, f := range s.Command.Flags {
