@@ -310,6 +310,7 @@ func TestRoutingAnswersAsRecorded(t *testing.T) {
 	)
 	replay(t, exchanges(t, "indexstar-delegated-routing"), serve, []departure{
 		{"*", "GET 200", providers, "Cache-Control", "public, max-age=60, stale-while-revalidate=60, stale-if-error=120", "found answers may be kept a minute"},
+		{"*", "GET *", providers, "Cache-Control", "no-store", "a cache that ignores the filters would give this miss to all clients"},
 		{"*", "GET *", providers, "Cache-Control", "public, max-age=5", "content may be announced any moment"},
 		{"*", "GET 200", providers, "Last-Modified", "any", "the specification wants it"},
 		{"*", "GET 404", providers, "status", "200", empty},

@@ -158,7 +158,7 @@ func TestHealthNamesUnplacedPublisher(t *testing.T) {
 		ot.pool.Planner.Plan(time.Now())
 		return ot.says(health.AssignerNoRoom, time.Now())
 	}
-	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: delete the publisher from preset= in the pool file"; !strings.Contains(got, want) {
+	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen"; !strings.Contains(got, want) {
 		t.Errorf("bound to a frozen indexer: %q, want %q", got, want)
 	}
 	if err := ot.SetPool(ot.cfg.Members); err != nil {

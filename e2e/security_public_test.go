@@ -47,7 +47,7 @@ func (s *publicSweep) requests(t *testing.T) map[[2]string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parameter, all := regexp.MustCompile(`\{[^}]*\}`), make(map[[2]string]bool)
+	parameter, all := regexp.MustCompile(`\{[^}]*\}`), map[[2]string]bool{{http.MethodGet, "/"}: true}
 	for _, b := range s.subjects {
 		mh := b.Ads[0].Multihashes[0]
 		for _, value := range []string{b.ID.String(), b.Head.String(), mh.B58String(), harness.Raw(mh).String()} {

@@ -277,6 +277,7 @@ func TestWrongSignerIsRejectedUnlessPolicyAllows(t *testing.T) {
 
 	n2 := openNode(t, vfs.NewMem(), victim, stranger)
 	n2.i.cfg.MayPublish = func(peer.ID, peer.ID) bool { return true }
+	n2.i.cfg.MaySign = n2.i.cfg.MayPublish
 	n2.sync(victim)
 	n2.sync(stranger)
 	n2.wantGone(mhs)

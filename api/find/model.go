@@ -30,7 +30,7 @@ type ProviderResult struct {
 	// Unreachable is set if the indexer's last attempts to reach the result's publisher failed. Like Position, it is
 	// sent only to clients that set HeaderPosition.
 	Unreachable bool
-	// Source is empty if the server has indexed the result itself. Otherwise it is the URL of the server's fallback index, which
+	// Source is empty if the server has indexed the result itself. It is "fallback" if the server's fallback index has
 	// supplied the result. It is not part of the JSON form; a server sends it in the header X-Signpost-Source.
 	Source string `json:"-"`
 }

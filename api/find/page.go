@@ -78,7 +78,7 @@ type pageAnswer struct {
 	Below string // the path after the CID, which the lookup ignores
 	Took  string // duration of the lookup; empty if it ended with an error
 
-	Source  string // URL of the fallback index, if the results come from there
+	Source  string // set if the results come from the fallback index
 	Partial string // explains why results may be missing
 	Rows    []pageRow
 	LeftOut int // number of providers omitted from Rows

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
 // TestProblemsAreGroupedByCause checks that conditions with a common cause count as one problem. This applies when several daemons
@@ -45,12 +47,17 @@ func TestProblemsAreGroupedByCause(t *testing.T) {
 }
 
 func TestProblemKeepsTheCommandForEachIndexer(t *testing.T) {
+	at := func(from string, code Code, command advice.Command) Condition {
+		c := Condition{Code: code, From: from}
+		c.Remedy, c.Commands = advice.Textf("run %s", command.With(from)).Unpack()
+		return c
+	}
 	problems := Problems([]Condition{
-		{Code: Frozen, From: "a:1", Remedy: "run signpost pool unfreeze a:1"},
-		{Code: Frozen, From: "b:1", Remedy: "run signpost pool unfreeze b:1"},
+		at("a:1", Frozen, advice.PoolUnfreeze),
+		at("b:1", Frozen, advice.PoolUnfreeze),
 		{Code: Frozen, From: "c:1", Remedy: "raise --disk-quota"},
-		{Code: PoolNodeSilent, From: "d:1", Remedy: "run signpost pool remove d:1"},
-		{Code: PoolNodeSilent, From: "e:1", Remedy: "run signpost pool remove e:1"},
+		at("d:1", PoolNodeSilent, advice.PoolRemove),
+		at("e:1", PoolNodeSilent, advice.PoolRemove),
 	})
 	if len(problems) != 2 {
 		t.Fatalf("got %d problems, want 2", len(problems))

@@ -326,7 +326,7 @@ func TestHandlerReportsCompleteness(t *testing.T) {
 	}{
 		{"found", static{results: found}, "", "", 200, cacheFound, "", `{"Providers":[{"Addrs":`},
 		{"nothing", static{}, "", "", 200, cacheEmpty, "", `{"Providers":[]}`},
-		{"nothing left", static{results: found}, noMatch, "", 200, cacheEmpty, "", `{"Providers":[]}`},
+		{"nothing left", static{results: found}, noMatch, "", 200, "no-store", "", `{"Providers":[]}`},
 		{"found in part", static{results: found, err: missing}, "", "", 200, "no-store", "b, c", `{"Providers":[{"Addrs":`},
 		{"undecided", static{err: missing}, "", "", 503, "no-store", "b, c", "undecided: no answer from b, c\n"},
 		{"undecided what is left", static{results: found, err: missing}, noMatch, "", 503, "no-store", "b, c", "undecided: no answer from b, c\n"},
@@ -334,7 +334,7 @@ func TestHandlerReportsCompleteness(t *testing.T) {
 
 		{"stream", static{results: found}, "", ndjson, 200, cacheFound, "", `{"Addrs":`},
 		{"stream of nothing", static{}, "", ndjson, 200, cacheEmpty, "", ""},
-		{"stream of nothing left", static{results: found}, noMatch, ndjson, 200, cacheEmpty, "", ""},
+		{"stream of nothing left", static{results: found}, noMatch, ndjson, 200, "no-store", "", ""},
 		{"stream in part", static{results: found, err: missing}, "", ndjson, 200, "no-store", "b, c", `{"Addrs":`},
 		{"stream undecided", static{err: missing}, "", ndjson, 503, "no-store", "b, c", "undecided"},
 		{"stream broken at once", static{err: errBroken}, "", ndjson, 500, "no-store", "", "\n"},

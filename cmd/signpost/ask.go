@@ -141,9 +141,17 @@ func show(c *cli.Context, answer any, format func(screen.Layout) string) error {
 	return err
 }
 
+// printedDone is an assigner.Done whose commands are completed.
+type printedDone struct {
+	Text     string
+	DryRun   bool   `json:",omitzero"`
+	Note     string `json:",omitempty"`
+	Proposal string `json:",omitempty"`
+}
+
 // printDone reports what a command has done. It prints text to stderr or, with --json, JSON to stdout.
-func printDone(c *cli.Context, d assigner.Done) error {
-	d.Text, d.Note, d.Commands = suggest(c, d.Commands.In(d.Text)), suggest(c, d.Commands.In(d.Note)), ""
+func printDone(c *cli.Context, done assigner.Done) error {
+	d := printedDone{suggest(c, done.Commands.In(done.Text)), done.DryRun, suggest(c, done.Commands.In(done.Note)), done.Proposal}
 	if c.Bool(flagJSON) {
 		return show(c, d, nil)
 	}

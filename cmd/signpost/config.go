@@ -16,6 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
@@ -334,7 +335,11 @@ func checkFlag(c *cli.Context, name string) (err error) {
 	case flagTLSCert:
 		_, err = readTLS(c, discardLogger)
 	case flagAdminToken:
-		_, err = adminCallers(c, discardLogger)
+		if c.String(flagListenAdmin) != "" {
+			_, err = adminCallers(c, discardLogger)
+		} else if value != "" { // a frontend has no admin port, and only presents the token
+			_, err = admin.ReadTokenFile(value)
+		}
 	case flagIndexSecret:
 		if _, missing := os.Stat(value); value != "" && !os.IsNotExist(missing) { // a missing file is created at startup
 			_, err = loadSecret(value)

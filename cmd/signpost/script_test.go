@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +35,8 @@ func ranAside(t *testing.T) bool {
 	}
 	short := fmt.Sprint("-test.short=", testing.Short())
 	cmd := exec.CommandContext(t.Context(), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", short)
-	cmd.Env = append(os.Environ(), variable+"="+t.Name())
+	isSetting := func(v string) bool { return strings.HasPrefix(v, "SIGNPOST_") } // a daemon would print a note about SIGNPOST_GOLDEN
+	cmd.Env = append(slices.DeleteFunc(os.Environ(), isSetting), variable+"="+t.Name())
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name()+" ")) {
 		t.Errorf("%v:\n%s", err, out)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/importer"
 )
@@ -46,7 +45,7 @@ func shapes(t *testing.T) string {
 		{"config import", jsonFields(importedConfig{})},
 		{"version", "`{Version}`"},
 		{"serve, dev, indexer, assigner, frontend", "the line that a daemon prints once it serves, " + jsonFields(readyLine{}) + "; without a terminal it is JSON anyway"},
-		{"all others", "what was done: " + jsonFields(assigner.Done{})},
+		{"all others", "what was done: " + jsonFields(printedDone{})},
 	}
 	var b strings.Builder
 	b.WriteString("\nWith `--json` a command prints JSON on stdout, with the field names of the [HTTP API](../../api/openapi/openapi.json). Errors and notes stay on stderr.\n\n" +

@@ -36,7 +36,7 @@ type Answer struct {
 	Count int
 	// LeftOut is the value of HeaderLeftOut, or empty if the answer is not truncated.
 	LeftOut string
-	// Source names the fallback index if all records come from there; see HeaderSource.
+	// Source is set if all records come from the fallback index; see HeaderSource.
 	Source string
 	// Filtered is true if the query's filters excluded some records of the multihash.
 	Filtered bool

@@ -69,7 +69,7 @@ func newAnonymousView(p *page.Pool) *anonymousView {
 		v.pool.Assigners[n].Name = fmt.Sprint("assigner ", n+1)
 	}
 	for n := range v.pool.Problems {
-		v.pool.Problems[n].Remedy, v.pool.Problems[n].Commands = "", ""
+		v.pool.Problems[n].Remedy = ""
 	}
 	return v
 }

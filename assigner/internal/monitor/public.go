@@ -27,14 +27,14 @@ var public = newAllowlist(map[reflect.Type]string{
 	reflect.TypeFor[judge.Judgement](): "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",
 	reflect.TypeFor[judge.Subjects]():  "At",
 	reflect.TypeFor[page.Event]():      "Time Kind Publisher Indexer From Text Error",
-	reflect.TypeFor[page.Action]():     "Label Do Ask Commands Field FieldLabel Apart",
+	reflect.TypeFor[page.Action]():     "Label Do Ask Field FieldLabel Apart",
 	reflect.TypeFor[page.Detail]():     "ID Places Standing Waiting Events",
 	reflect.TypeFor[page.Place]():      "Node State Role Continued Since Height Lag Filling Rate LastError",
 	reflect.TypeFor[page.Turn]():       "Since Until State Why",
 	reflect.TypeFor[page.Chart]():      "Over Values",
 
 	// Monitor.problems writes separate texts for the public.
-	reflect.TypeFor[page.Problem](): "Severity Code Text Remedy Commands Since Places More Effects",
+	reflect.TypeFor[page.Problem](): "Severity Code Text Remedy Since Places More Effects",
 	reflect.TypeFor[page.Trouble](): "Name Text Missing Moves Actions",
 })
 

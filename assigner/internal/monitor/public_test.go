@@ -79,9 +79,11 @@ func hidden[T any](t *testing.T) []string {
 // field public, list it in public.go and remove it from this test.
 func TestPublicViewHasOnlyListedFields(t *testing.T) {
 	for got, want := range map[string]string{
-		strings.Join(hidden[page.Pool](t), " "): ".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups " +
-			".Assigners.PartialShare .Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Measured " +
-			".Planned .Proposals .Rest .Spare .Steps.Last .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
+		strings.Join(hidden[page.Pool](t), " "): ".Actions.Commands " +
+			".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups .Assigners.PartialShare " +
+			".Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Actions.Commands .Nodes.Measured " +
+			".Planned .Problems.Commands .Problems.Places.Actions.Commands .Proposals .Rest .Spare .Steps.Last " +
+			".Tasks.Actions.Commands .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
 			".Vitals.AskedSlowest .Vitals.AskedSlowestSeconds .Vitals.FailedShare .Vitals.FailureCause .Vitals.FallbackHits " +
 			".Vitals.LocalHits .Vitals.PartialShare",
 		strings.Join(hidden[page.Detail](t), " "): ".Actions .Bound .Explained .Next .Refused .Underway .Whole .Wished",

@@ -13,7 +13,7 @@ import (
 func findMany(t *testing.T, ix, other *index, keys, providers int) {
 	for n := range keys {
 		other.add(n, record(fmt.Sprint(min(n, providers-1))))
-		ix.expect(t, "/cid/"+cidOf(n), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf(n), 200, fromOther)
 	}
 }
 
@@ -43,7 +43,7 @@ func TestOutageThatOnlyEarlierHitsReveal(t *testing.T) {
 		for _, idle := range []time.Duration{time.Minute, 30 * time.Minute} {
 			time.Sleep(idle)
 			ix.expect(t, "/cid/"+cidOf("uncached"), 503, "")
-			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 			ix.expect(t, "/routing/v1/providers/"+cidOf("uncached"), 503, "")
 			if got := ix.warning(); !strings.Contains(got, "recently found") {
 				t.Errorf("got the warning %q, want one about the lost keys", got)
@@ -66,7 +66,7 @@ func TestWithdrawnContentIsNoOutage(t *testing.T) {
 		"all but one key": {found: maxCanaries, withdrawn: maxCanaries - 1},
 		"all keys, until the next hit": {maxCanaries, maxCanaries, func(t *testing.T, ix *index) {
 			time.Sleep(2 * idleProbeInterval)
-			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 			time.Sleep(2 * probeInterval)
 		}},
 		"all keys of one provider": {maxCanaries, maxCanaries, func(*testing.T, *index) {

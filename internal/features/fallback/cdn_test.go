@@ -89,7 +89,7 @@ func TestCDNDoesNotHideLostContent(t *testing.T) {
 		time.Sleep(time.Minute)
 		ix.expect(t, "/cid/"+cidOf("new"), 404, "")
 		time.Sleep(cdnMissLifetime)
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 	})
 }
 

@@ -43,9 +43,9 @@ func (f *finder) ForwardingNotice() string {
 	case u == nil:
 		return ""
 	case u.target.Merge:
-		return "Lookups are also sent to the fallback index " + u.name + ", whose results are included."
+		return "Lookups are also sent to another index, whose results are included."
 	}
-	return "Lookups that have no result here are sent to the fallback index " + u.name + "."
+	return "Lookups that have no result here are sent to another index."
 }
 
 // Find implements find.Finder.

@@ -34,7 +34,7 @@ func TestEveryRouteFallsBack(t *testing.T) {
 		ix.expectSent(t, 0)
 		remote := provider("remote").String()
 		for _, path := range append(lookupPaths("theirs"), "/routing/v1/peers/"+remote) {
-			body := ix.expect(t, path, 200, otherURL).Body.String()
+			body := ix.expect(t, path, 200, fromOther).Body.String()
 			if !strings.Contains(body, remote) || !strings.Contains(body, "provider.invalid") || strings.Contains(body, "10.0.0.1") {
 				t.Errorf("%s: got %s, want the provider with only its public address", path, body)
 			}
@@ -48,13 +48,14 @@ func TestEveryRouteFallsBack(t *testing.T) {
 		}
 		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
 		ix.expect(t, "/providers/"+remote, 404, "")
-		ix.expect(t, "/cid/"+cidOf("ours")+"?provider="+remote, 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("ours")+"?provider="+remote, 200, fromOther)
 		ix.expect(t, "/routing/v1/providers/"+cidOf("theirs")+"?filter-addrs=quic-v1", 200, "")
-		if page := ix.do(http.MethodGet, "/?q="+cidOf("theirs"), nil).Body.String(); !strings.Contains(page, otherURL) {
-			t.Errorf("the search page does not name the source:\n%s", page)
+		if page := ix.do(http.MethodGet, "/?q="+cidOf("theirs"), nil).Body.String(); !strings.Contains(page, "from its fallback") {
+			t.Errorf("the search page does not give the source:\n%s", page)
 		}
-		if page := ix.do(http.MethodGet, "/", nil).Body.String(); !strings.Contains(page, "sent to the fallback index "+otherURL) {
-			t.Errorf("the home page does not mention the fallback:\n%s", page)
+		page := ix.do(http.MethodGet, "/", nil).Body.String()
+		if !strings.Contains(page, "sent to another index") || strings.Contains(page, "other.invalid") {
+			t.Errorf("want the home page to mention the fallback without its address:\n%s", page)
 		}
 		b := ix.batch(t, "ours", "theirs", "absent")
 		if len(b.MultihashResults) != 2 || len(b.Unknown) > 0 || !slices.Equal(b.Fallback, []string{cidOf("theirs")}) {
@@ -160,7 +161,7 @@ func TestBlocksAndDenylistApply(t *testing.T) {
 		ix.expectSent(t, 0)
 		ix.expect(t, "/cid/"+cidOf("denied provider"), 410, "")
 
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 		blocked = provider("remote")
 		ix.expect(t, "/cid/"+cidOf("theirs"), 404, "")
 		ix.expect(t, "/routing/v1/peers/"+blocked.String(), 200, "")
@@ -172,7 +173,7 @@ func TestBlocksAndDenylistApply(t *testing.T) {
 		other.missErr = &find.DeniedError{Kind: find.DenyMultihash}
 		ix.expect(t, "/cid/"+cidOf("denied there"), 410, "")
 		ix.add("mixed", record("denied"))
-		ix.expect(t, "/cid/"+cidOf("mixed"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("mixed"), 200, fromOther)
 		if b := ix.batch(t, "mixed"); len(b.MultihashResults) != 1 || len(b.MultihashResults[0].ProviderResults) != 1 {
 			t.Errorf("got the batch %+v, want the allowed record", b)
 		}
@@ -190,7 +191,7 @@ func TestInconclusiveLookupIsNeverAMiss(t *testing.T) {
 			ix, other := newPair(t, Config{})
 			ix.missErr, other.missErr = errs[0], errs[1]
 			ix.expect(t, "/cid/"+cidOf("absent"), 503, "")
-			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 			if b := ix.batch(t, "theirs", "absent"); !slices.Equal(b.Unknown, []string{cidOf("absent")}) {
 				t.Errorf("got the batch %+v, want one unknown key", b)
 			}
@@ -230,7 +231,7 @@ func TestIndexesThatNameEachOtherDoNotLoop(t *testing.T) {
 				time.Sleep(time.Minute)
 				a.expectSent(t, 1)
 				b.expectSent(t, 1)
-				a.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+				a.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 			})
 		})
 	}
@@ -246,7 +247,7 @@ func TestClientRecognizesResultsOfTheFallback(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for localOnly, want := range map[bool][]string{false: {"", otherURL, otherURL}, true: {""}} {
+		for localOnly, want := range map[bool][]string{false: {"", fromOther, fromOther}, true: {""}} {
 			q := selection.Query{LocalOnly: localOnly}
 			b, err := client.SelectBatch(t.Context(), []multihash.Multihash{hash("ours"), hash("theirs")}, q)
 			if err != nil {

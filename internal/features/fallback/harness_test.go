@@ -30,6 +30,7 @@ import (
 
 const (
 	otherURL     = "http://other.invalid"
+	fromOther    = "fallback" // the value of headerSource
 	headerSource = "X-Signpost-Source"
 )
 

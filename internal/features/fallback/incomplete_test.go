@@ -37,7 +37,7 @@ func TestMissOfAnIncompleteIndexIsInconclusive(t *testing.T) {
 		downstream := newIndex(t, Config{})
 		downstream.fallBackTo(t, ix.ServeHTTP)
 		downstream.expect(t, "/cid/"+cidOf("absent"), 503, "")
-		downstream.expect(t, "/cid/"+cidOf("ours"), 200, otherURL)
+		downstream.expect(t, "/cid/"+cidOf("ours"), 200, fromOther)
 
 		ix.fallBackTo(t, newIndex(t, Config{}).ServeHTTP)
 		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")

@@ -185,7 +185,7 @@ func (u *upstream) request(client netip.Addr, k key, hasToken bool, progress fun
 	})
 	if denied, ok := errors.AsType[*find.DeniedError](err); ok {
 		const maxReason = 256
-		reason := api.PlainText(fmt.Sprintf("the fallback index %s reports: %v", u.name, denied), maxReason)
+		reason := api.PlainText(fmt.Sprintf("the fallback index reports: %v", denied), maxReason)
 		return reply{denied: &find.DeniedError{Kind: find.DenyMultihash, Reason: reason}, bytes: len(reason)}
 	}
 	r := b.reply
@@ -255,6 +255,6 @@ func (u *upstream) adopt(r find.ProviderResult) find.ProviderResult {
 		ContextID: r.ContextID,
 		Metadata:  r.Metadata,
 		Provider:  &peer.AddrInfo{ID: r.Provider.ID, Addrs: addrs},
-		Source:    u.name,
+		Source:    selection.FallbackBackend,
 	}
 }

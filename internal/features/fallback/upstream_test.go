@@ -80,7 +80,7 @@ func TestLateResponseServesTheRetry(t *testing.T) {
 		ix.fallBackTo(t, delayed(12*time.Second, other))
 		ix.expect(t, "/cid/"+cidOf("theirs"), 503, "")
 		time.Sleep(5 * time.Second)
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 	})
 }
 
@@ -89,7 +89,7 @@ func TestLookupsShareARequest(t *testing.T) {
 		status   int
 		source   string
 		lifetime time.Duration
-	}{"theirs": {200, otherURL, time.Minute}, "absent": {404, "", 5 * time.Second}} {
+	}{"theirs": {200, fromOther, time.Minute}, "absent": {404, "", 5 * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {
 			ix, other := newPair(t, Config{})
 			ix.fallBackTo(t, delayed(500*time.Millisecond, other))
@@ -119,7 +119,7 @@ func TestRequestRevealsOnlyTheKey(t *testing.T) {
 			}
 			other.ServeHTTP(w, r)
 		})
-		ix.expect(t, "/cid/"+cidOf("theirs")+"?limit=1&private=1", 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs")+"?limit=1&private=1", 200, fromOther)
 	})
 }
 
@@ -136,7 +136,7 @@ func TestRetryAfterPausesRequests(t *testing.T) {
 				t.Errorf("status %d: got %d requests, want at most %d", status, got, maxSent)
 			}
 			time.Sleep(persistentErrors * time.Second)
-			ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+			ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 			time.Sleep(failureMemory)
 			if got := ix.warning(); got != "" {
 				t.Errorf("got the warning %q after the recovery", got)
@@ -166,7 +166,7 @@ func TestErrorOfOneKeyAffectsNoOther(t *testing.T) {
 			ix.expect(t, "/cid/"+cidOf("unlucky"), 503, "")
 			time.Sleep(time.Second)
 		}
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
 	})
 }
@@ -207,7 +207,7 @@ func TestURLsOfAFollowedIndexWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 		ix.expectSent(t, 3) // only the first lookup is redirected
 
 		ix.fallBackTo(t, http.NotFound)
@@ -256,7 +256,7 @@ func TestOneClientCannotUseTheWholeRate(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 		lookups.Wait()
 	})
 }
@@ -291,8 +291,8 @@ func TestLargeResponseIsTruncated(t *testing.T) {
 		last := record("last")
 		lastLine, _ := last.MarshalJSON()
 		ix.fallBackTo(t, respond(200, "Content-Type", api.MediaNDJSON, strings.Repeat(string(line)+"\n", 300)+string(lastLine)))
-		ix.expect(t, "/cid/"+cidOf("theirs")+"?provider="+provider("last").String(), 200, otherURL)
-		if w := ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL); w.Header().Get(find.HeaderLeftOut) == "" {
+		ix.expect(t, "/cid/"+cidOf("theirs")+"?provider="+provider("last").String(), 200, fromOther)
+		if w := ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther); w.Header().Get(find.HeaderLeftOut) == "" {
 			t.Errorf("got the headers %v, want %s", w.Header(), find.HeaderLeftOut)
 		}
 		ix.expect(t, "/cid/"+cidOf("theirs")+"?provider="+provider("omitted").String(), 503, "")

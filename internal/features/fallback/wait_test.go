@@ -27,10 +27,10 @@ func TestSlowIndexAnswersTheFirstLookup(t *testing.T) {
 			for n := range 10 {
 				other.add(n, record("remote"))
 				ix.expect(t, lookupPaths("absent")[0], 404, "")
-				ix.expect(t, "/routing/v1/providers/"+cidOf(n), 200, otherURL)
+				ix.expect(t, "/routing/v1/providers/"+cidOf(n), 200, fromOther)
 				time.Sleep(time.Duration(n) * time.Second)
 			}
-			ix.expect(t, "/routing/v1/peers/"+provider("remote").String(), 200, otherURL)
+			ix.expect(t, "/routing/v1/peers/"+provider("remote").String(), 200, fromOther)
 			expectProviders(t, ix.get(lookupPaths("ours")[2], "Accept", api.MediaNDJSON).Body.String(), 1, 1)
 			if b := ix.batch(t, "theirs", "neither"); len(b.MultihashResults) != 1 || len(b.Unknown) > 0 {
 				t.Errorf("delay %v: got the batch %+v, want one hit and one miss", delay, b)
@@ -90,7 +90,7 @@ func TestUnresponsiveIndexDelaysNoLookup(t *testing.T) {
 				}
 
 				time.Sleep(time.Until(recovery) + 3*time.Second)
-				ix.expect(t, "/cid/"+cidOf("theirs"), 200, otherURL)
+				ix.expect(t, "/cid/"+cidOf("theirs"), 200, fromOther)
 				ix.expect(t, "/cid/"+cidOf("absent"), 404, "")
 			})
 		})
@@ -108,7 +108,7 @@ func TestHitsWorkWhileMissesHang(t *testing.T) {
 		time.Sleep(time.Minute)
 		ix.expect(t, "/cid/"+cidOf("theirs"), 503, "") // nothing has shown yet that the index finds anything
 		time.Sleep(time.Minute)
-		ix.expect(t, "/cid/"+cidOf("later"), 200, otherURL)
+		ix.expect(t, "/cid/"+cidOf("later"), 200, fromOther)
 	})
 }
 
@@ -173,7 +173,7 @@ func TestResultsDoNotWaitForTheEndOfAStream(t *testing.T) {
 				t.Fatal(err)
 			}
 			start := time.Now()
-			ix.expect(t, "/cid/"+cidOf("as JSON"), 200, otherURL)
+			ix.expect(t, "/cid/"+cidOf("as JSON"), 200, fromOther)
 			if took := time.Since(start); took > 5*time.Second {
 				t.Errorf("%d results: JSON took %v, want at most the 5 s of indexstar", count, took)
 			}
