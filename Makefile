@@ -335,7 +335,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	@$(MAKE) kubernetes
 
 sim: ## simulate full-size pools in virtual time, for the tables and plots of doc/reference/scale.md
-	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/sim -plots $(CURDIR)/doc/reference
+	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 2h -v ./assigner/internal/plansim -plots $(CURDIR)/doc/reference
 
 tools: ## install the programs that e2e needs, or print how to: Chromium, curl, nginx, HAProxy, promtool; as root, also iproute2 and nftables
 	@e2e/scripts/tools.sh

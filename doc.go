@@ -37,7 +37,7 @@
 // # Implementation details
 //
 // The other packages, and some names in the packages above, exist for Signpost's own components. Their documentation
-// says so. They keep working in later releases, but new programs should not use them.
+// says so. They can change in any release.
 //
 // [examples]: https://github.com/signpost-index/signpost/blob/main/doc/reference/go.md
 package signpost

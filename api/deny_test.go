@@ -15,10 +15,10 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/api/internal/fanout"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 // denied wraps f in a denylist that consists of the given lines. If lines is empty, it returns f unchanged.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 // ending is a fixture whose answers end with an error.

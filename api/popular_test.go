@@ -28,11 +28,11 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/features/routing"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 // fixture is a Finder with fixed contents, usually those of a recorded response.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/api/internal/fanout"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 // truths lists the ways in which a backend can respond to a lookup or fail.

@@ -12,7 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 )
 
 func TestForwardSendsEveryAnnounceToConfiguredURLs(t *testing.T) {
@@ -22,7 +23,7 @@ func TestForwardSendsEveryAnnounceToConfiguredURLs(t *testing.T) {
 		s.announces.ForwardURLs = []string{"http://one.example/path", "http://hung.example"}
 		var mu sync.Mutex
 		got := make(map[string]int) // guarded by mu
-		s.other = func(ctx context.Context, u string, an announce.Announce) error {
+		s.other = func(ctx context.Context, u string, an message.Announce) error {
 			if u == "http://hung.example" {
 				<-ctx.Done()
 				return ctx.Err()
@@ -51,12 +52,12 @@ func TestForwardSendsEveryAnnounceToConfiguredURLs(t *testing.T) {
 }
 
 func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
-	open := func(seed int64, peers ...*announce.Gossip) *announce.Gossip {
-		cfg := announce.GossipConfig{Key: realKey(t, seed), Listen: []string{"/ip4/127.0.0.1/tcp/0"}}
+	open := func(seed int64, peers ...*gossip.Node) *gossip.Node {
+		cfg := gossip.Config{Key: realKey(t, seed), Listen: []string{"/ip4/127.0.0.1/tcp/0"}}
 		for _, p := range peers {
 			cfg.Peers = append(cfg.Peers, peer.AddrInfo{ID: p.ID(), Addrs: p.Host().Addrs()})
 		}
-		g, err := announce.OpenGossip(cfg)
+		g, err := gossip.Open(cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,11 +66,11 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 	}
 	listener := open(31)
 	ours := open(32, listener)
-	heard := make(chan announce.Announce, 10)
+	heard := make(chan message.Announce, 10)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_ = listener.Run(ctx, func(_ context.Context, an announce.Announce) error { heard <- an; return nil })
+		_ = listener.Run(ctx, func(_ context.Context, an message.Announce) error { heard <- an; return nil })
 	})
 	defer wg.Wait()
 	defer cancel()
@@ -81,7 +82,7 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 	}
 	p := realID(t, 1)
 	for range 2 { // send the same announce twice; the assigner must gossip it only once
-		if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "1")); err != nil {
+		if err := message.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "1")); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -97,7 +98,7 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 		}
 	}
 	gossiped("1") // wait for the first announce, because the next one could otherwise replace it in the queue
-	if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "2")); err != nil {
+	if err := message.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "2")); err != nil {
 		t.Fatal(err)
 	}
 	http.DefaultClient.CloseIdleConnections()

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // quotaFacts returns the state of an indexer that has used the given percentage of a quota of 1 GiB, and freezes at 95 %.
@@ -72,7 +72,7 @@ func TestHealthSaysHowManyIndexersToAdd(t *testing.T) {
 			if got := a.monitor.Summary(time.Now(), false).Vitals.Needed.Count(); got != tc.machines {
 				t.Errorf("the pool's status asks for %d machines, want %d", got, tc.machines)
 			}
-			_, html := ask(t, a.monitor.Handler(page.Operate), http.MethodGet, "/", "127.0.0.1", "")
+			_, html := ask(t, a.monitor.Handler(poolpage.Operate), http.MethodGet, "/", "127.0.0.1", "")
 			html = strings.ToLower(strings.ReplaceAll(html, "\u00a0", " "))
 			if tc.remedy == "" {
 				if report.Severity != health.Info || report.Doubt != "" || strings.Contains(html, "full now") {

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
@@ -28,7 +29,7 @@ type PoolCoverage struct {
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
-	State State
+	State events.State
 	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer has no roles
 	// API, and so does not report which parts of each chain it stores.
 	Known bool

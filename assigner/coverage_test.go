@@ -41,13 +41,13 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 	if err := json.Unmarshal(w.Body.Bytes(), &c); err != nil || w.Code != http.StatusOK || len(c.Members) != 3 {
 		t.Fatalf("%d %s %v", w.Code, w.Body, err)
 	}
-	if m := c.Members[0]; m.ID != x || m.State != StateDown || !m.Known || len(m.Publishers) != 1 || m.Publishers[0].Ranges[0].To != "m" || m.Publishers[0].More {
+	if m := c.Members[0]; m.ID != x || m.State != pool.StateDown || !m.Known || len(m.Publishers) != 1 || m.Publishers[0].Ranges[0].To != "m" || m.Publishers[0].More {
 		t.Errorf("one that is down: %+v", m)
 	}
-	if m := c.Members[1]; m.ID != y || m.State != StateActive || m.Publishers[0].Role != admin.RoleOwner || !m.Publishers[0].More {
+	if m := c.Members[1]; m.ID != y || m.State != pool.StateActive || m.Publishers[0].Role != admin.RoleOwner || !m.Publishers[0].More {
 		t.Errorf("one that lags: %+v", m)
 	}
-	if m := c.Members[2]; m.Known || m.State != StateUnknown || len(m.Publishers) != 0 {
+	if m := c.Members[2]; m.Known || m.State != pool.StateUnknown || len(m.Publishers) != 0 {
 		t.Errorf("one never read: %+v", m)
 	}
 }

@@ -9,6 +9,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -21,14 +24,14 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		defer func() { u.Close() }()
 		u.tick(false)
 		bad := u.nodes[0]
-		view := func() (ix Indexer, steps []Step) {
+		view := func() (ix plan.Indexer, steps []plan.Step) {
 			v := u.pool.Planner.Peek(time.Now())
 			for _, x := range v.Indexers {
 				if x.ID == bad.id {
 					ix = x
 				}
 			}
-			return ix, Plan(v)
+			return ix, plan.Plan(v)
 		}
 		crash := func() {
 			bad.started = time.Now()
@@ -46,18 +49,18 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		if ix, steps := view(); ix.Reachable || !ix.Crashing || ix.Lost || len(steps) > 0 {
 			t.Errorf("after %d restarts: %+v, %v", pool.CrashLimit, ix, steps)
 		}
-		said, _ := u.events.Find(EventQuery{Limit: 100})
+		said, _ := u.events.Find(events.Query{Limit: 100})
 		if last := said[len(said)-1]; last.Indexer != bad.id || !strings.Contains(last.Text, "it has restarted 5 times within 10m") {
 			t.Errorf("the last event is %+v", last)
 		}
-		if m, _, _ := u.members(time.Now()); m[0].State != StateCrashing || !strings.Contains(m[0].Error, "5 times") {
+		if m, _, _ := u.members(time.Now()); m[0].State != pool.StateCrashing || !strings.Contains(m[0].Error, "5 times") {
 			t.Errorf("it is shown as %+v", m[0])
 		}
 		if why := u.says(health.PoolNodeSilent, time.Now()); !strings.Contains(why, "is crashing") {
 			t.Errorf("health says %q", why)
 		}
-		x := Explain(u.pool.Planner.Peek(time.Now()), realID(t, 12))
-		if x.Places[0].State != StateCrashing && x.Places[1].State != StateCrashing {
+		x := control.Explain(u.pool.Planner.Peek(time.Now()), realID(t, 12))
+		if x.Places[0].State != pool.StateCrashing && x.Places[1].State != pool.StateCrashing {
 			t.Errorf("explained as %+v", x.Places)
 		}
 		u.unheld = true
@@ -67,7 +70,7 @@ func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 		ix, steps := view()
 		var gets []peer.ID
 		for _, s := range steps {
-			if s.Kind == Assign {
+			if s.Kind == plan.Assign {
 				gets = append(gets, s.Indexer)
 			}
 		}

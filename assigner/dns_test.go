@@ -11,6 +11,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 // serveDNS runs a DNS server for records until the test ends, and returns its address.
@@ -86,26 +87,27 @@ func TestDNSUsesConfiguredServer(t *testing.T) {
 		"p.test.": {&dnsmessage.AResource{A: [4]byte{10, 0, 0, 2}}, &dnsmessage.AResource{A: [4]byte{10, 0, 0, 1}}, &dnsmessage.AAAAResource{AAAA: [16]byte{0xfd, 15: 1}}},
 		"s.test.": {srvRecord("p.test.", 7), srvRecord("gone.test.", 8)},
 	})
-	n, err := NewNames(addr)
+	resolver, err := members.NewResolver(addr, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+	known := members.Names{Ask: resolver, Note: func(string, error) {}, Keep: func(admin.PoolMember, time.Duration) bool { return false }}
 	const names = "dns=p.test find-port=1 ingest-port=2 admin-port=3\nsrv=s.test find-port=1 ingest-port=2\ndns=gone.test find-port=1 ingest-port=2 admin-port=3\n"
 	for lines, want := range map[string]string{
 		names: "http://10.0.0.1:3 http://10.0.0.2:3 http://[fd00::1]:3 http://10.0.0.1:7",
 		// The added line names p.test directly, so it replaces the three members that dns=p.test resolves to.
 		names + "find=p.test:1 ingest=p.test:2 admin=p.test:3": "http://10.0.0.1:7 http://p.test:3",
 	} {
-		members, errs := n.Members(t.Context(), poolLines(t, lines), 0)
+		errs := known.LookUp(t.Context(), poolLines(t, lines))
 		var got []string
-		for _, m := range members {
+		for _, m := range known.Members(poolLines(t, lines)) {
 			got = append(got, m.Admin)
 		}
 		if strings.Join(got, " ") != want || len(errs) != 1 || errs["gone.test"] == nil || !strings.Contains(errs["gone.test"].Error(), addr) {
 			t.Errorf("got %v, %v; want %s", got, errs, want)
 		}
 	}
-	if _, err := NewNames("nowhere"); err == nil {
+	if _, err := members.NewResolver("nowhere", nil); err == nil {
 		t.Error("a resolver without port is taken")
 	}
 }

@@ -20,7 +20,7 @@
 //	DNS ───────┼─▶ roster ─▶ members of the pool
 //	operator ──┴─▶ Intents (a file of requests)
 //
-// The pool page ([github.com/signpost-index/signpost/assigner/page]) displays this state.
+// The pool page ([github.com/signpost-index/signpost/internal/features/poolpage]) displays this state.
 //
 // # Guarantees
 //

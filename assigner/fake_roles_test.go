@@ -10,7 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
@@ -270,14 +270,14 @@ func (o *oursIndexer) UpdateState(ctx context.Context, u poolstate.Update) error
 }
 
 // announced implements the announce endpoint. It accepts an announce if the indexer owns the publisher or stores part of its chain.
-func (o *oursIndexer) announced(ctx context.Context, a announce.Announce) error {
+func (o *oursIndexer) announced(ctx context.Context, a message.Announce) error {
 	if err := o.lock(ctx, false); err != nil {
 		return err
 	}
 	defer o.mu.Unlock()
 	r := o.roles[a.Publisher.ID]
 	if r == nil {
-		return announce.ErrNotAllowed
+		return message.ErrNotAllowed
 	}
 	o.heads[a.Publisher.ID] = a.Head
 	o.version++

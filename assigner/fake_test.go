@@ -17,7 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"go.uber.org/goleak"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
@@ -243,13 +243,13 @@ func (f *fakeIndexer) signal() {
 }
 
 // announced implements the announce endpoint.
-func (f *fakeIndexer) announced(ctx context.Context, a announce.Announce) error {
+func (f *fakeIndexer) announced(ctx context.Context, a message.Announce) error {
 	if err := f.lock(ctx, false); err != nil {
 		return err
 	}
 	defer f.mu.Unlock()
 	if _, ok := f.assigned[a.Publisher.ID]; !ok {
-		return announce.ErrNotAllowed
+		return message.ErrNotAllowed
 	}
 	f.heads[a.Publisher.ID] = a.Head
 	f.announces++
@@ -333,12 +333,12 @@ func (f *fakeIndexer) poll(ctx context.Context, publisher peer.ID, o admin.SyncO
 
 // polled records a sync request, as poll does. If the request has an address and the publisher serves a head, polled also calls take with
 // an announce of that head.
-func (f *fakeIndexer) polled(ctx context.Context, publisher peer.ID, o admin.SyncOptions, take func(context.Context, announce.Announce) error) error {
+func (f *fakeIndexer) polled(ctx context.Context, publisher peer.ID, o admin.SyncOptions, take func(context.Context, message.Announce) error) error {
 	err := f.poll(ctx, publisher, o)
 	if err != nil || o.Addr == nil || f.head == nil || !f.head(publisher).Defined() {
 		return err
 	}
-	return take(ctx, announce.Announce{Head: f.head(publisher), Publisher: peer.AddrInfo{ID: publisher}})
+	return take(ctx, message.Announce{Head: f.head(publisher), Publisher: peer.AddrInfo{ID: publisher}})
 }
 
 func (f *fakeIndexer) Sync(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -152,7 +153,7 @@ func (u *upgradeTest) tick(command bool) {
 	}
 	u.most = max(u.most, out)
 	pollAll(u.t.Context(), u.pool)
-	if steps := Plan(u.pool.Planner.Peek(time.Now())); len(steps) > 0 && !u.unheld {
+	if steps := plan.Plan(u.pool.Planner.Peek(time.Now())); len(steps) > 0 && !u.unheld {
 		u.t.Errorf("publishers would move: %v", steps)
 	}
 	u.controller.AdvanceTask(u.t.Context(), time.Now())
@@ -173,12 +174,12 @@ func (u *upgradeTest) commands() {
 			_, err := u.controller.ChangeTask(t.ID, control.TaskChange{Do: "command", Indexer: s.Indexer, Result: result, Text: text})
 			return err
 		}
-		if s.State != StepReady || t.State != TaskRunning || u.ran[string(s.Indexer)] {
+		if s.State != control.StepReady || t.State != control.TaskRunning || u.ran[string(s.Indexer)] {
 			continue
 		}
 		u.ran[string(s.Indexer)] = true
 		if err := u.nodeOf(s.Indexer).restart(); err != nil {
-			if err := tell(CommandFailed, err.Error()); err != nil {
+			if err := tell(control.CommandFailed, err.Error()); err != nil {
 				u.t.Error(err)
 			}
 		}
@@ -192,7 +193,7 @@ func (u *upgradeTest) nodeOf(id peer.ID) *restartable {
 func (u *upgradeTest) begin() {
 	u.t.Helper()
 	u.tick(false)
-	t, err := u.controller.NewTask(Task{Kind: TaskUpgrade, Settings: &UpgradeSettings{MaxDown: "1", MinCopies: 1, DownFor: 10 * time.Second, BackWithin: time.Minute, Exec: u.exec}}, nil)
+	t, err := u.controller.NewTask(control.Task{Kind: control.TaskUpgrade, Settings: &control.UpgradeSettings{MaxDown: "1", MinCopies: 1, DownFor: 10 * time.Second, BackWithin: time.Minute, Exec: u.exec}}, nil)
 	if err == nil {
 		_, err = u.controller.Begin(t)
 	}

@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/features/follow"
@@ -31,11 +32,11 @@ func (a *Assigner) openFollower() (err error) {
 		Logger:     a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {
-		streams, err := ipnisync.OpenStreams(a.cfg.AllowPrivate)
+		streams, err := streams.Open(a.cfg.AllowPrivate)
 		if err != nil {
 			return fmt.Errorf("assigner: follow: %w", err)
 		}
-		client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: clienttls.Roots})
+		client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: a.cfg.AllowPrivate, Streams: streams, Roots: clienttls.Roots})
 		cfg.Head = follow.HeadsFrom(client)
 		a.closeFollower = sync.OnceFunc(func() {
 			client.Close()
@@ -130,7 +131,7 @@ func (s followingSite) MayHaveProvider(provider peer.ID) bool {
 func furthest(members []pool.Seen, publisher peer.ID, role admin.Role) (best *admin.PublisherRole) {
 	for n := range members {
 		m := &members[n]
-		if m.Facts == nil || m.State == StateLost {
+		if m.Facts == nil || m.State == pool.StateLost {
 			continue
 		}
 		if r := m.Facts.Role(publisher); r != nil && r.Role == role && (best == nil || r.Height > best.Height) {

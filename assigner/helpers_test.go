@@ -8,16 +8,18 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
 // members returns the members and publisher counts that GET /signpost/v1/pool reports.
-func (a *Assigner) members(now time.Time) (ms []Member, publishers, unplaced int) {
+func (a *Assigner) members(now time.Time) (ms []monitor.Member, publishers, unplaced int) {
 	p := a.monitor.Summary(now, false)
 	return p.Members, p.Publishers, p.Unplaced
 }
 
-func (a *Assigner) explain(id peer.ID) Explanation { return a.controller.Explain(id) }
+func (a *Assigner) explain(id peer.ID) control.Explanation { return a.controller.Explain(id) }
 
 // says returns the message of the pool's health check with the given code, or "" if the check passes.
 func (a *Assigner) says(code health.Code, now time.Time) string {

@@ -10,16 +10,16 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
@@ -163,7 +163,7 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.Handle(statelist.AdmissionPath+"{publisher}", reading)
 	mux.Handle(statelist.Path, statelist.Source(a.publisherStates))
 	a.controller.Routes(mux)
-	full, readOnly := a.monitor.Handler(page.Operate), a.monitor.Handler(page.ReadOnly)
+	full, readOnly := a.monitor.Handler(poolpage.Operate), a.monitor.Handler(poolpage.ReadOnly)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if admin.RightOf(r) == admin.MayLook {
 			readOnly.ServeHTTP(w, r)
@@ -177,7 +177,7 @@ func (a *Assigner) operatorHandler() http.Handler {
 		return protected
 	}
 	// A client without credentials gets the page, which asks for a token.
-	tokenPrompt := a.monitor.Handler(page.AskToken)
+	tokenPrompt := a.monitor.Handler(poolpage.AskToken)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		hasCredentials := r.Header.Get("Authorization") != "" || r.TLS != nil && len(r.TLS.VerifiedChains) > 0
 		if _, pattern := mux.Handler(r); pattern == "/" && !hasCredentials {

@@ -17,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
@@ -184,23 +185,23 @@ func TestPoolPageNamesEveryMember(t *testing.T) {
 	if diff := cmp.Diff(names.Replace(want), vitals.ReplaceAllString(get(PoolPath), "")); diff != "" {
 		t.Errorf("pool page (-want +got):\n%s", diff)
 	}
-	var page PoolPage
+	var page monitor.PoolPage
 	if err := json.Unmarshal([]byte(get(PoolPath)), &page); err != nil || len(page.Members) != 3 || page.Members[0].ID != x || len(page.Worst) != 2 {
 		t.Errorf("pool page does not read back: %v %+v", err, page)
 	}
 
-	var rows []Placement
+	var rows []monitor.Placement
 	if err := json.Unmarshal([]byte(get(AssignmentsPath)), &rows); err != nil {
 		t.Fatal(err)
 	}
-	got := make(map[Placement]bool)
+	got := make(map[monitor.Placement]bool)
 	for _, r := range rows {
 		got[r] = true
 	}
-	wantRows := map[Placement]bool{
-		{Publisher: p[0], Indexer: x, Role: admin.RoleOwner, Continued: y, State: StateActive}: true,
-		{Publisher: p[1], Indexer: x, Role: admin.RoleOwner, State: StateActive}:               true,
-		{Publisher: p[0], Indexer: y, Role: admin.RoleOwner, State: StateFrozen}:               true,
+	wantRows := map[monitor.Placement]bool{
+		{Publisher: p[0], Indexer: x, Role: admin.RoleOwner, Continued: y, State: pool.StateActive}: true,
+		{Publisher: p[1], Indexer: x, Role: admin.RoleOwner, State: pool.StateActive}:               true,
+		{Publisher: p[0], Indexer: y, Role: admin.RoleOwner, State: pool.StateFrozen}:               true,
 	}
 	if diff := cmp.Diff(wantRows, got); diff != "" {
 		t.Errorf("assignments (-want +got):\n%s", diff)

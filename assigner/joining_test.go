@@ -8,6 +8,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
 // playJoining starts an assigner with the indexers A and B, and calls play. A responds normally, and B behaves as the mode m specifies. If
@@ -56,7 +58,7 @@ func TestJoiningWithAssignerIsNotAFault(t *testing.T) {
 					s.setMode("B", up)
 					time.Sleep(20 * time.Second)
 					synctest.Wait()
-					if members, _, _ := s.assigner.members(time.Now()); members[1].State != StateActive {
+					if members, _, _ := s.assigner.members(time.Now()); members[1].State != pool.StateActive {
 						t.Errorf("B is %s after it has started", members[1].State)
 					}
 					s.setMode("B", isDown)
@@ -98,20 +100,20 @@ func TestJoiningIndexerThatNeverRespondsIsReported(t *testing.T) {
 // if a pool map lists it.
 func TestJoiningStateIsUnknownUntilFirstPoll(t *testing.T) {
 	playJoining(t, true, hung, func(s *story) {
-		state := func() State {
+		state := func() events.State {
 			members, _, _ := s.assigner.members(time.Now())
 			return members[1].State
 		}
-		if got := state(); got != StateUnknown {
+		if got := state(); got != pool.StateUnknown {
 			t.Errorf("%s while it is looked at for the first time", got)
 		}
-		down := func() float64 { return counted(t, s.registry, "signpost_assigner_indexers", string(StateDown)) }
+		down := func() float64 { return counted(t, s.registry, "signpost_assigner_indexers", string(pool.StateDown)) }
 		if n := down(); n != 0 {
 			t.Errorf("%v indexers are counted as down", n)
 		}
 		time.Sleep(time.Second + DefaultPollInterval) // one call timeout and one planning round
 		synctest.Wait()
-		if got := state(); got != StateDown || down() != 1 {
+		if got := state(); got != pool.StateDown || down() != 1 {
 			t.Errorf("%s after the first look has failed, want down, and to be counted", got)
 		}
 	})

@@ -20,8 +20,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
@@ -60,7 +63,7 @@ func newCluster(t *testing.T, size int, token string) *cluster {
 		f := newFake(realID(t, int64(100+i)))
 		f.fakes = func(u string) *fakeIndexer { return finds[u] }
 		adminSrv := httptest.NewServer(admin.NewHandler(f, admin.HandlerConfig{Token: token}))
-		ingestSrv := httptest.NewServer(announce.NewHandler(f.announced))
+		ingestSrv := httptest.NewServer(message.NewHandler(f.announced))
 		findSrv := httptest.NewServer(http.NotFoundHandler())
 		t.Cleanup(findSrv.Close)
 		t.Cleanup(adminSrv.Close)
@@ -104,7 +107,7 @@ func send(t *testing.T, a *Assigner, publishers []peer.ID, word string) {
 	t.Helper()
 	hc := &http.Client{Transport: &http.Transport{}}
 	defer hc.CloseIdleConnections()
-	s := announce.NewSender(hc)
+	s := message.NewSender(hc)
 	for i, p := range publishers {
 		put := s.Send
 		if i%2 == 1 {
@@ -356,13 +359,13 @@ func TestHungIndexerDoesNotDelayForwards(t *testing.T) {
 }
 
 func TestGossipIsReceived(t *testing.T) {
-	here, err := announce.OpenGossip(announce.GossipConfig{Key: realKey(t, 1), Listen: []string{"/ip4/127.0.0.1/tcp/0"}})
+	here, err := gossip.Open(gossip.Config{Key: realKey(t, 1), Listen: []string{"/ip4/127.0.0.1/tcp/0"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer here.Close()
 	publisher := realKey(t, 2)
-	there, err := announce.OpenGossip(announce.GossipConfig{
+	there, err := gossip.Open(gossip.Config{
 		Key: publisher, Peers: []peer.AddrInfo{{ID: here.ID(), Addrs: here.Addrs()}},
 	})
 	if err != nil {
@@ -381,7 +384,7 @@ func TestGossipIsReceived(t *testing.T) {
 	heard := false
 	for i := 0; !heard; i++ {
 		an := announceOf(there.ID(), fmt.Sprint(i))
-		if err := there.Publish(ctx, &announce.Message{Cid: an.Head, Addrs: an.Publisher.Addrs}); err != nil {
+		if err := there.Publish(ctx, &message.Message{Cid: an.Head, Addrs: an.Publisher.Addrs}); err != nil {
 			t.Fatal(err)
 		}
 		select {
@@ -447,12 +450,12 @@ func TestDuplicateMembersAreDetected(t *testing.T) {
 	publishers := publisherIDs(t, 6000, 3)
 	send(t, a, publishers, "1")
 	await(t, c.fakes, "announce", func() bool { return allOnce(publishers, holders(c.fakes, "1")) })
-	var states []State
+	var states []events.State
 	await(t, nil, "looks", pollUntil(func() bool {
 		states = nil
 		members, _, _ := a.members(time.Now())
 		for _, m := range members {
-			if m.Error == "" && m.State == StateUnknown {
+			if m.Error == "" && m.State == pool.StateUnknown {
 				return false
 			}
 			states = append(states, m.State)
@@ -461,7 +464,7 @@ func TestDuplicateMembersAreDetected(t *testing.T) {
 	}))
 	stop()
 	slices.Sort(states)
-	if !slices.Equal(states, []State{StateActive, StateUnknown}) {
+	if !slices.Equal(states, []events.State{pool.StateActive, pool.StateUnknown}) {
 		t.Errorf("states %v", states)
 	}
 	if !bytes.Contains(log.Bytes(), []byte("is already in the pool")) {

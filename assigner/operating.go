@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/features/follow"
@@ -133,7 +134,7 @@ func (a *Assigner) openOperating() error {
 			m, _ := a.pool.Registry.Find(adminURL, "")
 			// A drained indexer may leave the pool even before the assigner has told it to delete its content. A lost
 			// indexer may leave too, because the pool keeps a placeholder for it until other indexers have its content.
-			released := m.Publishers() == 0 || m.State == StateLost ||
+			released := m.Publishers() == 0 || m.State == pool.StateLost ||
 				a.intents.Current().Drained(m.ID()) && a.controller.Removable(m) == nil
 			if m.ID() == "" || !released {
 				return false
@@ -142,7 +143,7 @@ func (a *Assigner) openOperating() error {
 			_ = a.intents.Change(func(in *intents.Requests) error { return in.Undrain(m.ID()) })
 			return true
 		},
-		NoteFile: a.noteRoster(EventPoolFile), NoteName: a.noteRoster(EventMember),
+		NoteFile: a.noteRoster(control.EventPoolFile), NoteName: a.noteRoster(pool.EventMember),
 		Failures: promauto.With(a.cfg.Registerer).NewCounter(prometheus.CounterOpts{
 			Namespace: "signpost", Subsystem: "assigner", Name: "dns_failures_total",
 			Help: "Failed DNS lookups of names in the pool. If it grows, check the names and --resolver.",

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/members"
@@ -106,22 +107,22 @@ func TestOperatorIntentsAreStored(t *testing.T) {
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
 	x, y := ot.x.id.String(), ot.y.id.String()
-	why := Wish{By: "root", Reason: "disk is dying"}
+	why := intents.Wish{By: "root", Reason: "disk is dying"}
 	for _, step := range []struct {
 		name string
-		do   func() (Done, error)
+		do   func() (control.Done, error)
 		says string // expected substring of the response
 	}{
-		{"drain", func() (Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " hands off its 1 publisher"},
-		{"drain by URL", func() (Done, error) { return c.Drain(ctx, url("admin", "y"), why) }, "indexer " + y},
-		{"undrain", func() (Done, error) { return c.Undrain(ctx, y, why) }, "accepts publishers again"},
-		{"replication", func() (Done, error) { return c.SetReplication(ctx, ot.p, 3, why) }, "3 replicas"},
-		{"move", func() (Done, error) { return c.Move(ctx, ot.p, x, y, why) }, "moves from " + x + " to " + y},
-		{"deny all", func() (Done, error) { return c.SetAllowed(ctx, "", false, why) }, "all publishers are refused"},
-		{"allow one", func() (Done, error) { return c.SetAllowed(ctx, ot.p, true, why) }, "are accepted"},
-		{"no rebalance", func() (Done, error) { return c.SetRebalance(ctx, false, why) }, "no longer moved"},
-		{"add", func() (Done, error) { return c.Add(ctx, poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), why) }, "added to the pool: find=http://h:1"},
-		{"remove", func() (Done, error) { return c.Remove(ctx, y, false, why) }, y + " at http://admin.y is removed"},
+		{"drain", func() (control.Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " hands off its 1 publisher"},
+		{"drain by URL", func() (control.Done, error) { return c.Drain(ctx, url("admin", "y"), why) }, "indexer " + y},
+		{"undrain", func() (control.Done, error) { return c.Undrain(ctx, y, why) }, "accepts publishers again"},
+		{"replication", func() (control.Done, error) { return c.SetReplication(ctx, ot.p, 3, why) }, "3 replicas"},
+		{"move", func() (control.Done, error) { return c.Move(ctx, ot.p, x, y, why) }, "moves from " + x + " to " + y},
+		{"deny all", func() (control.Done, error) { return c.SetAllowed(ctx, "", false, why) }, "all publishers are refused"},
+		{"allow one", func() (control.Done, error) { return c.SetAllowed(ctx, ot.p, true, why) }, "are accepted"},
+		{"no rebalance", func() (control.Done, error) { return c.SetRebalance(ctx, false, why) }, "no longer moved"},
+		{"add", func() (control.Done, error) { return c.Add(ctx, poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), why) }, "added to the pool: find=http://h:1"},
+		{"remove", func() (control.Done, error) { return c.Remove(ctx, y, false, why) }, y + " at http://admin.y is removed"},
 	} {
 		done, err := step.do()
 		if err != nil || !strings.Contains(done.Text, step.says) || done.Note != "" {
@@ -148,8 +149,8 @@ func TestOperatorIntentsAreStored(t *testing.T) {
 	if diff := cmp.Diff(again.intents.Current().Intents, asked.Intents, cmpopts.EquateEmpty()); err != nil || !asked.Kept || diff != "" {
 		t.Errorf("%v, kept %v; other requests than in the file:\n%s", err, asked.Kept, diff)
 	}
-	page, err := c.Events(ctx, EventQuery{Indexer: ot.x.id, Publisher: ot.p})
-	if err != nil || len(page.Events) != 1 || page.Events[0].Kind != EventOperator || !strings.Contains(page.Events[0].Text, "(root: disk is dying)") {
+	page, err := c.Events(ctx, events.Query{Indexer: ot.x.id, Publisher: ot.p})
+	if err != nil || len(page.Events) != 1 || page.Events[0].Kind != control.EventOperator || !strings.Contains(page.Events[0].Text, "(root: disk is dying)") {
 		t.Errorf("events of the move: %+v, %v", page, err)
 	}
 	if got := again.hosts(); got != "x z h" {
@@ -159,7 +160,7 @@ func TestOperatorIntentsAreStored(t *testing.T) {
 
 func TestOperatorIsWarnedWithoutIntentsFile(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	done, err := ot.client.SetRebalance(t.Context(), false, Wish{})
+	done, err := ot.client.SetRebalance(t.Context(), false, intents.Wish{})
 	if err != nil || done.Note != control.NotKept || !ot.intents.Current().NoRebalance {
 		t.Errorf("%+v, %v", done, err)
 	}
@@ -170,17 +171,17 @@ func TestOperatorIsWarnedWithoutIntentsFile(t *testing.T) {
 
 func TestOperatorFreezesNamedIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	if done, err := ot.client.Freeze(t.Context(), ot.x.id.String(), Wish{}); err != nil || !ot.x.frozen || ot.y.frozen || done.Note != "" {
+	if done, err := ot.client.Freeze(t.Context(), ot.x.id.String(), intents.Wish{}); err != nil || !ot.x.frozen || ot.y.frozen || done.Note != "" {
 		t.Errorf("%+v, %v", done, err)
 	}
-	if _, err := ot.client.Unfreeze(t.Context(), url("admin", "x")+"/", Wish{}); err != nil || ot.x.frozen {
+	if _, err := ot.client.Unfreeze(t.Context(), url("admin", "x")+"/", intents.Wish{}); err != nil || ot.x.frozen {
 		t.Errorf("unfreeze: %v", err)
 	}
-	_, err := ot.client.Unfreeze(t.Context(), url("admin", "z"), Wish{})
+	_, err := ot.client.Unfreeze(t.Context(), url("admin", "z"), intents.Wish{})
 	if !errors.Is(err, admin.ErrNotSupported) {
 		t.Errorf("an indexer that cannot: %v", err)
 	}
-	page, err := ot.client.Events(t.Context(), EventQuery{Limit: 1})
+	page, err := ot.client.Events(t.Context(), events.Query{Limit: 1})
 	if err != nil || len(page.Events) != 1 || page.Events[0].Error == "" {
 		t.Errorf("the failure is no event: %+v, %v", page, err)
 	}
@@ -191,15 +192,15 @@ func TestOperatorFreezesNamedIndexer(t *testing.T) {
 func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	for _, dry := range []bool{true, false} {
-		if _, err := ot.client.Remove(t.Context(), ot.x.id.String(), dry, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "drain it first") {
+		if _, err := ot.client.Remove(t.Context(), ot.x.id.String(), dry, intents.Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "drain it first") {
 			t.Errorf("dry %v: %v", dry, err)
 		}
 	}
-	if done, err := ot.client.Remove(t.Context(), ot.y.id.String(), true, Wish{}); err != nil || !done.DryRun || ot.hosts() != "x y z" || len(ot.intents.Current().Removed) > 0 {
+	if done, err := ot.client.Remove(t.Context(), ot.y.id.String(), true, intents.Wish{}); err != nil || !done.DryRun || ot.hosts() != "x y z" || len(ot.intents.Current().Removed) > 0 {
 		t.Errorf("%+v, %v, pool %s", done, err, ot.hosts())
 	}
 	recordPoll(ot.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour)) // down for longer than the grace period
-	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), false, Wish{}); err != nil || !strings.Contains(done.Note, "content of 1 publisher is only on a removed indexer") || !strings.HasPrefix(ot.hosts(), "y z "+strings.ToLower(ot.x.id.String())) {
+	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), false, intents.Wish{}); err != nil || !strings.Contains(done.Note, "content of 1 publisher is only on a removed indexer") || !strings.HasPrefix(ot.hosts(), "y z "+strings.ToLower(ot.x.id.String())) {
 		t.Errorf("one that is lost: %+v, %v, pool %s", done, err, ot.hosts())
 	}
 }
@@ -216,18 +217,18 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 		}
 	}
 	read("")
-	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) {
+	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, intents.Wish{}); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("how far the others are was not read: %+v, %v", done, err)
 	}
 	read("head")
-	done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{})
+	done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, intents.Wish{})
 	if err != nil || done.Note != "other indexers take over its 1 publisher" {
 		t.Errorf("%+v, %v", done, err)
 	}
-	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{}); err != nil {
+	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), intents.Wish{}); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "it still has 1 publisher") {
+	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, intents.Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "it still has 1 publisher") {
 		t.Errorf("before its drain is over: %+v, %v", done, err)
 	}
 }
@@ -236,13 +237,13 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 func TestOperatorAddsAndRemovesDNSName(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	l := poolLine(t, "dns=p.example find-port=1 ingest-port=2 admin-port=3")
-	if _, err := ot.client.Add(t.Context(), l, Wish{}); err != nil {
+	if _, err := ot.client.Add(t.Context(), l, intents.Wish{}); err != nil {
 		t.Fatal(err)
 	}
 	if ot.controller.Roster.Absent(time.Now(), time.Minute) != 1 {
 		t.Error("the name is not waited for")
 	}
-	if _, err := ot.client.Remove(t.Context(), "p.example", false, Wish{}); err != nil || len(ot.intents.Current().Added) > 0 {
+	if _, err := ot.client.Remove(t.Context(), "p.example", false, intents.Wish{}); err != nil || len(ot.intents.Current().Added) > 0 {
 		t.Errorf("%v, %v", ot.intents.Current().Added, err)
 	}
 }
@@ -302,7 +303,7 @@ func TestOperatorBadRequestsAreRejected(t *testing.T) {
 			t.Errorf("%s %s %.60s: %d %s, want %d", test.method, test.path, test.body, w.Code, w.Body, test.status)
 		}
 	}
-	if diff := cmp.Diff(Intents{}, ot.intents.Current().Intents, cmpopts.EquateEmpty()); diff != "" {
+	if diff := cmp.Diff(intents.Intents{}, ot.intents.Current().Intents, cmpopts.EquateEmpty()); diff != "" {
 		t.Errorf("something was requested:\n%s", diff)
 	}
 	if ot.hosts() != "x y z" {
@@ -321,7 +322,7 @@ func TestOperatorAPIIsGuarded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := stranger.Drain(t.Context(), ot.x.id.String(), Wish{}); !errors.Is(err, admin.ErrUnauthorized) {
+	if _, err := stranger.Drain(t.Context(), ot.x.id.String(), intents.Wish{}); !errors.Is(err, admin.ErrUnauthorized) {
 		t.Errorf("without the token: %v", err)
 	}
 	open := newOperatorTest(t, Operating{})
@@ -336,7 +337,7 @@ func TestOperatorAPIIsGuarded(t *testing.T) {
 		t.Errorf("at the public listener: %d", w.Code)
 	}
 	var status *api.StatusError
-	if _, err := open.client.Remove(t.Context(), "nobody", false, Wish{}); !errors.As(err, &status) || !errors.Is(err, admin.ErrNotFound) {
+	if _, err := open.client.Remove(t.Context(), "nobody", false, intents.Wish{}); !errors.As(err, &status) || !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("the client's error: %v", err)
 	}
 }
@@ -348,7 +349,7 @@ func TestMoveKeepsRestartingOwner(t *testing.T) {
 	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 	z.SetRoles([]admin.PublisherRole{{Publisher: ot.p, Role: admin.RoleOwner}})
 	recordPoll(ot.pool, url("admin", "z"), z, nil, now)
-	if _, err := ot.client.Move(t.Context(), ot.p, ot.x.id.String(), ot.y.id.String(), Wish{}); err != nil {
+	if _, err := ot.client.Move(t.Context(), ot.p, ot.x.id.String(), ot.y.id.String(), intents.Wish{}); err != nil {
 		t.Fatal(err)
 	}
 	if to := ot.intents.Current().PinnedTo(ot.p); len(to) != 2 || !slices.Contains(to, ot.y.id) || !slices.Contains(to, z.ID) {

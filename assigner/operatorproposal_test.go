@@ -11,6 +11,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/events"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
@@ -47,17 +49,17 @@ func newTwoOperators(t *testing.T, intents string) *twoOperators {
 func TestProposalNeedsSecondOperator(t *testing.T) {
 	o := newTwoOperators(t, filepath.Join(t.TempDir(), "intents"))
 	ctx, x, y := t.Context(), o.x.id.String(), o.y.id.String()
-	why := Wish{By: "bob", Reason: "disk is dying"} // alice claims to be bob
-	upgrade := UpgradeSettings{MaxDown: "1", DownFor: time.Second, BackWithin: time.Minute}
+	why := intents.Wish{By: "bob", Reason: "disk is dying"} // alice claims to be bob
+	upgrade := control.UpgradeSettings{MaxDown: "1", DownFor: time.Second, BackWithin: time.Minute}
 	for _, step := range []struct {
 		name string
-		ask  func(c *Client) (Done, error)
+		ask  func(c *Client) (control.Done, error)
 		done func() bool
 	}{
-		{"drain", func(c *Client) (Done, error) { return c.Drain(ctx, x, why) }, func() bool { return o.intents.Current().Drained(o.x.id) }},
-		{"remove", func(c *Client) (Done, error) { return c.Remove(ctx, y, false, why) }, func() bool { return o.hosts() == "x z" }},
-		{"deny", func(c *Client) (Done, error) { return c.SetAllowed(ctx, o.p, false, why) }, func() bool { return !o.intents.Current().Policy.Allows(o.p) }},
-		{"upgrade", func(c *Client) (Done, error) { return c.Upgrade(ctx, upgrade, []string{x}, why) }, func() bool { return len(o.controller.Requested()) == 1 }},
+		{"drain", func(c *Client) (control.Done, error) { return c.Drain(ctx, x, why) }, func() bool { return o.intents.Current().Drained(o.x.id) }},
+		{"remove", func(c *Client) (control.Done, error) { return c.Remove(ctx, y, false, why) }, func() bool { return o.hosts() == "x z" }},
+		{"deny", func(c *Client) (control.Done, error) { return c.SetAllowed(ctx, o.p, false, why) }, func() bool { return !o.intents.Current().Policy.Allows(o.p) }},
+		{"upgrade", func(c *Client) (control.Done, error) { return c.Upgrade(ctx, upgrade, []string{x}, why) }, func() bool { return len(o.controller.Requested()) == 1 }},
 	} {
 		asked, err := step.ask(o.alice)
 		if err != nil || asked.Proposal == "" || asked.Text != "waiting for a second operator; confirm with signpost pool confirm "+asked.Proposal || step.done() {
@@ -67,14 +69,14 @@ func TestProposalNeedsSecondOperator(t *testing.T) {
 			t.Errorf("%s: asked again: %+v, %v; want the same answer", step.name, again, err)
 		}
 		for name, c := range map[string]*Client{"alice": o.alice, "an operator without a name": o.unnamed} {
-			if _, err := c.Confirm(ctx, asked.Proposal, false, Wish{By: "bob"}); !errors.Is(err, admin.ErrRefused) || step.done() {
+			if _, err := c.Confirm(ctx, asked.Proposal, false, intents.Wish{By: "bob"}); !errors.Is(err, admin.ErrRefused) || step.done() {
 				t.Errorf("%s: %s confirms it: %v", step.name, name, err)
 			}
 		}
-		if done, err := o.bob.Confirm(ctx, asked.Proposal, false, Wish{}); err != nil || done.Proposal != "" || !step.done() {
+		if done, err := o.bob.Confirm(ctx, asked.Proposal, false, intents.Wish{}); err != nil || done.Proposal != "" || !step.done() {
 			t.Errorf("%s: %+v, %v, done %v", step.name, done, err, step.done())
 		}
-		if _, err := o.bob.Confirm(ctx, asked.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) {
+		if _, err := o.bob.Confirm(ctx, asked.Proposal, false, intents.Wish{}); !errors.Is(err, admin.ErrNotFound) {
 			t.Errorf("%s: confirmed twice: %v", step.name, err)
 		}
 	}
@@ -84,9 +86,9 @@ func TestProposalNeedsSecondOperator(t *testing.T) {
 	if _, err := o.unnamed.Drain(ctx, x, why); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("an operator without a name asks: %v", err)
 	}
-	for name, ask := range map[string]func() (Done, error){
-		"undrain": func() (Done, error) { return o.alice.Undrain(ctx, x, why) }, "freeze": func() (Done, error) { return o.alice.Freeze(ctx, x, why) },
-		"copies": func() (Done, error) { return o.alice.SetReplication(ctx, o.p, 2, why) },
+	for name, ask := range map[string]func() (control.Done, error){
+		"undrain": func() (control.Done, error) { return o.alice.Undrain(ctx, x, why) }, "freeze": func() (control.Done, error) { return o.alice.Freeze(ctx, x, why) },
+		"copies": func() (control.Done, error) { return o.alice.SetReplication(ctx, o.p, 2, why) },
 	} {
 		if done, err := ask(); err != nil || done.Proposal != "" {
 			t.Errorf("%s waits: %+v, %v", name, done, err)
@@ -100,16 +102,16 @@ func TestProposalSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	o := newTwoOperators(t, file)
 	ctx := t.Context()
-	first, err := o.alice.Drain(ctx, url("admin", "x"), Wish{Reason: "old"})
+	first, err := o.alice.Drain(ctx, url("admin", "x"), intents.Wish{Reason: "old"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	second, err := o.bob.SetAllowed(ctx, "", false, Wish{})
+	second, err := o.bob.SetAllowed(ctx, "", false, intents.Wish{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	o = newTwoOperators(t, file)
-	if done, err := o.alice.Withdraw(ctx, second.Proposal, Wish{}); err != nil || !strings.Contains(done.Text, "all publishers are refused") {
+	if done, err := o.alice.Withdraw(ctx, second.Proposal, intents.Wish{}); err != nil || !strings.Contains(done.Text, "all publishers are refused") {
 		t.Errorf("withdrawn: %+v, %v", done, err)
 	}
 	waiting := o.intents.Current().Proposals
@@ -121,10 +123,10 @@ func TestProposalSurvivesRestart(t *testing.T) {
 		t.Error("it is gone before the day is over")
 	}
 	o.controller.ExpireProposals(time.Now().Add(control.ProposalAge + time.Minute))
-	if _, err := o.bob.Confirm(ctx, first.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := o.bob.Confirm(ctx, first.Proposal, false, intents.Wish{}); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("after a day: %v", err)
 	}
-	found, _ := o.events.Find(EventQuery{Limit: 2})
+	found, _ := o.events.Find(events.Query{Limit: 2})
 	last := found[0]
 	if !strings.Contains(last.Text, "no second operator confirmed it within a day: indexer "+o.x.id.String()+" hands off its 1 publisher") {
 		t.Errorf("the event is %+v", last)
@@ -136,19 +138,19 @@ func TestProposalSurvivesRestart(t *testing.T) {
 func TestProposalOverrideNeedsReason(t *testing.T) {
 	o := newTwoOperators(t, "")
 	ctx := t.Context()
-	asked, err := o.alice.Drain(ctx, o.x.id.String(), Wish{})
+	asked, err := o.alice.Drain(ctx, o.x.id.String(), intents.Wish{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := o.alice.Confirm(ctx, asked.Proposal, true, Wish{}); !errors.Is(err, admin.ErrBadRequest) || o.intents.Current().Drained(o.x.id) {
+	if _, err := o.alice.Confirm(ctx, asked.Proposal, true, intents.Wish{}); !errors.Is(err, admin.ErrBadRequest) || o.intents.Current().Drained(o.x.id) {
 		t.Errorf("without a reason: %v", err)
 	}
-	if _, err := o.alice.Confirm(ctx, asked.Proposal, true, Wish{Reason: "it burns"}); err != nil || !o.intents.Current().Drained(o.x.id) {
+	if _, err := o.alice.Confirm(ctx, asked.Proposal, true, intents.Wish{Reason: "it burns"}); err != nil || !o.intents.Current().Drained(o.x.id) {
 		t.Errorf("with a reason: %v", err)
 	}
-	found, _ := o.events.Find(EventQuery{Limit: 1})
+	found, _ := o.events.Find(events.Query{Limit: 1})
 	e := found[0]
-	if e.Kind != EventOverride || e.Indexer != o.x.id || !strings.Contains(e.Text, "(alice, without a second operator: it burns)") {
+	if e.Kind != control.EventOverride || e.Indexer != o.x.id || !strings.Contains(e.Text, "(alice, without a second operator: it burns)") {
 		t.Errorf("the event is %+v", e)
 	}
 	if _, body := ask(t, o.handler(), http.MethodGet, "/", "pool.example", ""); strings.Contains(body, "it burns") || strings.Contains(body, "alice") {
@@ -160,16 +162,16 @@ func TestProposalOverrideNeedsReason(t *testing.T) {
 // temporary.
 func TestProposalIsKeptIfConfirmationFails(t *testing.T) {
 	o := newTwoOperators(t, "")
-	asked, err := o.alice.Remove(t.Context(), o.y.id.String(), false, Wish{})
+	asked, err := o.alice.Remove(t.Context(), o.y.id.String(), false, intents.Wish{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	recordPoll(o.pool, url("admin", "y"), &pool.Facts{ID: realID(t, 77)}, nil, time.Now()) // another indexer now has this address
-	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) || len(o.intents.Current().Proposals) != 1 {
+	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, intents.Wish{}); !errors.Is(err, admin.ErrNotFound) || len(o.intents.Current().Proposals) != 1 {
 		t.Errorf("%v; waiting %+v", err, o.intents.Current().Proposals)
 	}
 	recordPoll(o.pool, url("admin", "y"), &pool.Facts{ID: o.y.id}, nil, time.Now())
-	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, Wish{}); err != nil || o.hosts() != "x z" {
+	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, intents.Wish{}); err != nil || o.hosts() != "x z" {
 		t.Errorf("%v; pool %s", err, o.hosts())
 	}
 }
@@ -177,7 +179,7 @@ func TestProposalIsKeptIfConfirmationFails(t *testing.T) {
 // TestProposalsAppearOnPoolPage checks that the page shows proposals with working buttons, and only to operators.
 func TestProposalsAppearOnPoolPage(t *testing.T) {
 	o := newTwoOperators(t, "")
-	asked, err := o.alice.Drain(t.Context(), o.x.id.String(), Wish{Reason: "disk is dying"})
+	asked, err := o.alice.Drain(t.Context(), o.x.id.String(), intents.Wish{Reason: "disk is dying"})
 	if err != nil {
 		t.Fatal(err)
 	}

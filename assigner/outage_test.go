@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
@@ -34,10 +35,10 @@ func (s *story) pass(d time.Duration) {
 // said returns the texts of the events about pool members that are newer than the sequence number *since. It then sets *since to the newest
 // sequence number.
 func (s *story) said(since *uint64) (texts []string) {
-	found, newest := s.assigner.events.Find(EventQuery{Since: *since})
+	found, newest := s.assigner.events.Find(events.Query{Since: *since})
 	*since = newest
 	for _, e := range found {
-		if e.Kind == EventMember {
+		if e.Kind == pool.EventMember {
 			texts = append(texts, e.Text)
 		}
 	}
@@ -63,13 +64,13 @@ func TestOutageNamesIndexerAndRemedy(t *testing.T) {
 	for _, tc := range []struct {
 		mode    mode
 		members string
-		state   State
+		state   events.State
 		remedy  string
 	}{
-		{locked, "A ours\nB ours", StateRefusing, "it rejects the assigner's token: set token-file in its pool line"},
-		{locked, "A\nB", StateRefusing, "it rejects the assigner's token"},
-		{alone, "A ours\nB ours", StateStandalone, "start it with --assigned-only"},
-		{alone, "A\nB", StateStandalone, "set Discovery.UseAssigner in its configuration"},
+		{locked, "A ours\nB ours", pool.StateRefusing, "it rejects the assigner's token: set token-file in its pool line"},
+		{locked, "A\nB", pool.StateRefusing, "it rejects the assigner's token"},
+		{alone, "A ours\nB ours", pool.StateStandalone, "start it with --assigned-only"},
+		{alone, "A\nB", pool.StateStandalone, "set Discovery.UseAssigner in its configuration"},
 	} {
 		t.Run(string(tc.mode)+" "+tc.members[:3], func(t *testing.T) {
 			poolOf(t, tc.members, func(s *story) {
@@ -119,7 +120,7 @@ func TestExplainNamesIndexersThatCannotBeUsed(t *testing.T) {
 		s.pass(pool.RefreshFacts)
 		s.setMode("A", alone)
 		s.pass(2 * DefaultPollInterval)
-		if x := s.assigner.explain("p"); len(x.Places) != 1 || x.Places[0].State != StateStandalone {
+		if x := s.assigner.explain("p"); len(x.Places) != 1 || x.Places[0].State != pool.StateStandalone {
 			t.Errorf("explained as %+v", x.Places)
 		}
 		s.assigner.announces.Hear(t.Context(), announceOf("new", "1"))

@@ -24,7 +24,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
@@ -52,10 +52,10 @@ func ask(t testing.TB, h http.Handler, method, target, host, token string) (int,
 // request behind each button must be rejected.
 func TestPageIsReadOnlyWithoutToken(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
-	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "a private name", Reason: "a private reason"}); err != nil {
+	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), intents.Wish{By: "a private name", Reason: "a private reason"}); err != nil {
 		t.Fatal(err)
 	}
-	ot.events.Add(events.Event{Kind: EventMember, Indexer: ot.x.id, Text: "for everybody"})
+	ot.events.Add(events.Event{Kind: pool.EventMember, Indexer: ot.x.id, Text: "for everybody"})
 	h, public := ot.operatorHandler(), ot.handler()
 	for name, seen := range map[string]func(query string) (int, string){
 		"admin": func(query string) (int, string) { return ask(t, h, http.MethodGet, "/?"+query, "pool.example", "") },
@@ -171,7 +171,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 		recordPoll(a.pool, m.Admin, f, nil, now)
 		drains = append(drains, intents.Drain{Indexer: f.ID})
 		for i := range steps {
-			d.Steps = append(d.Steps, Step{Kind: Assign, Publisher: peer.ID(fmt.Sprint("moving ", n, i)), Indexer: f.ID, Why: Reason(fmt.Sprint("reason ", i))})
+			d.Steps = append(d.Steps, plan.Step{Kind: plan.Assign, Publisher: peer.ID(fmt.Sprint("moving ", n, i)), Indexer: f.ID, Why: plan.Reason(fmt.Sprint("reason ", i))})
 		}
 	}
 	err := a.intents.Change(func(in *intents.Requests) error {
@@ -190,7 +190,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 		a.charts.Add(at, samples)
 	}
 	for i := range 10_000 {
-		a.events.Add(events.Event{Kind: EventMember, Text: fmt.Sprint(i, strings.Repeat(" long", 1000))})
+		a.events.Add(events.Event{Kind: pool.EventMember, Text: fmt.Sprint(i, strings.Repeat(" long", 1000))})
 	}
 	return a
 }
@@ -230,7 +230,7 @@ func TestPageOfLargePoolIsBounded(t *testing.T) {
 	}
 }
 
-func leavingOf(full, _ *page.Pool) []page.Leaving { return full.Leaving }
+func leavingOf(full, _ *poolpage.Pool) []poolpage.Leaving { return full.Leaving }
 
 // TestPageMeasuresHandoffProgressFromFreeze checks that the page shows the progress of a frozen indexer's handoffs relative to the number
 // of publishers that the indexer had when it froze.
@@ -268,7 +268,7 @@ func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 			t.Errorf("%+v: %s", step, got)
 		}
 	}
-	if _, err := ot.client.Drain(context.Background(), ot.x.id.String(), Wish{}); err != nil {
+	if _, err := ot.client.Drain(context.Background(), ot.x.id.String(), intents.Wish{}); err != nil {
 		t.Fatal(err)
 	}
 	if got := fmt.Sprint(show(false, 0, 3)); got != "[1 of 1, 12 of 15, drained true]" {

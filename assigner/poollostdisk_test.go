@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
@@ -38,7 +39,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	}
 	sees("x", ot.x.id, whole)
 	sees("x", realID(t, 77)) // the same address, with an empty disk
-	if m := lost(); m == nil || m.State != StateLost || m.Find == url("find", "x") || len(m.Publishers) != 1 || m.HeldSeconds == 0 {
+	if m := lost(); m == nil || m.State != pool.StateLost || m.Find == url("find", "x") || len(m.Publishers) != 1 || m.HeldSeconds == 0 {
 		t.Fatalf("frontends hear of %+v", m)
 	}
 	if s := ot.explain(ot.p).Standing.State; s != judge.Silent {
@@ -59,7 +60,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	if _, ok := later.pool.Registry.Find("", ot.x.id); !ok {
 		t.Error("the next assigner does not know of it from the pool map")
 	}
-	if _, err := later.client.RemoveAcceptingLoss(t.Context(), ot.x.id.String(), false, Wish{}); err != nil {
+	if _, err := later.client.RemoveAcceptingLoss(t.Context(), ot.x.id.String(), false, intents.Wish{}); err != nil {
 		t.Errorf("an operator cannot give it up: %v", err)
 	}
 	if _, ok := later.pool.Registry.Find("", ot.x.id); ok {
@@ -149,7 +150,7 @@ func whatARestoredIndexerForgotIsMissed(t *testing.T, back string) {
 	}
 	began := time.Now()
 	sees("x", began, role(ot.p), role(newer), role(released))
-	release := plan.Decision{Steps: []Step{{Kind: Release, Publisher: released, Indexer: ot.x.id, Why: ReasonStale}}}
+	release := plan.Decision{Steps: []plan.Step{{Kind: plan.Release, Publisher: released, Indexer: ot.x.id, Why: plan.ReasonStale}}}
 	ot.pool.Planner.Dispatch(release, time.Now())
 	recordPoll(ot.pool, url("admin", "x"), nil, admin.ErrUnavailable, time.Now())
 	sees(back, began.Add(time.Minute), role(ot.p))
@@ -192,7 +193,7 @@ func (rt *removedTest) without(name string) []admin.PoolMember {
 func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	for _, step := range []struct {
-		remove func(context.Context, string, bool, Wish) (Done, error)
+		remove func(context.Context, string, bool, intents.Wish) (control.Done, error)
 		err    error
 		want   judge.State
 	}{
@@ -201,7 +202,7 @@ func TestRemovedIndexerContentIsMissing(t *testing.T) {
 		{rt.client.RemoveAcceptingLoss, nil, judge.Waiting},
 	} {
 		want := step.want
-		if _, err := step.remove(t.Context(), rt.x.id.String(), false, Wish{}); !errors.Is(err, step.err) {
+		if _, err := step.remove(t.Context(), rt.x.id.String(), false, intents.Wish{}); !errors.Is(err, step.err) {
 			t.Fatalf("got %v, want %v", err, step.err)
 		}
 		if s := rt.standing(); s != want {
@@ -213,7 +214,7 @@ func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	if err := rt.SetPool(rt.without("x")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := rt.client.Freeze(t.Context(), rt.x.id.String(), Wish{}); !errors.Is(err, admin.ErrUnavailable) || !strings.Contains(err.Error(), "it is gone") {
+	if _, err := rt.client.Freeze(t.Context(), rt.x.id.String(), intents.Wish{}); !errors.Is(err, admin.ErrUnavailable) || !strings.Contains(err.Error(), "it is gone") {
 		t.Errorf("frozen although it is gone: %v", err)
 	}
 	for ads, want := range []judge.State{judge.Silent, judge.Silent, judge.Indexed} {
@@ -258,7 +259,7 @@ func TestRemovedPoolFileEntryContentIsMissing(t *testing.T) {
 func TestRemovedIndexerIsForgottenIfReplicated(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("y", rt.y.id, 2)
-	done, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{})
+	done, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, intents.Wish{})
 	if err != nil || done.Note != "other indexers take over its 1 publisher; "+control.NotKept || rt.hosts() != "y z" {
 		t.Errorf("%+v, %v, pool %s", done, err, rt.hosts())
 	}
@@ -269,11 +270,11 @@ func TestRemovedIndexerIsForgottenIfReplicated(t *testing.T) {
 func TestRemovedIndexerThatReturnsIsListedOnce(t *testing.T) {
 	for _, name := range []string{"x", "elsewhere"} {
 		rt := newRemovedTest(t)
-		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {
+		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, intents.Wish{}); err != nil {
 			t.Fatal(err)
 		}
 		l := poolLine(t, fmt.Sprintf("find=%s ingest=%s admin=%s", url("find", name), url("ingest", name), url("admin", name)))
-		if _, err := rt.client.Add(t.Context(), l, Wish{}); err != nil {
+		if _, err := rt.client.Add(t.Context(), l, intents.Wish{}); err != nil {
 			t.Fatal(err)
 		}
 		rt.sees(name, rt.x.id, 2)

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
@@ -47,7 +48,7 @@ func TestPoolMapCannotLeakTokens(t *testing.T) {
 }
 
 // poolPage returns the description of the pool that the assigner serves to frontends.
-func (s *story) poolPage() PoolPage {
+func (s *story) poolPage() monitor.PoolPage {
 	s.assigner.pool.AwaitFirstPlan()
 	return s.assigner.monitor.Summary(time.Now(), false)
 }

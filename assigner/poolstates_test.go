@@ -18,7 +18,7 @@ import (
 // historyOf formats the state history of an indexer, with the operator and reason for each requested state.
 func historyOf(log *events.Log, id peer.ID) string {
 	var words []string
-	found, _ := log.Find(EventQuery{States: true, Indexer: id})
+	found, _ := log.Find(events.Query{States: true, Indexer: id})
 	for _, e := range found {
 		word := string(e.State)
 		if e.By != "" || e.Reason != "" {
@@ -51,7 +51,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 		b.set(func() { b.change("owned", []peer.ID{"p"}) })
 		s.pass(time.Minute)
 		then("read", "")
-		why := Wish{By: "alice", Reason: "disk is dying"}
+		why := intents.Wish{By: "alice", Reason: "disk is dying"}
 		b.set(func() { b.mode = hungSteps }) // the indexer's steps hang, so its publisher cannot move and the drain cannot finish
 		wish(func(in *intents.Requests) error {
 			return in.Drain(intents.Drain{Indexer: "B", Wish: why})
@@ -60,7 +60,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 		b.set(func() { b.mode = up; b.change("unassign", []peer.ID{"p"}) })
 		s.pass(pool.RefreshFacts + 2*time.Second)
 		then("empty", "drained(alice: disk is dying)")
-		s.assigner.pool.History.Asked("B", "", Wish{Since: time.Now(), By: "bob"})
+		s.assigner.pool.History.Asked("B", "", intents.Wish{Since: time.Now(), By: "bob"})
 		wish(func(in *intents.Requests) error { return in.Undrain("B") })
 		then("no longer drained", "active(bob: )")
 		b.set(func() { b.change("freeze", nil) })
@@ -93,10 +93,10 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 // API.
 func TestHistoryHasWhoAddedAndRemovedAnIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	if _, err := ot.client.Add(t.Context(), poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), Wish{By: "alice", Reason: "more room"}); err != nil {
+	if _, err := ot.client.Add(t.Context(), poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), intents.Wish{By: "alice", Reason: "more room"}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ot.client.Remove(t.Context(), "http://h:3", false, Wish{By: "bob", Reason: "it was the wrong one"}); err != nil {
+	if _, err := ot.client.Remove(t.Context(), "http://h:3", false, intents.Wish{By: "bob", Reason: "it was the wrong one"}); err != nil {
 		t.Fatal(err)
 	}
 	if got := historyOf(ot.events, ""); !strings.HasSuffix(got, " joining(alice: more room) removed(bob: it was the wrong one)") {
@@ -125,7 +125,7 @@ func TestHistoryOutlivesTheAssigner(t *testing.T) {
 // TestHistoryAppearsOnPoolPage checks that the pool page shows an indexer's state history. Only operators may see who requested a state.
 func TestHistoryAppearsOnPoolPage(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
-	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {
+	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), intents.Wish{By: "alice", Reason: "disk is dying"}); err != nil {
 		t.Fatal(err)
 	}
 	ot.pool.History.RecordStates(time.Now())

@@ -19,7 +19,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 )
 
@@ -68,8 +68,8 @@ func (s *story) headOf(name string, publisher peer.ID) (word string) {
 }
 
 // putAnnounce sends an announce to the assigner's handler, as a publisher would, and returns the response.
-func putAnnounce(a *Assigner, an announce.Announce, asJSON bool) *httptest.ResponseRecorder {
-	var m announce.Message
+func putAnnounce(a *Assigner, an message.Announce, asJSON bool) *httptest.ResponseRecorder {
+	var m message.Message
 	m.Cid = an.Head
 	p2p := multiaddr.StringCast("/p2p/" + an.Publisher.ID.String())
 	for _, addr := range an.Publisher.Addrs {
@@ -253,7 +253,7 @@ func TestAnnounceSurvivesRestartOnceAcknowledged(t *testing.T) {
 		s.announces.Journal = t.TempDir()
 		s.fakes["A"].mode, s.fakes["B"].mode = isDown, isDown
 		s.mustStart()
-		for _, an := range []announce.Announce{announceOf(p, "old"), announceOf(p, "new"), announceOf(q, "stranger")} {
+		for _, an := range []message.Announce{announceOf(p, "old"), announceOf(p, "new"), announceOf(q, "stranger")} {
 			if w := putAnnounce(s.assigner, an, false); w.Code != http.StatusNoContent {
 				t.Fatalf("%d %s", w.Code, w.Body)
 			}
@@ -352,7 +352,7 @@ func TestAnnounceGets403IfPublisherIsDenied(t *testing.T) {
 	if w.Code != http.StatusForbidden || w.Body.String() != "announce requests not allowed from peer "+bad.String()+"\n" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
-	if err := a.announces.Hear(t.Context(), announceOf(bad, "h")); !errors.Is(err, announce.ErrNotAllowed) {
+	if err := a.announces.Hear(t.Context(), announceOf(bad, "h")); !errors.Is(err, message.ErrNotAllowed) {
 		t.Errorf("by gossip: %v", err)
 	}
 	if w := putAnnounce(a, announceOf(realID(t, 2), "h"), false); w.Code != http.StatusNoContent {

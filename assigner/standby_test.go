@@ -13,10 +13,11 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
@@ -32,7 +33,7 @@ func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 				var others atomic.Int64
 				var passed atomic.Int64
 				answer := errors.New("connection refused")
-				s.other = func(_ context.Context, u string, _ announce.Announce) error {
+				s.other = func(_ context.Context, u string, _ message.Announce) error {
 					if u == s.announces.StandbyFor {
 						passed.Add(1)
 						return answer
@@ -62,9 +63,9 @@ func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 				heard("1")
 				time.Sleep(time.Minute)
 				for err, want := range map[error]int{
-					nil:                              http.StatusNoContent,
-					&announce.StatusError{Code: 403}: http.StatusForbidden,
-					&announce.StatusError{Code: 503}: http.StatusServiceUnavailable,
+					nil:                             http.StatusNoContent,
+					&message.StatusError{Code: 403}: http.StatusForbidden,
+					&message.StatusError{Code: 503}: http.StatusServiceUnavailable,
 				} {
 					answer = err
 					for range 2 { // send the same announce twice, as Curio publishers do
@@ -125,8 +126,8 @@ func TestStandbyAcceptsAnnounceWhilePrimaryStarts(t *testing.T) {
 		s.announces.StandbyFor = "http://primary.example"
 		s.announces.Journal = t.TempDir()
 		s.primary = func(context.Context, string) error { return nil }
-		s.other = func(context.Context, string, announce.Announce) error {
-			return &announce.StatusError{Code: http.StatusServiceUnavailable, Body: mount.NoAssigner}
+		s.other = func(context.Context, string, message.Announce) error {
+			return &message.StatusError{Code: http.StatusServiceUnavailable, Body: mount.NoAssigner}
 		}
 		s.mustStart()
 		if w := putAnnounce(s.assigner, announceOf(realID(t, 1), "direct"), false); w.Code != http.StatusNoContent {
@@ -225,7 +226,7 @@ func TestStandbyKnowsMembersAddedAtPrimary(t *testing.T) {
 		})
 		gone.Store(true)
 		time.Sleep(10 * time.Second)
-		if members, _, _ := s.assigner.members(time.Now()); len(members) != 2 || members[1].State != StateActive {
+		if members, _, _ := s.assigner.members(time.Now()); len(members) != 2 || members[1].State != pool.StateActive {
 			t.Errorf("members are %+v", members)
 		}
 	})
@@ -245,7 +246,7 @@ func TestStandbyForwardsAnnounceToReturningPrimary(t *testing.T) {
 				}
 				return nil
 			}
-			s.other = func(ctx context.Context, u string, _ announce.Announce) error {
+			s.other = func(ctx context.Context, u string, _ message.Announce) error {
 				err := s.primary(ctx, u)
 				if err == nil {
 					reached.Add(1)

@@ -17,10 +17,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -54,9 +56,9 @@ type story struct {
 	callTimeout time.Duration // zero for a second
 
 	announces AnnounceConfig
-	journal   delivery.JournalConfig                                         // journal settings other than the directory
-	primary   func(ctx context.Context, u string) error                      // answers a standby's health checks of the primary
-	other     func(ctx context.Context, u string, a announce.Announce) error // receives announces that are forwarded outside the pool
+	journal   delivery.JournalConfig                                        // journal settings other than the directory
+	primary   func(ctx context.Context, u string) error                     // answers a standby's health checks of the primary
+	other     func(ctx context.Context, u string, a message.Announce) error // receives announces that are forwarded outside the pool
 
 	assigner *Assigner
 	registry *prometheus.Registry
@@ -177,7 +179,7 @@ func (s *story) start(td *datadriven.TestData) string {
 		},
 		healthy: s.primary,
 		journal: s.journal,
-		send: func(ctx context.Context, u string, a announce.Announce) error {
+		send: func(ctx context.Context, u string, a message.Announce) error {
 			u = strings.TrimSuffix(u, "/announce")
 			err := error(nil)
 			if o := s.ours[s.name(u)]; o != nil {
@@ -187,12 +189,12 @@ func (s *story) start(td *datadriven.TestData) string {
 			} else {
 				err = s.other(ctx, u, a) // the URL is not an indexer's, so the receiver is another assigner
 			}
-			if err == announce.ErrNotAllowed {
-				return &announce.StatusError{Code: 403}
+			if err == message.ErrNotAllowed {
+				return &message.StatusError{Code: 403}
 			}
 			return err
 		},
-		forward: func(ctx context.Context, u string, a announce.Announce) error { return s.other(ctx, u, a) },
+		forward: func(ctx context.Context, u string, a message.Announce) error { return s.other(ctx, u, a) },
 	})
 	if err != nil {
 		return err.Error()
@@ -368,7 +370,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 
 // plan formats the steps that the assigner would plan now.
 func (s *story) plan() string {
-	if steps := Plan(s.assigner.pool.Planner.Peek(time.Now())); len(steps) > 0 {
+	if steps := plan.Plan(s.assigner.pool.Planner.Peek(time.Now())); len(steps) > 0 {
 		return signs(steps)
 	}
 	return "nothing"
@@ -376,7 +378,7 @@ func (s *story) plan() string {
 
 // explain formats the result of Explain for a publisher: which indexers have it, the planned steps, and what it is waiting for.
 func (s *story) explain(td *datadriven.TestData) string {
-	x := Explain(s.assigner.pool.Planner.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
+	x := control.Explain(s.assigner.pool.Planner.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
 	var b strings.Builder
 	fmt.Fprintf(&b, "wished %d, whole %d\n", x.Wished, x.Whole)
 	for _, p := range x.Places {
@@ -401,12 +403,12 @@ func ids(words string) []peer.ID {
 }
 
 // signs formats steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A" (backfill) and "p!A" (release).
-func signs(steps []Step) string {
-	sign := map[Kind]string{Assign: ">", Handoff: ">", Close: "-", Backfill: "^", Release: "!"}
+func signs(steps []plan.Step) string {
+	sign := map[plan.Kind]string{plan.Assign: ">", plan.Handoff: ">", plan.Close: "-", plan.Backfill: "^", plan.Release: "!"}
 	var words []string
 	for _, s := range steps {
 		w := string(s.Publisher) + sign[s.Kind] + string(s.Indexer)
-		if s.Kind == Handoff {
+		if s.Kind == plan.Handoff {
 			w += "<" + string(s.From)
 		}
 		words = append(words, w)

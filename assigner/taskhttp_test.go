@@ -22,23 +22,23 @@ func TestTasksOverHTTP(t *testing.T) {
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
 	x, y := ot.x.id.String(), ot.y.id.String()
-	set := UpgradeSettings{MaxDown: "2", MinCopies: 1, DownFor: 20 * time.Second, BackWithin: time.Minute, Exec: true}
-	why := Wish{By: "root", Reason: "version 2"}
-	upgrade := func(change func(*UpgradeSettings), indexers ...string) error {
+	set := control.UpgradeSettings{MaxDown: "2", MinCopies: 1, DownFor: 20 * time.Second, BackWithin: time.Minute, Exec: true}
+	why := intents.Wish{By: "root", Reason: "version 2"}
+	upgrade := func(change func(*control.UpgradeSettings), indexers ...string) error {
 		s := set
 		change(&s)
 		_, err := c.Upgrade(ctx, s, indexers, why)
 		return err
 	}
-	keep := func(*UpgradeSettings) {}
+	keep := func(*control.UpgradeSettings) {}
 	for _, c := range []struct {
 		what      string
 		got, want error
 	}{
-		{"nobody may be down", upgrade(func(s *UpgradeSettings) { s.MaxDown = "10%" }, x), admin.ErrBadRequest},
-		{"more copies than can be", upgrade(func(s *UpgradeSettings) { s.MinCopies = 65 }, x), admin.ErrBadRequest},
-		{"down for days", upgrade(func(s *UpgradeSettings) { s.DownFor = 48 * time.Hour }, x), admin.ErrBadRequest},
-		{"back at once", upgrade(func(s *UpgradeSettings) { s.BackWithin = 0 }, x), admin.ErrBadRequest},
+		{"nobody may be down", upgrade(func(s *control.UpgradeSettings) { s.MaxDown = "10%" }, x), admin.ErrBadRequest},
+		{"more copies than can be", upgrade(func(s *control.UpgradeSettings) { s.MinCopies = 65 }, x), admin.ErrBadRequest},
+		{"down for days", upgrade(func(s *control.UpgradeSettings) { s.DownFor = 48 * time.Hour }, x), admin.ErrBadRequest},
+		{"back at once", upgrade(func(s *control.UpgradeSettings) { s.BackWithin = 0 }, x), admin.ErrBadRequest},
 		{"an indexer nobody knows", upgrade(keep, realID(t, 77).String()), admin.ErrNotFound},
 		{"all, and one is not read", upgrade(keep), admin.ErrUnavailable},
 		{"one", upgrade(keep, x), nil},
@@ -57,7 +57,7 @@ func TestTasksOverHTTP(t *testing.T) {
 	if err := upgrade(keep, x); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "upgrade-2 is running") {
 		t.Errorf("another one: %v", err)
 	}
-	newest := func() Task {
+	newest := func() control.Task {
 		t.Helper()
 		p, err := c.Tasks(ctx)
 		if err != nil {
@@ -69,7 +69,7 @@ func TestTasksOverHTTP(t *testing.T) {
 		t.Errorf("task %+v", got)
 	}
 	change := func(do, indexer, reason string) error {
-		_, err := c.ChangeTask(ctx, "upgrade-2", do, indexer, Wish{Reason: reason})
+		_, err := c.ChangeTask(ctx, "upgrade-2", do, indexer, intents.Wish{Reason: reason})
 		return err
 	}
 	for _, step := range []struct {
@@ -81,9 +81,9 @@ func TestTasksOverHTTP(t *testing.T) {
 		{"skip for no reason", func() error { return change("skip", x, " ") }, admin.ErrBadRequest},
 		{"something else", func() error { return change("dance", x, "") }, admin.ErrBadRequest},
 		{"resume of what runs", func() error { return change("resume", "", "") }, admin.ErrRefused},
-		{"a command too early", func() error { return c.Command(ctx, "upgrade-2", x, CommandBegun, "") }, admin.ErrRefused},
-		{"a failure of none", func() error { return c.Command(ctx, "upgrade-2", x, CommandFailed, "why") }, admin.ErrRefused},
-		{"an unknown task", func() error { _, err := c.ChangeTask(ctx, "upgrade-9", "pause", "", Wish{}); return err }, admin.ErrNotFound},
+		{"a command too early", func() error { return c.Command(ctx, "upgrade-2", x, control.CommandBegun, "") }, admin.ErrRefused},
+		{"a failure of none", func() error { return c.Command(ctx, "upgrade-2", x, control.CommandFailed, "why") }, admin.ErrRefused},
+		{"an unknown task", func() error { _, err := c.ChangeTask(ctx, "upgrade-9", "pause", "", intents.Wish{}); return err }, admin.ErrNotFound},
 		{"pause", func() error { return change("pause", "", "") }, nil},
 		{"pause again", func() error { return change("pause", "", "") }, admin.ErrRefused},
 		{"resume", func() error { return change("resume", "", "") }, nil},
@@ -97,7 +97,7 @@ func TestTasksOverHTTP(t *testing.T) {
 		}
 	}
 	got := newest()
-	if got.State != TaskDone || got.Steps[0].Text != "out of order" || got.Steps[1].Text != "a new disk" {
+	if got.State != control.TaskDone || got.Steps[0].Text != "out of order" || got.Steps[1].Text != "a new disk" {
 		t.Errorf("task %+v", got)
 	}
 	kept, err := control.Open(control.Config{Requests: reopenIntents(t, file)})
@@ -116,23 +116,23 @@ func TestReindexOverHTTP(t *testing.T) {
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
 	x, y := ot.x.id.String(), ot.y.id.String()
-	set := ReindexSettings{BackWithin: time.Minute, MarkWhole: true}
-	begin := func(s ReindexSettings, indexers ...string) error {
-		_, err := c.Reindex(ctx, s, indexers, Wish{By: "root", Reason: "damage"})
+	set := control.ReindexSettings{BackWithin: time.Minute, MarkWhole: true}
+	begin := func(s control.ReindexSettings, indexers ...string) error {
+		_, err := c.Reindex(ctx, s, indexers, intents.Wish{By: "root", Reason: "damage"})
 		return err
 	}
 	change := func(do, reason string) func() error {
 		return func() error {
-			_, err := c.ChangeTask(ctx, "reindex-1", do, "", Wish{Reason: reason})
+			_, err := c.ChangeTask(ctx, "reindex-1", do, "", intents.Wish{Reason: reason})
 			return err
 		}
 	}
 	fail := func() error {
-		return ot.controller.UpdateTask("reindex-1", func(t Task) (Task, error) {
+		return ot.controller.UpdateTask("reindex-1", func(t control.Task) (control.Task, error) {
 			t.Steps = slices.Clone(t.Steps)
-			t.Steps[0].State, t.Steps[0].Text = StepFailed, "it refused"
-			if t.Steps[0].State == StepFailed {
-				t.State = TaskFailed
+			t.Steps[0].State, t.Steps[0].Text = control.StepFailed, "it refused"
+			if t.Steps[0].State == control.StepFailed {
+				t.State = control.TaskFailed
 			}
 			return t, nil
 		})
@@ -143,12 +143,12 @@ func TestReindexOverHTTP(t *testing.T) {
 		want error
 	}{
 		{"none is damaged", func() error { return begin(set) }, admin.ErrBadRequest},
-		{"no time at all", func() error { return begin(ReindexSettings{}, x) }, admin.ErrBadRequest},
+		{"no time at all", func() error { return begin(control.ReindexSettings{}, x) }, admin.ErrBadRequest},
 		{"an indexer nobody knows", func() error { return begin(set, realID(t, 77).String()) }, admin.ErrNotFound},
 		{"two", func() error { return begin(set, x, y) }, nil},
 		{"another one", func() error { return begin(set, x) }, admin.ErrRefused},
-		{"a command", func() error { return c.Command(ctx, "reindex-1", x, CommandBegun, "") }, admin.ErrRefused},
-		{"a command that failed", func() error { return c.Command(ctx, "reindex-1", x, CommandFailed, "") }, admin.ErrRefused},
+		{"a command", func() error { return c.Command(ctx, "reindex-1", x, control.CommandBegun, "") }, admin.ErrRefused},
+		{"a command that failed", func() error { return c.Command(ctx, "reindex-1", x, control.CommandFailed, "") }, admin.ErrRefused},
 		{"pause", change("pause", ""), nil},
 		{"resume", change("resume", ""), nil},
 		{"retry of what has not failed", change("retry", ""), admin.ErrRefused},
@@ -169,8 +169,8 @@ func TestReindexOverHTTP(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := kept.Requested()[0]
-	if got.Kind != TaskReindex || got.State != TaskEnded || *got.Reindex != set || got.Settings != nil || got.Steps[0].Text != "a new disk" ||
-		got.Steps[1].Indexer != ot.y.id || got.Steps[1].State != StepPending || got.Reason != "damage" {
+	if got.Kind != control.TaskReindex || got.State != control.TaskEnded || *got.Reindex != set || got.Settings != nil || got.Steps[0].Text != "a new disk" ||
+		got.Steps[1].Indexer != ot.y.id || got.Steps[1].State != control.StepPending || got.Reason != "damage" {
 		t.Errorf("kept %+v", got)
 	}
 }
@@ -179,15 +179,15 @@ func TestReindexOverHTTP(t *testing.T) {
 // the messages of commands and indexers.
 func TestTaskInProgressAppearsOnPage(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
-	set := ReindexSettings{BackWithin: time.Minute}
-	if _, err := ot.client.Reindex(t.Context(), set, []string{ot.x.id.String(), ot.y.id.String()}, Wish{Reason: "a private reason"}); err != nil {
+	set := control.ReindexSettings{BackWithin: time.Minute}
+	if _, err := ot.client.Reindex(t.Context(), set, []string{ot.x.id.String(), ot.y.id.String()}, intents.Wish{Reason: "a private reason"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := ot.controller.UpdateTask("reindex-1", func(t Task) (Task, error) {
+	if err := ot.controller.UpdateTask("reindex-1", func(t control.Task) (control.Task, error) {
 		t.Steps = slices.Clone(t.Steps)
-		t.Steps[0].State, t.Steps[0].Text = StepPending, "asked at a private address"
-		if t.Steps[0].State == StepFailed {
-			t.State = TaskFailed
+		t.Steps[0].State, t.Steps[0].Text = control.StepPending, "asked at a private address"
+		if t.Steps[0].State == control.StepFailed {
+			t.State = control.TaskFailed
 		}
 		return t, nil
 	}); err != nil {
@@ -210,16 +210,16 @@ func TestDrainsAreTasks(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
-	if _, err := c.Drain(ctx, ot.x.id.String(), Wish{By: "root"}); err != nil {
+	if _, err := c.Drain(ctx, ot.x.id.String(), intents.Wish{By: "root"}); err != nil {
 		t.Fatal(err)
 	}
 	id := "drain-" + ot.x.id.String()
 	for _, step := range []struct {
 		do    string
-		state TaskState
-	}{{"pause", TaskPaused}, {"resume", TaskRunning}} {
+		state control.TaskState
+	}{{"pause", control.TaskPaused}, {"resume", control.TaskRunning}} {
 		do, state := step.do, step.state
-		if _, err := c.ChangeTask(ctx, id, do, "", Wish{}); err != nil {
+		if _, err := c.ChangeTask(ctx, id, do, "", intents.Wish{}); err != nil {
 			t.Fatal(err)
 		}
 		p, err := c.Tasks(ctx)
@@ -230,7 +230,7 @@ func TestDrainsAreTasks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d, _ := s.Current().DrainOf(ot.x.id); d.Paused != (state == TaskPaused) || d.By != "root" {
+		if d, _ := s.Current().DrainOf(ot.x.id); d.Paused != (state == control.TaskPaused) || d.By != "root" {
 			t.Errorf("%s: kept %+v", do, d)
 		}
 	}
@@ -239,10 +239,10 @@ func TestDrainsAreTasks(t *testing.T) {
 			t.Errorf("drained: %+v", v)
 		}
 	}
-	if _, err := c.ChangeTask(ctx, "drain-"+ot.y.id.String(), "pause", "", Wish{}); !errors.Is(err, admin.ErrNotFound) {
+	if _, err := c.ChangeTask(ctx, "drain-"+ot.y.id.String(), "pause", "", intents.Wish{}); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("pause of no drain: %v", err)
 	}
-	if _, err := c.ChangeTask(ctx, id, "skip", "", Wish{Reason: "r"}); !errors.Is(err, admin.ErrRefused) {
+	if _, err := c.ChangeTask(ctx, id, "skip", "", intents.Wish{Reason: "r"}); !errors.Is(err, admin.ErrRefused) {
 		t.Errorf("skip of a drain: %v", err)
 	}
 }

@@ -75,13 +75,13 @@ func newReindexTest(t *testing.T, dir string) *upgradeTest {
 	return u
 }
 
-func (u *upgradeTest) beginReindex(set ReindexSettings, only ...peer.ID) {
+func (u *upgradeTest) beginReindex(set control.ReindexSettings, only ...peer.ID) {
 	u.t.Helper()
 	u.tick(false)
 	if set.BackWithin == 0 {
 		set.BackWithin = time.Minute
 	}
-	t, err := u.controller.NewTask(Task{Kind: TaskReindex, Reindex: &set}, only)
+	t, err := u.controller.NewTask(control.Task{Kind: control.TaskReindex, Reindex: &set}, only)
 	if err == nil {
 		_, err = u.controller.Begin(t)
 	}
@@ -129,7 +129,7 @@ func TestReindexIsSequentialAcrossKills(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			u := newReindexTest(t, dir)
 			defer func() { u.Close() }()
-			u.beginReindex(ReindexSettings{}, u.all()...)
+			u.beginReindex(control.ReindexSettings{}, u.all()...)
 			for n := range 100 {
 				if n == kill {
 					u.launch()
@@ -156,7 +156,7 @@ func TestReindexRepeatsUnrecordedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
 		defer func() { u.Close() }()
-		u.beginReindex(ReindexSettings{}, u.nodes[0].id)
+		u.beginReindex(control.ReindexSettings{}, u.nodes[0].id)
 		if _, err := u.nodes[0].Reindex(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -189,7 +189,7 @@ func TestReindexStopsAtFirstFailure(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				u := newReindexTest(t, dir)
 				defer func() { u.Close() }()
-				u.beginReindex(ReindexSettings{}, u.all()...)
+				u.beginReindex(control.ReindexSettings{}, u.all()...)
 				u.wait("running: done pending pending")
 				bad := u.nodes[1]
 				bad.set(func() { c.breaks(bad) })
@@ -231,7 +231,7 @@ func TestReindexDoesNotTimeOutBeforeFirstPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
 		defer func() { u.Close() }()
-		u.beginReindex(ReindexSettings{}, u.nodes[0].id)
+		u.beginReindex(control.ReindexSettings{}, u.nodes[0].id)
 		u.wait("running: running")
 		time.Sleep(time.Hour)
 		u.launch()
@@ -246,7 +246,7 @@ func TestReindexPauseStartsNoOtherIndexer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
 		defer func() { u.Close() }()
-		u.beginReindex(ReindexSettings{}, u.all()...)
+		u.beginReindex(control.ReindexSettings{}, u.all()...)
 		u.wait("running: running pending pending")
 		u.change(control.TaskChange{Do: "pause"})
 		u.launch()
@@ -271,7 +271,7 @@ func TestReindexWaitsForFrozenIndexer(t *testing.T) {
 		defer func() { u.Close() }()
 		x := u.nodes[0]
 		x.set(func() { x.frozen = true })
-		u.beginReindex(ReindexSettings{}, x.id)
+		u.beginReindex(control.ReindexSettings{}, x.id)
 		for range 30 {
 			u.tick(false)
 		}
@@ -303,14 +303,14 @@ func marksWhole(t *testing.T, passOver func(*restartable)) {
 		u := newReindexTest(t, dir)
 		defer func() { u.Close() }()
 		u.tick(false)
-		if _, err := u.controller.NewTask(Task{Kind: TaskReindex, Reindex: &ReindexSettings{}}, nil); !errors.Is(err, admin.ErrBadRequest) {
+		if _, err := u.controller.NewTask(control.Task{Kind: control.TaskReindex, Reindex: &control.ReindexSettings{}}, nil); !errors.Is(err, admin.ErrBadRequest) {
 			t.Errorf("none is damaged: %v", err)
 		}
 		for _, r := range u.nodes[1:] {
 			r.set(func() { r.lost = 0.01 })
 		}
 		u.nodes[2].set(func() { passOver(u.nodes[2]) })
-		u.beginReindex(ReindexSettings{MarkWhole: true})
+		u.beginReindex(control.ReindexSettings{MarkWhole: true})
 		if task, _ := u.controller.ActiveTask(); len(task.Steps) != 2 || task.Steps[0].Indexer != u.nodes[1].id {
 			t.Fatalf("steps %+v, want the two that are damaged", task.Steps)
 		}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/control"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
@@ -161,7 +163,7 @@ func TestUpgradeReportsHeldIndexerToFrontends(t *testing.T) {
 			u.tick(false)
 		}
 		m := u.coverage(time.Now()).Members[0]
-		if m.State != StateDown || !m.Frozen || m.HeldSeconds != 30 || !m.AsOf.Equal(looked) || len(m.Publishers) != 2 {
+		if m.State != pool.StateDown || !m.Frozen || m.HeldSeconds != 30 || !m.AsOf.Equal(looked) || len(m.Publishers) != 2 {
 			t.Errorf("%+v; want held for 30 s from %v", m, looked)
 		}
 	})
@@ -190,7 +192,7 @@ func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 		for range 3 {
 			u.tick(false)
 		}
-		if steps := Plan(u.pool.Planner.Peek(time.Now())); len(steps) == 0 {
+		if steps := plan.Plan(u.pool.Planner.Peek(time.Now())); len(steps) == 0 {
 			t.Error("no publisher moves after the hold")
 		}
 	})

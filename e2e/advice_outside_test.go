@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/advice"
 )
 
@@ -22,7 +22,7 @@ func TestPublisherCannotSuggestACommand(t *testing.T) {
 	c := harness.NewChain(t, "suggestive")
 	broken := c.Add("broken", harness.Multihashes("broken", 1))
 	c.Add("working", harness.Multihashes("working", 1))
-	blocks := ipnisync.NewHandler(c.Mem)
+	blocks := ipnihttp.NewHandler(c.Mem)
 	c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path.Base(r.URL.Path) != broken.String() {
 			blocks.ServeHTTP(w, r)

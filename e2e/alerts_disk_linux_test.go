@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -106,7 +106,7 @@ func TestAlertsWhenAJournalHasNoRoom(t *testing.T) {
 // the announce, which may be rejected when the disk is full.
 func (o *observed) saysOnce(c *harness.Chain, url, daemon, code string) error {
 	c.Add("more", harness.Multihashes("more", 1))
-	_ = announce.NewSender(harness.Client).Send(o.t.Context(), url, c.Announced())
+	_ = message.NewSender(harness.Client).Send(o.t.Context(), url, c.Announced())
 	codes, err := o.conditions(daemon)
 	if err == nil && codes[code] == "" {
 		err = fmt.Errorf("it says %v", codes)

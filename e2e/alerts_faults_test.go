@@ -21,7 +21,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -94,7 +94,7 @@ func TestAlertsWhenARestoreWaits(t *testing.T) {
 	ix := harness.StartIndexer(t, dir, "indexer")
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
 	c := harness.NewChain(t, "is gone")
-	server := httptest.NewServer(ipnisync.NewHandler(c.Mem))
+	server := httptest.NewServer(ipnihttp.NewHandler(c.Mem))
 	defer server.Close()
 	c.Addr = harness.AddrOf(t, server.URL)
 	c.Add("all", harness.Multihashes("is gone", 10))

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -204,7 +204,7 @@ func TestAlertsWhenADiskHangs(t *testing.T) {
 		c.Add("after", harness.Multihashes("after", 10))
 		a := c.Announced()
 		// Send blocks until the indexer has made the announce durable.
-		go func() { taken <- announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, a) }()
+		go func() { taken <- message.NewSender(harness.Client).Send(t.Context(), ix.Ingest, a) }()
 	}, map[string]string{"indexer": "store-slow"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreSlow": {"indexer"}, "SignpostStoreFailed": nil})
 

@@ -17,7 +17,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
@@ -224,7 +224,7 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 		others[1].Kill()
 		stranger := harness.NewChain(t, "announced in vain")
 		stranger.Add("all", harness.Multihashes("announced in vain", 1))
-		if err := announce.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced()); err == nil {
+		if err := message.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced()); err == nil {
 			t.Error("an announce is taken that no indexer has taken")
 		}
 	}, map[string]string{"assigner": "announces-dropped"})
@@ -261,7 +261,7 @@ func TestAlertsWhenAPoolHasNoRoom(t *testing.T) {
 		stranger := harness.NewChain(t, "has no node")
 		stranger.Add("all", harness.Multihashes("has no node", 1))
 		// The error is ignored, because no indexer can accept the announce.
-		_ = announce.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced())
+		_ = message.NewSender(harness.Client).Send(t.Context(), p.Announce, stranger.Announced())
 	}, map[string]string{"assigner": "assigner-no-room"})
 	f.fires(t, p.Dir, map[string][]string{"SignpostAssignerNoRoom": {"assigner"}, "SignpostFrozen": names(owner, other)})
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -52,7 +52,7 @@ func TestPrometheusWatchesServePool(t *testing.T) {
 	// Rates need activity between two scrapes.
 	repeat(t, time.Second, func(n int) {
 		busy.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("busy ", n), 1))
-		_ = announce.NewSender(harness.Client).Send(t.Context(), first.HTTP, busy.Announced()) // the next announce compensates for a failure
+		_ = message.NewSender(harness.Client).Send(t.Context(), first.HTTP, busy.Announced()) // the next announce compensates for a failure
 	})
 	repeat(t, 500*time.Millisecond, func(n int) {
 		key := harness.Raw(harness.Multihashes(fmt.Sprint("absent ", n), 1)[0]).String()

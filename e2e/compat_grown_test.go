@@ -12,7 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // lastWithoutForgetting is the last release in which each indexer expires publishers on its own, and in which an abandoned branch moves
@@ -72,7 +72,7 @@ func TestUpgradeRecoversGrownPools(t *testing.T) {
 		p.upgradeAndDrain(p.machines[1])
 
 		p.await("the pool forgets the expired publisher", func() error { return p.checkForgotten(departed.ID) })
-		departed.Addr = departed.Serve(ipnisync.NewHandler(departed.Mem))
+		departed.Addr = departed.Serve(ipnihttp.NewHandler(departed.Mem))
 		departed.Announce(p.machines[0].HTTP)
 		p.await("the content of the returned publisher is found", func() error { return departed.Want.CheckBatches(p.machines[0].HTTP) })
 	})

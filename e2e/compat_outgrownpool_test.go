@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -58,7 +58,7 @@ type smallMachine struct {
 func startOutgrownPool(t *testing.T, older string, replicas int, flags ...string) *outgrownPool {
 	p := &outgrownPool{t: t, dir: harness.WorkDir(t), replicas: replicas, older: older, flags: flags, chain: harness.NewLedger(t, t.Name())}
 	p.source = &withholder{Source: p.chain.Mem}
-	handler := ipnisync.NewHandler(p.source)
+	handler := ipnihttp.NewHandler(p.source)
 	p.chain.Addr = p.chain.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(time.Duration(p.delay.Load()))
 		handler.ServeHTTP(w, r)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // eachRelease calls the function story in a subtest for each release whose data is in releasedDir. Each subtest gets its own working
@@ -92,7 +92,7 @@ func TestReleasedMirrorIsRead(t *testing.T) {
 		s.unpack(t, "mirror", mirror)
 		ix := harness.StartIndexer(t, dir, "new", "--mirror-from", mirror)
 		c, asked := s.chain(t, dir, "first"), &askedLog{}
-		c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
+		c.Addr = c.Serve(asked.log(ipnihttp.NewHandler(c.Mem)))
 		c.Announce(ix.Ingest)
 		harness.UntilDone(t, ix.Ingest, c)
 		if got := asked.reset(); len(got) != 0 {

@@ -20,7 +20,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -158,7 +158,7 @@ func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...
 	open = sync.OnceFunc(func() { close(opened) })
 	for _, name := range names {
 		c := s.chain(t, dir, name)
-		h := ipnisync.NewHandler(c.Mem)
+		h := ipnihttp.NewHandler(c.Mem)
 		c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			<-opened
 			h.ServeHTTP(w, r)
@@ -193,7 +193,7 @@ func saveChain(t testing.TB, dir string, c *harness.Chain) {
 	}
 	for _, link := range c.Made {
 		b, err := c.Mem.Block(t.Context(), link)
-		if errors.Is(err, ipnisync.ErrNotFound) {
+		if errors.Is(err, ipnihttp.ErrNotFound) {
 			continue
 		}
 		if err == nil {

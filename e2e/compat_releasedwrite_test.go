@@ -18,7 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -73,7 +73,7 @@ func (w *releaseWriter) chain(name string) *harness.Chain {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	chain := ipnisync.NewHandler(c.Mem)
+	chain := ipnihttp.NewHandler(c.Mem)
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if c.Gate.Pass(r.Context(), path.Base(r.URL.Path)) {
 			chain.ServeHTTP(rw, r)

@@ -11,7 +11,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -110,7 +110,7 @@ func newUnequalChain(t *testing.T, p *harness.Pool, d difference, aheadFirst boo
 	}
 	c.Ledger = harness.NewLedger(t, c.name)
 	c.source = &withholder{Source: c.Mem}
-	c.Addr = c.Serve(ipnisync.NewHandler(c.source))
+	c.Addr = c.Serve(ipnihttp.NewHandler(c.source))
 	d.create(c)
 	c.Leave()
 	for n, ad := range c.Ads {
@@ -234,7 +234,7 @@ func (c *unequalChain) overlookedOn(ix *harness.Indexer) (ads []cid.Cid) {
 
 // withholder serves a chain without some of its blocks.
 type withholder struct {
-	ipnisync.Source
+	ipnihttp.Source
 	mu       sync.Mutex
 	withheld []cid.Cid
 }
@@ -250,7 +250,7 @@ func (w *withholder) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if slices.Contains(w.withheld, c) {
-		return nil, ipnisync.ErrNotFound
+		return nil, ipnihttp.ErrNotFound
 	}
 	return w.Source.Block(ctx, c)
 }

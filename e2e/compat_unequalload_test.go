@@ -16,7 +16,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
@@ -116,7 +116,7 @@ func (l *auditedLoad) extend(ctx context.Context, b *harness.Ledger) {
 	l.live = l.record(l.live, b, b.Ads[len(b.Ads)-1])
 	l.mu.Unlock()
 	// Ignore the error. If the assigner is down, the next announce covers this ad too.
-	_ = announce.NewSender(harness.Client).Send(ctx, l.pool.Announce, b.Announced())
+	_ = message.NewSender(harness.Client).Send(ctx, l.pool.Announce, b.Announced())
 }
 
 // track makes the load look up the content of an offline publisher too. One of its replicas may have missed a removal, so lookups

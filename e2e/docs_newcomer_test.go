@@ -86,7 +86,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		}
 		port[p], s.names["127.0.0.1:"+p] = free, "127.0.0.1:"+free
 	}
-	proc := filepath.Join(filepath.Dir(s.dir), "proc") // replaces /proc, so that health --local sees only this test's processes
+	proc := filepath.Join(filepath.Dir(s.dir), "proc") // replaces /proc, so that health sees only this test's processes
 	asks := fmt.Sprintf("export SIGNPOST_FIND=http://127.0.0.1:%s SIGNPOST_ANNOUNCE=http://127.0.0.1:%[1]s", port["3000"])
 	text := strings.Join([]string{
 		"#!/bin/sh", `case "$1" in`,

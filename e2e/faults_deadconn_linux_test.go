@@ -12,18 +12,18 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // indexOnNetwork publishes n multihashes, sends the announce to announceTo, and waits until indexer has indexed them. It returns the last multihash.
 func indexOnNetwork(p *harness.NetPool, n int, announceTo, indexer *harness.NetDaemon) multihash.Multihash {
 	p.T.Helper()
 	b := harness.NewLedger(p.T, "publisher")
-	b.Addr = harness.AddrOf(p.T, p.Outside.Serve(ipnisync.NewHandler(b.Mem)))
+	b.Addr = harness.AddrOf(p.T, p.Outside.Serve(ipnihttp.NewHandler(b.Mem)))
 	b.Publish(n)
-	if err := announce.NewSender(p.Outside.Client).Send(p.T.Context(), announceTo.URL(harness.NetIngestPort), b.Announced()); err != nil {
+	if err := message.NewSender(p.Outside.Client).Send(p.T.Context(), announceTo.URL(harness.NetIngestPort), b.Announced()); err != nil {
 		p.T.Fatal(err)
 	}
 	key := b.Ads[0].Multihashes[n-1]
@@ -222,10 +222,10 @@ func testDroppedAssigners(t *testing.T) {
 		var burst sync.WaitGroup
 		for n := range 8 {
 			c := harness.NewChain(t, fmt.Sprint("burst ", n))
-			c.Addr = harness.AddrOf(t, p.Outside.Serve(ipnisync.NewHandler(c.Mem)))
+			c.Addr = harness.AddrOf(t, p.Outside.Serve(ipnihttp.NewHandler(c.Mem)))
 			c.Add("context", harness.Multihashes(time.Now().String(), 1))
 			burst.Go(func() {
-				_ = announce.NewSender(p.Outside.Client).Send(t.Context(), standby.URL(harness.NetIngestPort), c.Announced())
+				_ = message.NewSender(p.Outside.Client).Send(t.Context(), standby.URL(harness.NetIngestPort), c.Announced())
 			})
 		}
 		burst.Wait()

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -49,12 +49,12 @@ func TestFullDiskAllowsIndexerToStart(t *testing.T) {
 	publish("meanwhile")
 	c.Remove("withdrawn")
 	want.With("", harness.Multihashes("withdrawn", 100))
-	_ = announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced()) // the full indexer may reject the announce
+	_ = message.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced()) // the full indexer may reject the announce
 	if err := os.Remove(filepath.Join(disk, "somebody else's")); err != nil {
 		t.Fatal(err)
 	}
 	harness.Eventually(t, "it goes on", func() error {
-		_ = announce.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced())
+		_ = message.NewSender(harness.Client).Send(t.Context(), ix.Ingest, c.Announced())
 		return want.Check(ix.Find)
 	})
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 const (
@@ -97,7 +97,7 @@ func startCheckedLoad(pool loadTarget, clients, publisherHost *harness.NetMachin
 	var publishers []*harness.Ledger
 	for n := range maxPublishers {
 		b := harness.NewLedger(t, fmt.Sprint("publisher ", n))
-		b.Addr = harness.AddrOf(t, publisherHost.Serve(delayRepeats(ipnisync.NewHandler(b.Mem))))
+		b.Addr = harness.AddrOf(t, publisherHost.Serve(delayRepeats(ipnihttp.NewHandler(b.Mem))))
 		publishers = append(publishers, b)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -124,7 +124,7 @@ func delayRepeats(h http.Handler) http.Handler {
 
 // publish makes the publishers add advertisements in turn, until ctx is done. Each announce goes to all of the pool's announce URLs.
 func (l *checkedLoad) publish(ctx context.Context, publishers []*harness.Ledger) {
-	sender := announce.NewSender(l.publishers.Client)
+	sender := message.NewSender(l.publishers.Client)
 	began := time.Now()
 	tick := time.Tick(publishEvery)
 	for turn := 0; ctx.Err() == nil; turn++ {
@@ -137,7 +137,7 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*harness.Ledger)
 }
 
 // publishNext adds an advertisement to b's chain, and announces and watches it in the background.
-func (l *checkedLoad) publishNext(ctx context.Context, sender *announce.Sender, b *harness.Ledger) {
+func (l *checkedLoad) publishNext(ctx context.Context, sender *message.Sender, b *harness.Ledger) {
 	ad := l.extend(b)
 	message := b.Announced()
 	for _, url := range l.pool.announceURLs() {

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -244,10 +244,10 @@ func (p *redundantPool) operate(args ...string) {
 func (p *redundantPool) publishLarge() *harness.Ledger {
 	p.T.Helper()
 	b := harness.NewLedger(p.T, "large publisher")
-	url := p.publishers.Serve(ipnisync.NewHandler(b.Mem))
+	url := p.publishers.Serve(ipnihttp.NewHandler(b.Mem))
 	b.Addr = harness.AddrOf(p.T, url)
 	b.Publish(100_000)
-	if err := announce.NewSender(p.publishers.Client).Send(p.T.Context(), p.primary.URL(harness.NetIngestPort), b.Announced()); err != nil {
+	if err := message.NewSender(p.publishers.Client).Send(p.T.Context(), p.primary.URL(harness.NetIngestPort), b.Announced()); err != nil {
 		p.T.Fatal(err)
 	}
 	p.awaitReplicas(b)

@@ -7,9 +7,9 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // publisherFaults maps each fault to the HTTP handler that a publisher uses once the fault starts. If the handler is nil, the publisher
@@ -24,11 +24,11 @@ var publisherFaults = map[string]http.HandlerFunc{
 // The second can never be indexed.
 //
 // The publisher becomes faulty once both of its owners have indexed the first advertisement, and is equally faulty for all indexers. Faults
-// that leave the replicas with different content are tested in package assigner/sim.
+// that leave the replicas with different content are tested in package assigner/internal/plansim.
 func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 	p := l.pool.(*redundantPool)
 	b := harness.NewLedger(p.T, name)
-	honest := ipnisync.NewHandler(b.Mem)
+	honest := ipnihttp.NewHandler(b.Mem)
 	var faulty atomic.Bool
 	b.Addr = harness.AddrOf(p.T, p.publishers.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if faulty.Load() && fault != nil {
@@ -38,7 +38,7 @@ func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 		honest.ServeHTTP(w, r)
 	})))
 	announceHead := func() {
-		if err := announce.NewSender(p.publishers.Client).Send(p.T.Context(), p.announceURLs()[0], b.Announced()); err != nil {
+		if err := message.NewSender(p.publishers.Client).Send(p.T.Context(), p.announceURLs()[0], b.Announced()); err != nil {
 			p.T.Fatal(err)
 		}
 	}

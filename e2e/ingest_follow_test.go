@@ -13,10 +13,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -78,7 +78,7 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 	for n := range publishers {
 		name := fmt.Sprint("listed ", n)
 		c := &harness.Chain{T: t, Key: harness.KeyOf(t, name), Codec: schema.DagJSON}
-		c.Mem = ipnisync.NewMemory(c.Key, announce.DefaultTopic)
+		c.Mem = ipnihttp.NewMemory(c.Key, gossip.DefaultTopic)
 		c.ID = c.Mem.ID()
 		c.Add(name, harness.Multihashes(name, 1))
 		server, prefix := host, fmt.Sprint("/p", n)
@@ -87,7 +87,7 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 			server = unresponsive
 		case 3: // register no handler, so that the server responds with 404
 		default:
-			mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(c.Mem)))
+			mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnihttp.NewHandler(c.Mem)))
 			live++
 		}
 		listed = append(listed, find.ProviderInfo{

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // TestPublisherDownAtAnnounceIsIndexed makes two publishers announce while their servers are down, and then starts the servers. The one
@@ -69,7 +69,7 @@ func (d *downChain) up() {
 	if err != nil {
 		d.T.Fatal(err)
 	}
-	srv := &http.Server{Handler: ipnisync.NewHandler(d.Mem), ReadHeaderTimeout: harness.Patience}
+	srv := &http.Server{Handler: ipnihttp.NewHandler(d.Mem), ReadHeaderTimeout: harness.Patience}
 	go func() { _ = srv.Serve(ln) }()
 	d.T.Cleanup(func() { _ = srv.Close() })
 }

@@ -21,7 +21,7 @@ import (
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -73,7 +73,7 @@ func pruneStory(t *testing.T, dir, url string, files mirrorFiles) {
 	const maxBareBytes = 1000 // the entries of each ad take more than 8,000 bytes
 	c := harness.NewChain(t, "pruned")
 	asked := &askedLog{}
-	c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
+	c.Addr = c.Serve(asked.log(ipnihttp.NewHandler(c.Mem)))
 	holding := func(name string) harness.Holding { return harness.NewHolding(c.ID, []byte(name), harness.Bitswap) }
 	awaitFiles := func(what string, bare bool, ads ...cid.Cid) {
 		harness.Eventually(t, what, func() error {
@@ -121,7 +121,7 @@ func pruneStory(t *testing.T, dir, url string, files mirrorFiles) {
 func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 	c := harness.NewChain(t, "mirrored")
 	asked := &askedLog{}
-	c.Addr = c.Serve(asked.log(ipnisync.NewHandler(c.Mem)))
+	c.Addr = c.Serve(asked.log(ipnihttp.NewHandler(c.Mem)))
 
 	want, blocks := make(harness.Index), make(map[string][]cid.Cid)
 	for n := range 7 {
@@ -207,7 +207,7 @@ type askedLog struct {
 
 func (l *askedLog) log(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		what, ok := strings.CutPrefix(r.URL.Path, ipnisync.Path+"/")
+		what, ok := strings.CutPrefix(r.URL.Path, ipnihttp.Path+"/")
 		if !ok {
 			what = r.URL.Path
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 func TestPoolFollowsPublisherThatMovesAndReturns(t *testing.T) {
@@ -25,7 +25,7 @@ func TestPoolFollowsPublisherThatMovesAndReturns(t *testing.T) {
 				http.NotFound(w, r)
 				return
 			}
-			ipnisync.NewHandler(c.Mem).ServeHTTP(w, r)
+			ipnihttp.NewHandler(c.Mem).ServeHTTP(w, r)
 		})))
 	}
 	c.Add("content", harness.Multihashes("moves", 20))

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // leaver is a publisher that can go offline and return on the same address.
@@ -47,7 +47,7 @@ func (l *leaver) comeBack() {
 	if err != nil {
 		l.T.Fatal(err)
 	}
-	l.server = &httptest.Server{Listener: ln, Config: &http.Server{Handler: ipnisync.NewHandler(l.Mem)}}
+	l.server = &httptest.Server{Listener: ln, Config: &http.Server{Handler: ipnihttp.NewHandler(l.Mem)}}
 	l.server.Start()
 }
 

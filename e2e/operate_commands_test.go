@@ -141,7 +141,7 @@ func TestPublishExplainsWhyContentIsNotIndexed(t *testing.T) {
 	p.Succeeds()
 }
 
-// TestHealthLocalFindsDaemons checks that "signpost health --local" finds local daemons on any ports, without a URL.
+// TestHealthLocalFindsDaemons checks that "signpost health" finds local daemons on any ports, without a URL.
 func TestHealthLocalFindsDaemons(t *testing.T) {
 	t.Parallel()
 	dir := harness.WorkDir(t)
@@ -151,7 +151,7 @@ func TestHealthLocalFindsDaemons(t *testing.T) {
 	if err := errors.Join(os.Mkdir(proc, 0o755), os.Symlink(fmt.Sprint("/proc/", pid), filepath.Join(proc, strconv.Itoa(pid)))); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), harness.Binary, "health", "--local", "--json")
+	cmd := exec.CommandContext(t.Context(), harness.Binary, "health", "--json")
 	cmd.Env = append(harness.CleanEnv(), "HOST_PROC="+proc)
 	out, err := cmd.Output()
 	var daemons []struct {

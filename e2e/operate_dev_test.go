@@ -9,7 +9,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // TestDevDemo runs "signpost dev --demo", which publishes a real directory to a complete pool in one process, looks it up, fetches it
@@ -99,7 +99,7 @@ func TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 	harness.Send(t, r.Assigner.HTTP, named)
 	harness.Eventually(t, "the name is refused", func() error {
 		a, err := harness.Get(r.Frontend.HTTP+"/sync/status/"+c.ID.String(), "application/json")
-		if err == nil && !strings.Contains(string(a.Body), ipnisync.ErrPrivateAddress.Error()) {
+		if err == nil && !strings.Contains(string(a.Body), ipnihttp.ErrPrivateAddress.Error()) {
 			err = fmt.Errorf("the status is %s", a.Body)
 		}
 		return err

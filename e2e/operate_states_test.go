@@ -11,7 +11,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -103,7 +103,7 @@ func TestAllowedPublisherNeedNotAnnounceAgain(t *testing.T) {
 	p, c := harness.StartPool(t, harness.WorkDir(t), 1), harness.NewChain(t, "denied")
 	c.Add("denied", harness.Multihashes("denied", 1))
 	harness.CommandOK(t, "pool", "deny", "all", "--admin", p.Admin)
-	if err := announce.NewSender(harness.Client).Send(t.Context(), p.Announce, c.Announced()); err == nil {
+	if err := message.NewSender(harness.Client).Send(t.Context(), p.Announce, c.Announced()); err == nil {
 		t.Fatal("the announce was accepted, want it refused")
 	}
 	if err := containsText(harness.CommandOK(t, "status", "--admin", p.Admin, "--state", "excluded").Stdout, "1 excluded"); err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // awaitShortfall waits until the home page and the page of a miss give a reason why the index is incomplete, and do not suggest that it
@@ -36,7 +36,7 @@ func TestPagesSayThatAFollowerIsIncomplete(t *testing.T) {
 	c.Add("only", harness.Multihashes("followed", 5))
 	// The publisher stops serving blocks when stalled is closed, and continues when resumed is.
 	stalled, resumed := make(chan struct{}), make(chan struct{})
-	handler := ipnisync.NewHandler(c.Mem)
+	handler := ipnihttp.NewHandler(c.Mem)
 	c.Leave()
 	c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -14,14 +14,14 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // samplePool returns a pool that exercises every part of the page: an indexer in each state, problems of each severity, and
 // publishers with each kind of problem.
-func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
+func samplePool(t testing.TB) (*poolpage.Pool, *poolpage.Detail) {
 	t.Helper()
 	ids := make([]peer.ID, 24)
 	for i := range ids {
@@ -29,13 +29,13 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	}
 	nodes, publishers := ids[:8], ids[8:]
 	now := time.Now()
-	p := &page.Pool{At: now, Publishers: 1204, Lagging: 3, Names: make(map[peer.ID]string), Called: map[peer.ID]string{publishers[1]: "Example Storage, Frankfurt"}, Planned: true,
-		Vitals: page.Vitals{UnderReplicated: 155, Asked: 31_000, AskedSeconds: 0.9, Lookups: 12_400, LookupSeconds: 0.84, SlowIndexer: nodes[1], IndexSeconds: 0.42, LongestIndex: 8000, SlowPublisher: publishers[1], FirstFull: nodes[3], FirstFullIn: 9 * time.Hour}}
+	p := &poolpage.Pool{At: now, Publishers: 1204, Lagging: 3, Names: make(map[peer.ID]string), Called: map[peer.ID]string{publishers[1]: "Example Storage, Frankfurt"}, Planned: true,
+		Vitals: poolpage.Vitals{UnderReplicated: 155, Asked: 31_000, AskedSeconds: 0.9, Lookups: 12_400, LookupSeconds: 0.84, SlowIndexer: nodes[1], IndexSeconds: 0.42, LongestIndex: 8000, SlowPublisher: publishers[1], FirstFull: nodes[3], FirstFullIn: 9 * time.Hour}}
 	for i, state := range []string{"active", "active", "frozen", "active", "down", "draining", "active", "standby"} {
-		n := page.Node{
+		n := poolpage.Node{
 			ID: nodes[i], Name: fmt.Sprintf("indexer-%d.storage.example:3002", i+1), State: state, Usage: 41.5 + 4*float64(i), UsageOf: "disk", DiskUsage: 41.5 + 4*float64(i), FreezeAt: 90,
 			FreeBytes: 3 << 40, FullIn: 61 * 24 * time.Hour, Owned: 190 - 7*i, Held: 12 * i, Rate: 18_000 / float64(i+1), Lag: 3 * i, Lookups: 1800 / float64(i+1), LookupSeconds: 0.84 / float64(i*i+1), Seen: now,
-			Actions: []page.Action{{Label: "Freeze", Do: "PUT /f"}, {Label: "Drain", Do: "PUT /d"}}, Keep: "To remove it, drain it first.",
+			Actions: []poolpage.Action{{Label: "Freeze", Do: "PUT /f"}, {Label: "Drain", Do: "PUT /d"}}, Keep: "To remove it, drain it first.",
 		}
 		n.Admin = "http://" + n.Name
 		switch {
@@ -43,7 +43,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 			n.NearFull, n.DiskUsage, n.Usage, n.FullIn = true, 87.3, 87.3, 9*time.Hour
 		case state == "frozen":
 			n.Why, n.FullIn, n.Usage, n.UsageOf, n.QuotaBytes, n.Owned, n.QuotaUsage, n.Keep = "5.0 TiB are stored, 100 % of the quota of 5.0 TiB, and the limit is 90 %", 0, 100, "quota", 5<<40, 0, 100, ""
-			n.Actions = []page.Action{{Label: "Drain", Do: "PUT /d"}, {Label: "Remove", Do: "DELETE /m", Apart: true}}
+			n.Actions = []poolpage.Action{{Label: "Drain", Do: "PUT /d"}, {Label: "Remove", Do: "DELETE /m", Apart: true}}
 		case state == "down":
 			n.Error, n.Moves, n.Actions = `read status: Get "http://indexer-5.storage.example:3002/status": dial tcp 10.0.0.5:3002: connect: connection refused`, now.Add(4*time.Minute), nil
 			n.Old, n.Seen, n.Lookups, n.FullIn = true, now.Add(-time.Minute), -1, 0
@@ -51,11 +51,11 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		p.Names[n.ID] = n.Name
 		p.Nodes = append(p.Nodes, n)
 	}
-	p.Problems = []page.Problem{
+	p.Problems = []poolpage.Problem{
 		{Severity: "critical", Code: "store-failed", Text: "indexer-2.storage.example:3002: A write failed; lookups continue, but nothing is stored", Remedy: "check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds", Since: now.Add(-time.Hour),
-			Places: []page.Trouble{{Name: p.Nodes[1].Name, Text: "write /var/lib/signpost/store/postings/000123.sst: input/output error"}}},
+			Places: []poolpage.Trouble{{Name: p.Nodes[1].Name, Text: "write /var/lib/signpost/store/postings/000123.sst: input/output error"}}},
 		{Severity: "warning", Code: "pool-node-silent", Text: "indexer-5.storage.example:3002 is down", Remedy: "restart it", Effects: []string{"155 publishers are under-replicated"}, Since: now.Add(-time.Minute),
-			Places: []page.Trouble{{Name: p.Nodes[4].Name, Text: "connection refused", Missing: 17, Moves: now.Add(4 * time.Minute)}}},
+			Places: []poolpage.Trouble{{Name: p.Nodes[4].Name, Text: "connection refused", Missing: 17, Moves: now.Add(4 * time.Minute)}}},
 		{Severity: "info", Code: "gossip-alone", Text: "Nobody on gossip is connected, and announces come by HTTP only", Remedy: "name a peer with --gossip-peer"},
 	}
 	for i, trouble := range []string{
@@ -64,14 +64,14 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		j := judge.Judgement{
 			State: []judge.State{judge.Silent, judge.Failing, judge.Waiting, judge.Indexing, judge.Indexed}[i], Missing: max(0, 4-i) * 40, Cause: trouble,
 		}
-		p.Worst = append(p.Worst, page.Publisher{ID: publishers[i], Node: nodes[i], Owners: nodes[i].String() + " " + nodes[i+1].String(), Standing: j, LastError: trouble, Lag: j.Missing, IndexSeconds: []float64{0, 8000, 0, 12, 0.3}[i], Multihashes: 4e6 / float64(i+1)})
+		p.Worst = append(p.Worst, poolpage.Publisher{ID: publishers[i], Node: nodes[i], Owners: nodes[i].String() + " " + nodes[i+1].String(), Standing: j, LastError: trouble, Lag: j.Missing, IndexSeconds: []float64{0, 8000, 0, 12, 0.3}[i], Multihashes: 4e6 / float64(i+1)})
 	}
 	p.Standings = map[judge.State]int{judge.Silent: 1, judge.Failing: 1, judge.Waiting: 1, judge.Indexing: 1, judge.Indexed: 1200}
-	p.Steps = []page.Steps{{Kind: "handoff", Why: "its owner is frozen", On: nodes[0], From: nodes[2], Total: 120, Done: 44}}
-	p.Next = []page.Steps{{Kind: "handoff", Why: "load is uneven", On: nodes[6], From: nodes[0], Total: 12}, {Kind: "backfill", Why: "older ads are on too few indexers", On: nodes[1], Total: 1}}
-	p.Leaving = []page.Leaving{{Node: nodes[5], Drained: true, Since: now.Add(-time.Hour), Why: "the machine is returned", Owned: 155, OwnedTotal: 190, Held: 60, HeldTotal: 260}}
+	p.Steps = []poolpage.Steps{{Kind: "handoff", Why: "its owner is frozen", On: nodes[0], From: nodes[2], Total: 120, Done: 44}}
+	p.Next = []poolpage.Steps{{Kind: "handoff", Why: "load is uneven", On: nodes[6], From: nodes[0], Total: 12}, {Kind: "backfill", Why: "older ads are on too few indexers", On: nodes[1], Total: 1}}
+	p.Leaving = []poolpage.Leaving{{Node: nodes[5], Drained: true, Since: now.Add(-time.Hour), Why: "the machine is returned", Owned: 155, OwnedTotal: 190, Held: 60, HeldTotal: 260}}
 	for i, kind := range []string{"assign", "handoff", "assign", "member", "release"} {
-		e := page.Event{
+		e := poolpage.Event{
 			Time: now.Add(-time.Duration(i) * time.Minute), Kind: kind, Indexer: nodes[i], From: nodes[2], Publisher: publishers[i], Text: "nobody has it",
 		}
 		if kind == "member" {
@@ -80,15 +80,15 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 		p.Events = append(p.Events, e)
 	}
 	p.Events[4].Error = "503 Service Unavailable from http://indexer-5.storage.example:3002/signpost/v1/release"
-	p.Actions = []page.Action{{Label: "Add an indexer", Do: "POST /m"}, {Label: "Delete surplus replicas", Do: "PUT /c"}}
-	d := &page.Detail{ID: publishers[0], Standing: p.Worst[0].Standing, Explained: true, Wished: 2, Whole: 1, Waiting: "the previous owner is unreachable", Next: p.Next[1:], Events: p.Events[:3], Actions: p.Actions,
-		Places: []page.Place{{Node: nodes[0], State: "active", Role: "owner", Since: now.Add(-50 * time.Hour), Height: 12_345, Lag: 3, Rate: 120, LastError: p.Worst[0].LastError}, {Node: nodes[2], State: "frozen", Role: "holder", Continued: nodes[4], Height: 9000}}}
+	p.Actions = []poolpage.Action{{Label: "Add an indexer", Do: "POST /m"}, {Label: "Delete surplus replicas", Do: "PUT /c"}}
+	d := &poolpage.Detail{ID: publishers[0], Standing: p.Worst[0].Standing, Explained: true, Wished: 2, Whole: 1, Waiting: "the previous owner is unreachable", Next: p.Next[1:], Events: p.Events[:3], Actions: p.Actions,
+		Places: []poolpage.Place{{Node: nodes[0], State: "active", Role: "owner", Since: now.Add(-50 * time.Hour), Height: 12_345, Lag: 3, Rate: 120, LastError: p.Worst[0].LastError}, {Node: nodes[2], State: "frozen", Role: "holder", Continued: nodes[4], Height: 9000}}}
 	return p, d
 }
 
 // sampleChart returns a chart of one day, whose samples start after the first hour.
-func sampleChart(name string) page.Chart {
-	c := page.Chart{Over: 24 * time.Hour}
+func sampleChart(name string) poolpage.Chart {
+	c := poolpage.Chart{Over: 24 * time.Hour}
 	for i := range 96 {
 		x, unlike := float64(i)/96, float64(len(name)+int(name[min(len(name)-1, 15)]))
 		value := 0.4 * (1.2 + math.Sin(7*x+unlike) + .2*math.Sin(61*x))
@@ -109,8 +109,8 @@ func sampleChart(name string) page.Chart {
 // keyboard and screen reader.
 func (s *poolPageStory) looks(t *testing.T) {
 	p, d := samplePool(t)
-	srv := httptest.NewServer(page.Handler(page.Config{
-		Access: page.Operate, Pool: func() *page.Pool { return p }, Publisher: func(peer.ID) *page.Detail { return d }, Chart: sampleChart,
+	srv := httptest.NewServer(poolpage.Handler(poolpage.Config{
+		Access: poolpage.Operate, Pool: func() *poolpage.Pool { return p }, Publisher: func(peer.ID) *poolpage.Detail { return d }, Chart: sampleChart,
 	}))
 	defer srv.Close()
 	tb := s.browser.open(t)

@@ -13,10 +13,10 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // troubledPool is a pool of three indexers that Prometheus scrapes, and that continuously receives lookups and content. One
@@ -79,7 +79,7 @@ func (p *troubledPool) trouble(t *testing.T) {
 	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
 		busy.Add(fmt.Sprint(n), harness.Multihashes(fmt.Sprint("more ", n), 3000))
-		_ = announce.NewSender(harness.Client).Send(t.Context(), p.Announce, busy.Announced()) // the next announce compensates for a failure
+		_ = message.NewSender(harness.Client).Send(t.Context(), p.Announce, busy.Announced()) // the next announce compensates for a failure
 	})
 	harness.CommandOK(t, "pool", "name", "--admin", p.Admin, gone.ID.String(), "Gone Storage")
 	gone.Add("second", harness.Multihashes("never fetched", 50))
@@ -87,7 +87,7 @@ func (p *troubledPool) trouble(t *testing.T) {
 	gone.Announce(p.Announce)
 
 	harness.CommandOK(t, "pool", "name", "--admin", p.Admin, slow.ID.String(), "Example Storage")
-	handler, tick := ipnisync.NewHandler(slow.Mem), time.Tick(250*time.Millisecond)
+	handler, tick := ipnihttp.NewHandler(slow.Mem), time.Tick(250*time.Millisecond)
 	slow.Leave()
 	slow.Addr = slow.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {

@@ -17,10 +17,11 @@ import (
 	"github.com/multiformats/go-multihash"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -92,7 +93,7 @@ func untilHas(t *testing.T, ix *harness.Indexer, n int, is func(admin.PublisherR
 
 // crowd is a large set of publishers with one ad each, which share an HTTP server.
 type crowd struct {
-	announces []announce.Announce
+	announces []message.Announce
 	want      harness.Index
 }
 
@@ -110,22 +111,22 @@ func newCrowd(t *testing.T, n int) *crowd {
 		prefix := fmt.Sprintf("/p%d", i)
 		mhs := harness.Multihashes(prefix, 1)
 		mem, head := oneAd(t, "one of many "+prefix, mhs)
-		mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(mem)))
-		addr, err := ipnisync.FromURL(base.JoinPath(prefix))
+		mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnihttp.NewHandler(mem)))
+		addr, err := ipnihttp.FromURL(base.JoinPath(prefix))
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.announces = append(c.announces, announce.Announce{Head: head, Publisher: peer.AddrInfo{ID: mem.ID(), Addrs: []multiaddr.Multiaddr{addr}}})
+		c.announces = append(c.announces, message.Announce{Head: head, Publisher: peer.AddrInfo{ID: mem.ID(), Addrs: []multiaddr.Multiaddr{addr}}})
 		c.want.With(harness.NewHolding(mem.ID(), []byte("only"), harness.Bitswap), mhs)
 	}
 	return c
 }
 
 // oneAd returns a chain with a single ad, and its head.
-func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnisync.Memory, cid.Cid) {
+func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnihttp.Memory, cid.Cid) {
 	t.Helper()
 	key := harness.KeyOf(t, name[strings.LastIndex(name, " ")+1:])
-	mem := ipnisync.NewMemory(key, announce.DefaultTopic)
+	mem := ipnihttp.NewMemory(key, gossip.DefaultTopic)
 	chunk, err := (&schema.EntryChunk{Entries: mhs}).Encode(schema.DagJSON)
 	if err != nil {
 		t.Fatal(err)
@@ -148,7 +149,7 @@ func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnisync.Memo
 
 func (c *crowd) announce(t *testing.T, url string) {
 	t.Helper()
-	sender := announce.NewSender(harness.Client)
+	sender := message.NewSender(harness.Client)
 	g := new(errgroup.Group)
 	g.SetLimit(harness.Workers)
 	for _, a := range c.announces {

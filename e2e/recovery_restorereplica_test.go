@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // TestRestoreFromReplicaNeedsNoPublisher restores one of two replicas from an old snapshot after the publisher has gone offline. With
@@ -19,7 +19,7 @@ func TestRestoreFromReplicaNeedsNoPublisher(t *testing.T) {
 	secret := filepath.Join(dir, "secret")
 	c := harness.NewChain(t, "gone after a snapshot")
 	var gone atomic.Bool
-	handler := ipnisync.NewHandler(c.Mem)
+	handler := ipnihttp.NewHandler(c.Mem)
 	c.Addr = c.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if gone.Load() {
 			panic(http.ErrAbortHandler)

@@ -15,10 +15,10 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 // distant delays each request by SiteLatency. Unlike AddLongLink, it does not model the effect on TCP throughput.
@@ -54,7 +54,7 @@ func TestSecondSite(t *testing.T) {
 	newPublisher := func(name string) (*harness.Chain, *atomic.Bool) {
 		c := harness.NewChain(t, name)
 		gone := new(atomic.Bool)
-		serve := ipnisync.NewHandler(c.Mem)
+		serve := ipnihttp.NewHandler(c.Mem)
 		c.Addr = harness.AddrOf(t, p.Outside.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if gone.Load() {
 				panic(http.ErrAbortHandler)
@@ -72,7 +72,7 @@ func TestSecondSite(t *testing.T) {
 	announceTo := func(s netSite, c *harness.Chain) {
 		t.Helper()
 		harness.Eventually(t, "the announce is accepted", func() error {
-			return announce.NewSender(p.Outside.Client).Send(t.Context(), s.assigner.URL(harness.NetIngestPort), c.Announced())
+			return message.NewSender(p.Outside.Client).Send(t.Context(), s.assigner.URL(harness.NetIngestPort), c.Announced())
 		})
 	}
 	publish := func(s netSite, c *harness.Chain, name string) multihash.Multihash {

@@ -12,7 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -123,7 +123,7 @@ func newSteady(t *testing.T, n, ads int) *steady {
 
 // run publishes and announces one ad per second. The parameter first is the time of the first announce.
 func (p *steady) run(ctx context.Context, ingest string, first time.Time, book *lagBook) error {
-	sender := announce.NewSender(harness.Client)
+	sender := message.NewSender(harness.Client)
 	for k, ad := range p.ads {
 		if !pause(ctx, time.Until(first.Add(time.Duration(k)*time.Second))) {
 			return ctx.Err()

@@ -16,9 +16,9 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -55,7 +55,7 @@ func newHostiles(t testing.TB, n, seconds int) []*hostile {
 
 // run announces repeatedly until ctx ends, and ignores rejections.
 func (h *hostile) run(ctx context.Context, ingest string, first time.Duration) {
-	sender := announce.NewSender(harness.Client)
+	sender := message.NewSender(harness.Client)
 	start := time.Now()
 	for ok := pause(ctx, first); ok; ok = pause(ctx, hostilePause) {
 		if len(h.heads) > 0 {
@@ -78,7 +78,7 @@ func (h *hostile) serve(f func(w http.ResponseWriter, r *http.Request, quit <-ch
 // blocks serves a valid head, and passes requests for blocks to f.
 func (h *hostile) blocks(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	h.one()
-	good := ipnisync.NewHandler(h.c.Mem)
+	good := ipnihttp.NewHandler(h.c.Mem)
 	h.serve(func(w http.ResponseWriter, r *http.Request, quit <-chan struct{}) {
 		if path.Base(r.URL.Path) == "head" {
 			good.ServeHTTP(w, r)

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
-// TestOtherLocalUsersAreRefused calls each port that needs no token, as the daemon's user and as another one.
-func TestOtherLocalUsersAreRefused(t *testing.T) {
+// TestServeRefusesOtherLocalUsers calls each port that needs no token, as the daemon's user and as another one.
+func TestServeRefusesOtherLocalUsers(t *testing.T) {
 	t.Parallel()
 	if _, err := exec.LookPath("curl"); err != nil || os.Geteuid() != 0 {
 		t.Skip("it takes root and curl to send a request as another user")

@@ -110,9 +110,9 @@ func proxyTo(t *testing.T, target, path string) *httptest.Server {
 	return server
 }
 
-// TestPublicPortsRevealNoAddress checks every kind of public port, first while the upstream works and then without it and with a
+// TestServeRevealsNoAddressAtPublicPorts checks every kind of public port, first while the upstream works and then without it and with a
 // degraded pool.
-func TestPublicPortsRevealNoAddress(t *testing.T) {
+func TestServeRevealsNoAddressAtPublicPorts(t *testing.T) {
 	t.Parallel()
 	dir := harness.WorkDir(t)
 	other := harness.StartIndexer(t, dir, "upstream")

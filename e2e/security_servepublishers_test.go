@@ -17,22 +17,23 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // This file has the subtests of TestServePool and TestServeAlone about announces, publishers and followed indexes.
 
 // forgedAnnounce returns an announce of a publisher that does not exist.
-func forgedAnnounce(t *testing.T, n int, addrs ...multiaddr.Multiaddr) announce.Announce {
+func forgedAnnounce(t *testing.T, n int, addrs ...multiaddr.Multiaddr) message.Announce {
 	id, err := peer.IDFromPrivateKey(harness.KeyOf(t, fmt.Sprint("forged ", n)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return announce.Announce{Head: schema.LinkOf(schema.DagJSON, []byte(id)), Publisher: peer.AddrInfo{ID: id, Addrs: addrs}}
+	return message.Announce{Head: schema.LinkOf(schema.DagJSON, []byte(id)), Publisher: peer.AddrInfo{ID: id, Addrs: addrs}}
 }
 
 // publishMore checks that the pool still ingests a publisher's new content.
@@ -62,13 +63,13 @@ func (p *threatPool) testThirdParty(t *testing.T) {
 
 func (p *threatPool) testForgedAddresses(t *testing.T) {
 	b := publishAndFind(t, p.forward.HTTP, "impersonated")
-	old := ipnisync.NewMemory(b.Key, announce.DefaultTopic)
+	old := ipnihttp.NewMemory(b.Key, gossip.DefaultTopic)
 	if err := old.SetHead(b.Head); err != nil {
 		t.Fatal(err)
 	}
 	replaying, hanging := harness.NewChain(t, "replaying"), harness.NewChain(t, "hanging")
 	hanging.Gate.Close("head")
-	for _, addr := range []multiaddr.Multiaddr{replaying.Serve(ipnisync.NewHandler(old)), hanging.Addr} {
+	for _, addr := range []multiaddr.Multiaddr{replaying.Serve(ipnihttp.NewHandler(old)), hanging.Addr} {
 		// The publisher itself does not announce this ad, so the pool finds it only if it has kept the working address.
 		b.Publish(5)
 		forged := b.Announced()
@@ -118,7 +119,7 @@ func (p *threatPool) testVictim(t *testing.T) {
 }
 
 // serveProviderList starts an index that lists the given publishers, and returns its URL.
-func serveProviderList(t *testing.T, listed ...announce.Announce) string {
+func serveProviderList(t *testing.T, listed ...message.Announce) string {
 	var providers []find.ProviderInfo
 	for _, a := range listed {
 		providers = append(providers, find.ProviderInfo{AddrInfo: a.Publisher, Publisher: &a.Publisher, LastAdvertisement: a.Head})
@@ -186,10 +187,10 @@ func (m *threatMachine) testAnnounceQuota(t *testing.T) {
 	senders.SetLimit(32)
 	for n := 0; n < count && ctx.Err() == nil; n++ {
 		a := forgedAnnounce(t, 10+n, addrs...)
-		senders.Go(func() error { return announce.NewSender(own).Send(t.Context(), s.HTTP, a) })
+		senders.Go(func() error { return message.NewSender(own).Send(t.Context(), s.HTTP, a) })
 	}
 	err := senders.Wait()
-	if refusal, ok := errors.AsType[*announce.StatusError](err); !ok || refusal.Code != http.StatusServiceUnavailable {
+	if refusal, ok := errors.AsType[*message.StatusError](err); !ok || refusal.Code != http.StatusServiceUnavailable {
 		t.Errorf("%d announces of unknown publishers: got error %v, want status 503", count, err)
 	}
 	m.content.WithdrawOldest()

@@ -12,9 +12,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -140,14 +141,14 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 		{"address that serves a head of another key", func(t *testing.T, v *victim, attacker *harness.Chain) {
 			attacker.PushRaw(forgedRemoval(v, attacker))
 			wait := untilAsked(attacker, 1)
-			harness.Send(t, v.ix.Ingest, announce.Announce{
+			harness.Send(t, v.ix.Ingest, message.Announce{
 				Head: attacker.Head, Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{attacker.Addr}},
 			})
 			wait()
 		}},
 		{"address that serves a head with the victim's key and no signature of it", func(t *testing.T, v *victim, attacker *harness.Chain) {
 			attacker.PushRaw(forgedRemoval(v, attacker))
-			head, err := schema.SignHead(attacker.Head, announce.DefaultTopic, attacker.Key)
+			head, err := schema.SignHead(attacker.Head, gossip.DefaultTopic, attacker.Key)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -156,9 +157,9 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			head.Pubkey = genuine.Pubkey
-			addr := attacker.Serve(ipnisync.NewHandler(impostor{attacker.Mem, head}))
+			addr := attacker.Serve(ipnihttp.NewHandler(impostor{attacker.Mem, head}))
 			wait := untilAsked(attacker, 1)
-			harness.Send(t, v.ix.Ingest, announce.Announce{
+			harness.Send(t, v.ix.Ingest, message.Announce{
 				Head: attacker.Head, Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{addr}},
 			})
 			wait()
@@ -196,13 +197,13 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 			addDeals(attacker, v.ix, v.adCID)
 		}},
 		{"replay of an old head at another address", func(t *testing.T, v *victim, attacker *harness.Chain) {
-			old := ipnisync.NewMemory(v.Key, announce.DefaultTopic)
+			old := ipnihttp.NewMemory(v.Key, gossip.DefaultTopic)
 			if err := old.SetHead(v.adCID); err != nil {
 				t.Fatal(err)
 			}
-			addr := attacker.Serve(ipnisync.NewHandler(old))
+			addr := attacker.Serve(ipnihttp.NewHandler(old))
 			wait := untilAsked(attacker, 1)
-			harness.Send(t, v.ix.Ingest, announce.Announce{
+			harness.Send(t, v.ix.Ingest, message.Announce{
 				Head:      schema.LinkOf(schema.DagJSON, []byte("not yet known")),
 				Publisher: peer.AddrInfo{ID: v.ID, Addrs: []multiaddr.Multiaddr{addr}},
 			})
@@ -247,7 +248,7 @@ func announceStalled(v *victim, c *harness.Chain, publisher peer.ID) (reached <-
 	v.T.Helper()
 	v.honest()
 	reached = c.Gate.Close("head")
-	harness.Send(v.T, v.ix.Ingest, announce.Announce{
+	harness.Send(v.T, v.ix.Ingest, message.Announce{
 		Head: v.Head, Publisher: peer.AddrInfo{ID: publisher, Addrs: []multiaddr.Multiaddr{c.Addr}},
 	})
 	return reached
@@ -357,7 +358,7 @@ func withExtended(ad schema.Advertisement, c *harness.Chain) schema.Advertisemen
 
 // impostor serves a chain whose head names a different key from the one that signed it.
 type impostor struct {
-	*ipnisync.Memory
+	*ipnihttp.Memory
 	head *schema.SignedHead
 }
 

@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
 const (
@@ -151,9 +151,9 @@ func TestServeInstall(t *testing.T) {
 	outside := p.AddMachine("outside")
 	p.followed = outside.StartDaemon([]string{"indexer", "--data", filepath.Join(p.Dir, "followed"), "--allow-private", "--listen-p2p", "none"})
 	elsewhere := harness.NewLedger(t, "announces only to the followed index")
-	elsewhere.Addr = harness.AddrOf(t, outside.Serve(ipnisync.NewHandler(elsewhere.Mem)))
+	elsewhere.Addr = harness.AddrOf(t, outside.Serve(ipnihttp.NewHandler(elsewhere.Mem)))
 	announceElsewhere := func() {
-		if err := announce.NewSender(outside.Client).Send(t.Context(), p.followed.URL(harness.NetIngestPort), elsewhere.Announced()); err != nil {
+		if err := message.NewSender(outside.Client).Send(t.Context(), p.followed.URL(harness.NetIngestPort), elsewhere.Announced()); err != nil {
 			t.Fatal(err)
 		}
 	}

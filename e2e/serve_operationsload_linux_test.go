@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -30,12 +30,12 @@ func (l *checkedLoad) addBrokenPublishers() {
 		cancel()
 		stopOthers()
 	}
-	sender := announce.NewSender(l.publishers.Client)
+	sender := message.NewSender(l.publishers.Client)
 	var ledgers []*harness.Ledger
 	var dead [brokenPublishers]atomic.Bool
 	for n := range brokenPublishers {
 		b := harness.NewLedger(t, fmt.Sprint("broken publisher ", n))
-		honest := delayRepeats(ipnisync.NewHandler(b.Mem))
+		honest := delayRepeats(ipnihttp.NewHandler(b.Mem))
 		b.Addr = harness.AddrOf(t, l.publishers.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if dead[n].Load() {
 				panic(http.ErrAbortHandler)

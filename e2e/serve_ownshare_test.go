@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -103,8 +103,8 @@ func TestIndexForKnownPublishersOnly(t *testing.T) {
 	s.AwaitActive(t, 1) // the ready line waits only briefly for the assigner, without which an announce gets 503
 
 	unknown.Add("refused", harness.Multihashes("refused", 1))
-	err := announce.NewSender(harness.Client).Send(t.Context(), s.HTTP, unknown.Announced())
-	if status := new(announce.StatusError); !errors.As(err, &status) || status.Code != http.StatusForbidden {
+	err := message.NewSender(harness.Client).Send(t.Context(), s.HTTP, unknown.Announced())
+	if status := new(message.StatusError); !errors.As(err, &status) || status.Code != http.StatusForbidden {
 		t.Errorf("the announce of an unknown publisher: got %v, want status 403", err)
 	}
 	known.Add("accepted", harness.Multihashes("accepted", 1))

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
-// TestProtectionsReturnWithoutTheirMember removes the only machine that has the weakening flags. The other one is never restarted by
+// TestServeRestoresProtectionsWithoutTheirMember removes the only machine that has the weakening flags. The other one is never restarted by
 // the operator.
-func TestProtectionsReturnWithoutTheirMember(t *testing.T) {
+func TestServeRestoresProtectionsWithoutTheirMember(t *testing.T) {
 	t.Parallel()
 	dir := harness.WorkDir(t)
 	first := harness.StartServed(t, dir, "first", "--allow-private", "--any-publisher", "--grace", "7m")

@@ -247,8 +247,8 @@ func TestFollowOnly(t *testing.T) {
 	s.AwaitOutput(t, "pool list", "1 caught up", "1 excluded")
 	for _, url := range []string{s.HTTP, ix.Find} {
 		harness.Eventually(t, "the wanted content is found", func() error { return wanted.Want.Check(url) })
-		if err := harness.Miss(url, unwanted.Ads[0].Multihashes[0], http.StatusNotFound, ""); err != nil {
-			t.Error(err)
-		}
+		harness.Eventually(t, "a miss is conclusive after the initial sync", func() error {
+			return harness.Miss(url, unwanted.Ads[0].Multihashes[0], http.StatusNotFound, "")
+		})
 	}
 }

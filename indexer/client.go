@@ -3,11 +3,12 @@ package indexer
 import (
 	"errors"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 )
 
 // openClient returns the client that fetches from publishers, and a function that closes it.
-func openClient(cfg Config) (*ipnisync.Client, func() error, error) {
+func openClient(cfg Config) (*ipnihttp.Client, func() error, error) {
 	if !cfg.AllowPrivate || !cfg.ExplicitPrivateOnly {
 		return openClientWith(cfg, cfg.AllowPrivate, nil)
 	}
@@ -22,22 +23,22 @@ func openClient(cfg Config) (*ipnisync.Client, func() error, error) {
 	return public, func() error { return errors.Join(closePublic(), closeLocal()) }, nil
 }
 
-func openClientWith(cfg Config, allowPrivate bool, local *ipnisync.Client) (_ *ipnisync.Client, closeClient func() error, err error) {
-	var streams *ipnisync.Streams
+func openClientWith(cfg Config, allowPrivate bool, local *ipnihttp.Client) (_ *ipnihttp.Client, closeClient func() error, err error) {
+	var overP2P *ipnihttp.Streams
 	if cfg.host.Simulated == nil { // a libp2p host needs a real network
-		if streams, err = ipnisync.OpenStreams(allowPrivate); err != nil {
+		if overP2P, err = streams.Open(allowPrivate); err != nil {
 			return nil, nil, err
 		}
 	}
-	client := ipnisync.NewClient(ipnisync.ClientConfig{
+	client := ipnihttp.NewClient(ipnihttp.ClientConfig{
 		AllowPrivate: allowPrivate, Local: local,
-		RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
+		RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: overP2P, Roots: cfg.Roots,
 	})
 	return client, func() error {
 		client.Close()
-		if streams == nil {
+		if overP2P == nil {
 			return nil
 		}
-		return streams.Close()
+		return overP2P.Close()
 	}, nil
 }

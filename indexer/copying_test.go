@@ -24,11 +24,12 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -39,7 +40,7 @@ import (
 type author struct {
 	t        *testing.T
 	key      crypto.PrivKey
-	mem      *ipnisync.Memory
+	mem      *ipnihttp.Memory
 	info     peer.AddrInfo
 	provider peer.ID // the provider of its ads; the publisher itself unless a test changes it
 	head     cid.Cid
@@ -51,8 +52,8 @@ type author struct {
 func newAuthor(t *testing.T) *author {
 	t.Helper()
 	a := &author{t: t, key: newKey(t)}
-	a.mem = ipnisync.NewMemory(a.key, announce.DefaultTopic)
-	chain := ipnisync.NewHandler(a.mem)
+	a.mem = ipnihttp.NewMemory(a.key, gossip.DefaultTopic)
+	chain := ipnihttp.NewHandler(a.mem)
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if a.away.Load() {
 			panic(http.ErrAbortHandler)
@@ -68,7 +69,7 @@ func newAuthor(t *testing.T) *author {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr, err := ipnisync.FromURL(u)
+	addr, err := ipnihttp.FromURL(u)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func (a *author) publish(context, metadata string) {
 func (a *author) index(nodes ...*node) {
 	a.t.Helper()
 	for _, n := range nodes {
-		if err := announce.NewSender(http.DefaultClient).Send(a.t.Context(), n.ingest, announce.Announce{Head: a.head, Publisher: a.info}); err != nil {
+		if err := message.NewSender(http.DefaultClient).Send(a.t.Context(), n.ingest, message.Announce{Head: a.head, Publisher: a.info}); err != nil {
 			a.t.Fatal(err)
 		}
 		n.eventually("the head is indexed", func() bool { return n.ix.store.DurableProgress(a.info.ID).Mark.Ad == a.head })

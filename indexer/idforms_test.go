@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -30,7 +30,7 @@ type builtChain struct {
 
 func newBuiltChain(t *testing.T) *builtChain {
 	c := &builtChain{key: newKey(t), extendedKey: newKey(t)}
-	mem := ipnisync.NewMemory(c.key, "")
+	mem := ipnihttp.NewMemory(c.key, "")
 	c.growing = &growing{t: t, mem: mem, info: serveChain(t, mem)}
 	return c
 }

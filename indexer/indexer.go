@@ -38,7 +38,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
@@ -59,8 +58,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/metrics"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
@@ -72,6 +70,8 @@ import (
 	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/features/metering"
+	"github.com/signpost-index/signpost/internal/features/mirror"
+	"github.com/signpost-index/signpost/internal/features/relay"
 	"github.com/signpost-index/signpost/internal/features/site"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
@@ -87,7 +87,7 @@ type Indexer struct {
 	id          peer.ID
 	store       *store.Store
 	ingester    *ingest.Ingester
-	client      *ipnisync.Client
+	client      *ipnihttp.Client
 	gossip      *gossip.Node
 	follower    *follow.Follower
 	followOnly  *followOnly

@@ -27,10 +27,10 @@ import (
 	"github.com/multiformats/go-multihash"
 	"go.uber.org/goleak"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -157,7 +157,7 @@ func listenAny(t testing.TB) net.Listener {
 func base(ln net.Listener) string { return "http://" + ln.Addr().String() }
 
 // vectorChain returns the chain that is recorded in testdata/blocks, and its publisher's key.
-func vectorChain(t *testing.T) (*ipnisync.Memory, crypto.PrivKey) {
+func vectorChain(t *testing.T) (*ipnihttp.Memory, crypto.PrivKey) {
 	t.Helper()
 	raw, err := base64.StdEncoding.DecodeString(vectorKeys(t)["provider"])
 	if err != nil {
@@ -167,7 +167,7 @@ func vectorChain(t *testing.T) (*ipnisync.Memory, crypto.PrivKey) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mem := ipnisync.NewMemory(key, "")
+	mem := ipnihttp.NewMemory(key, "")
 	files, err := os.ReadDir(filepath.Join("testdata", "blocks"))
 	if err != nil {
 		t.Fatal(err)
@@ -193,12 +193,12 @@ func vectorPublisher(t *testing.T) peer.AddrInfo {
 }
 
 // serveChain serves a chain over HTTP and returns its address.
-func serveChain(t *testing.T, mem *ipnisync.Memory) peer.AddrInfo {
+func serveChain(t *testing.T, mem *ipnihttp.Memory) peer.AddrInfo {
 	t.Helper()
-	return serveAs(t, mem, ipnisync.NewHandler(mem))
+	return serveAs(t, mem, ipnihttp.NewHandler(mem))
 }
 
-func serveAs(t *testing.T, mem *ipnisync.Memory, h http.Handler) peer.AddrInfo {
+func serveAs(t *testing.T, mem *ipnihttp.Memory, h http.Handler) peer.AddrInfo {
 	t.Helper()
 	srv := httptest.NewServer(h)
 	t.Cleanup(srv.Close)
@@ -206,7 +206,7 @@ func serveAs(t *testing.T, mem *ipnisync.Memory, h http.Handler) peer.AddrInfo {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr, err := ipnisync.FromURL(u)
+	addr, err := ipnihttp.FromURL(u)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,8 +214,8 @@ func serveAs(t *testing.T, mem *ipnisync.Memory, h http.Handler) peer.AddrInfo {
 }
 
 func (n *node) announce(info peer.AddrInfo) error {
-	return announce.NewSender(http.DefaultClient).Send(context.Background(), n.ingest,
-		announce.Announce{Head: cid.MustParse(vectorHead), Publisher: info})
+	return message.NewSender(http.DefaultClient).Send(context.Background(), n.ingest,
+		message.Announce{Head: cid.MustParse(vectorHead), Publisher: info})
 }
 
 // call returns status, headers and body of a request.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // ingestHandler serves the ingest port: announces, sync status and health.

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 // roles returns the node's role for each publisher, such as owner, as the node reports it to an assigner.

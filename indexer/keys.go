@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/filter"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // localKeys adapts the store to filter.Source.

@@ -17,11 +17,11 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/filter"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // TestFilterNeverRulesOutIndexedContent applies random events to a store and to a frontend that follows its fingerprints. From

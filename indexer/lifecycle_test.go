@@ -9,7 +9,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest"
@@ -131,7 +131,7 @@ func TestBlockedPublisherIsLeftAlone(t *testing.T) {
 		if err := n.announce(info); err == nil {
 			t.Error("announce of a blocked publisher is taken")
 		}
-		if err := n.ix.ingester.Sync(info.ID, ingest.SyncOptions{}); !errors.Is(err, announce.ErrNotAllowed) {
+		if err := n.ix.ingester.Sync(info.ID, ingest.SyncOptions{}); !errors.Is(err, message.ErrNotAllowed) {
 			t.Errorf("sync of a blocked publisher: %v", err)
 		}
 		if _, err := n.ix.Finder().Provider(context.Background(), info.ID); !errors.Is(err, find.ErrNotFound) {

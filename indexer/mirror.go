@@ -13,9 +13,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 	"github.com/signpost-index/signpost/internal/features/mirrorprune"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )

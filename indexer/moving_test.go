@@ -18,15 +18,16 @@ import (
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // moveToHTTP serves the author's chain at a new port, below prefix, and returns a function that takes it offline.
 func (a *author) moveToHTTP(prefix string) (stop func()) {
 	var stopped atomic.Bool
-	chain := http.StripPrefix(prefix, ipnisync.NewHandler(a.mem))
+	chain := http.StripPrefix(prefix, ipnihttp.NewHandler(a.mem))
 	a.info = serveAs(a.t, a.mem, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if stopped.Load() {
 			http.NotFound(w, r)
@@ -47,13 +48,13 @@ func (a *author) moveToLibp2p() (stop func()) {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	ln, err := ipnisync.ListenStreams(h)
+	ln, err := streams.Listen(h)
 	if err != nil {
 		a.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
-	go func() { served <- ipnisync.ServeStreams(ctx, ln, ipnisync.NewHandler(a.mem)) }()
+	go func() { served <- streams.Serve(ctx, ln, ipnihttp.NewHandler(a.mem)) }()
 	stop = sync.OnceFunc(func() {
 		cancel()
 		if err := errors.Join(<-served, h.Close()); err != nil {
@@ -89,7 +90,7 @@ func (n *node) wantStatus(a *author, words ...string) {
 	})
 }
 
-func (n *node) probe(a *author) (verdict ipnisync.Verdict) {
+func (n *node) probe(a *author) (verdict ipnihttp.Verdict) {
 	n.t.Helper()
 	body, err := message.NewSender(http.DefaultClient).SendProbe(n.t.Context(), n.ingest, message.Announce{Head: a.head, Publisher: a.info})
 	if err == nil {
@@ -245,10 +246,10 @@ func TestStatusAndProbeReportSlowEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	chain := ipnisync.NewHandler(a.mem)
+	chain := ipnihttp.NewHandler(a.mem)
 	a.info = serveAs(t, a.mem, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case path.Dir(r.URL.Path) != ipnisync.Path:
+		case path.Dir(r.URL.Path) != ipnihttp.Path:
 			http.NotFound(w, r)
 		case path.Base(r.URL.Path) == schema.LinkOf(schema.DagJSON, block).String():
 			<-r.Context().Done()

@@ -17,7 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -26,7 +26,7 @@ import (
 func newRevised(t *testing.T, mh multihash.Multihash) (g *growing, main, extended peer.ID) {
 	t.Helper()
 	key, xkey := newKey(t), newKey(t)
-	mem := ipnisync.NewMemory(key, "")
+	mem := ipnihttp.NewMemory(key, "")
 	extended, err := peer.IDFromPrivateKey(xkey)
 	if err != nil {
 		t.Fatal(err)

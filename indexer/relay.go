@@ -10,8 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/relay"
 	"github.com/signpost-index/signpost/store"
 )
 

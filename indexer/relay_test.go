@@ -14,8 +14,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/store/keyset"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/relay"
 )
 
 // relayed is a node with a relay.

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/signpost-index/signpost/api/relay"
+	"github.com/signpost-index/signpost/internal/features/relay"
 )
 
 // BenchmarkRelay measures one client that sends chunks sequentially and waits for each to be durable. The requests are encoded in

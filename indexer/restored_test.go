@@ -13,10 +13,10 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/store/snapshot"
+	"github.com/signpost-index/signpost/internal/features/filter"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 )
 
 // restoredNode returns a configuration that starts an indexer from a snapshot. The snapshot contains the chain up to its n-th ad,

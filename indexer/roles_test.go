@@ -17,9 +17,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/store"
 )
@@ -27,7 +27,7 @@ import (
 // growing is a test publisher that serves the recorded chain (see vectorChain) up to a head that the test can move.
 type growing struct {
 	t      *testing.T
-	mem    *ipnisync.Memory
+	mem    *ipnihttp.Memory
 	info   peer.AddrInfo
 	ads    []cid.Cid                         // oldest first
 	before atomic.Pointer[func(path string)] // if set, called before each request is served
@@ -58,7 +58,7 @@ func newGrowing(t *testing.T) *growing {
 	if len(g.ads) < 4 {
 		t.Fatalf("recorded chain of %d ads", len(g.ads))
 	}
-	chain := ipnisync.NewHandler(mem)
+	chain := ipnihttp.NewHandler(mem)
 	g.info = serveAs(t, mem, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if before := g.before.Load(); before != nil {
 			(*before)(r.URL.Path)
@@ -75,7 +75,7 @@ func (g *growing) grow(n int, nodes ...*node) {
 		g.t.Fatal(err)
 	}
 	for _, node := range nodes {
-		err := announce.NewSender(http.DefaultClient).Send(g.t.Context(), node.ingest, announce.Announce{Head: g.ads[n], Publisher: g.info})
+		err := message.NewSender(http.DefaultClient).Send(g.t.Context(), node.ingest, message.Announce{Head: g.ads[n], Publisher: g.info})
 		if err != nil {
 			g.t.Fatal(err)
 		}

@@ -14,11 +14,12 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
@@ -110,8 +111,8 @@ func (m modelAd) String() string {
 // a test has listed in author.lost.
 func newPlainAuthor(t *testing.T) *author {
 	a := &author{t: t, key: newKey(t)}
-	a.mem = ipnisync.NewMemory(a.key, announce.DefaultTopic)
-	chain := ipnisync.NewHandler(a.mem)
+	a.mem = ipnihttp.NewMemory(a.key, gossip.DefaultTopic)
+	chain := ipnihttp.NewHandler(a.mem)
 	a.info = serveAs(t, a.mem, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, lost := a.lost.Load(path.Base(r.URL.Path))
 		switch {
@@ -306,8 +307,8 @@ func startNodes(t *testing.T, kind string, chains []*modelChain) (s nodes) {
 				_, err := n.ix.Roles().Open(t.Context(), []peer.ID{c.info.ID})
 				succeed(t, err)
 			}
-			an := announce.Announce{Head: c.head, Publisher: c.info}
-			succeed(t, announce.NewSender(http.DefaultClient).Send(t.Context(), n.ingest, an))
+			an := message.Announce{Head: c.head, Publisher: c.info}
+			succeed(t, message.NewSender(http.DefaultClient).Send(t.Context(), n.ingest, an))
 		}
 	}
 	return s

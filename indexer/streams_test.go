@@ -8,7 +8,8 @@ import (
 	"github.com/libp2p/go-libp2p"
 	"github.com/libp2p/go-libp2p/core/host"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 )
 
 // TestPublisherOnStreamsIsIndexed uses a publisher that serves its chain only over libp2p streams. The indexer must infer that from
@@ -20,14 +21,14 @@ func TestPublisherOnStreamsIsIndexed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ln, err := ipnisync.ListenStreams(h)
+	ln, err := streams.Listen(h)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var served sync.WaitGroup
 	served.Go(func() {
-		if err := ipnisync.ServeStreams(ctx, ln, ipnisync.NewHandler(chain)); err != nil {
+		if err := streams.Serve(ctx, ln, ipnihttp.NewHandler(chain)); err != nil {
 			t.Errorf("serve: %v", err)
 		}
 	})

@@ -12,9 +12,9 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/content/recent"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 	"github.com/signpost-index/signpost/store"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 
 	"github.com/signpost-index/signpost/store"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 )
 
 func TestMirrorGateLimitsTheDelayOfIngest(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 )
 
 // mirrorFiles holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/features/mirror"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 

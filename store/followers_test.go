@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // TestFollowerScanAndStreamCoverAllKeys covers a follower, which is a frontend that copies the index keys. The follower must receive every

@@ -8,8 +8,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/features/answer"
 )
 
 // maxLine is the maximum length of an NDJSON line, including the newline. Both indexstar and Lassie read with a 64 KiB

@@ -11,8 +11,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/features/answer"
 	"github.com/signpost-index/signpost/internal/network/redact"
 )
 

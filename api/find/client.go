@@ -20,9 +20,9 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/features/answer"
 )
 
 // Limits on responses. A result is at most about 2 KiB without its addresses, and a provider record is typically a few

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/features/answer"
 )
 
 // HeaderDenied is set on a 410 response, and holds the kind of the denylist entry that blocked the lookup. If the

@@ -25,7 +25,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/internal/answer"
+	"github.com/signpost-index/signpost/internal/features/answer"
 	"github.com/signpost-index/signpost/internal/network/redact"
 )
 

@@ -14,12 +14,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/content/selection"
+	"github.com/signpost-index/signpost/internal/features/answer"
 )
 
 // maxRequestBody limits the body of requests other than batches. No handler reads such a body.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/features/answer"
 )
 
 const (

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/readkey"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 const (

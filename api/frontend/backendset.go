@@ -3,8 +3,8 @@ package frontend
 import (
 	"sync"
 
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 )
 
 // backendSet holds one find client for each server, so that a multiplexed connection lasts as long as its server is in

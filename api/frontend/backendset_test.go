@@ -16,8 +16,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/internal/testutil/droptest"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 type emptyIndex struct{ find.Finder }

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // This file discovers assigners that the configuration does not name. The frontend learns of them only from servers

@@ -9,15 +9,15 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/internal/direct"
-	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
+	"github.com/signpost-index/signpost/internal/network/tracing"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 const (

@@ -34,13 +34,11 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/internal/direct"
-	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/base/metrics"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
@@ -50,9 +48,11 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/features/fallback"
+	"github.com/signpost-index/signpost/internal/features/filter"
 	"github.com/signpost-index/signpost/internal/features/site"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/host"
+	"github.com/signpost-index/signpost/internal/network/tracing"
 )
 
 // Config configures a frontend. It requires Listener, and at least one of Members, PoolFile, Assigner, Assigners and
@@ -300,6 +300,9 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 
 // ID returns the frontend's peer ID, which changes with each start.
 func (f *Frontend) ID() peer.ID { return f.id }
+
+// MaxCacheFor is the longest value of Config.CacheFor with which the documented guarantees hold.
+const MaxCacheFor = fanout.DefaultCacheFor
 
 // SetCacheFor replaces Config.CacheFor.
 func (f *Frontend) SetCacheFor(d time.Duration) { f.finder.SetCacheFor(d) }

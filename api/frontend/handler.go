@@ -8,17 +8,17 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/features/site"
 	"github.com/signpost-index/signpost/internal/features/site/overview"
 	"github.com/signpost-index/signpost/internal/features/statelist"
+	"github.com/signpost-index/signpost/internal/network/tracing"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
-	"github.com/signpost-index/signpost/store/keyset"
 )
 
 // ownPath serves a find API that always queries the indexers directly, and never forwards to another frontend.

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/filter"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
 )
 

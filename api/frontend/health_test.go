@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/base/metrics"
-	"github.com/signpost-index/signpost/store/keyset"
+	"github.com/signpost-index/signpost/internal/content/keyset"
+	"github.com/signpost-index/signpost/internal/features/filter"
 )
 
 func TestHealthToleratesHalfAMinuteOfClockSkew(t *testing.T) {

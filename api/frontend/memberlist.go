@@ -7,9 +7,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // memberList is what one or more sources say about the composition of the pool. It has no duplicates.

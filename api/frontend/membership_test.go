@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 const incompleteMark = "(incomplete)"

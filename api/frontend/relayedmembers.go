@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // An assigner that a frontend cannot reach may still be running, and may move content to a new indexer. With only its

@@ -62,6 +62,8 @@ type Condition struct {
 	Meaning  string
 	Remedy   string
 	// Commands identifies the commands in Remedy, so that the signpost command can add the flags that its user needs. It is opaque.
+	//
+	// This is an implementation detail of Signpost.
 	Commands advice.Commands `json:",omitempty"`
 	// From is the reporting daemon, such as "10.0.0.1:3002" or "frontend 10.0.0.9:3000". It is empty for the daemon
 	// that was queried.
@@ -100,9 +102,7 @@ type Report struct {
 type Config struct {
 	Checks []Check
 	// Served, if not nil, returns the Report that the HTTP handler sends instead of the Board's own Report.
-	Served func(now time.Time) Report
-	// Deprecated: use Served.
-	Reported   func(now time.Time) []Condition
+	Served     func(now time.Time) Report
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
@@ -248,8 +248,6 @@ func (b *Board) serve(w http.ResponseWriter, r *http.Request, reader advice.Setu
 	said := b.Report()
 	if b.cfg.Served != nil {
 		said = b.cfg.Served(b.now())
-	} else if b.cfg.Reported != nil {
-		said = ReportOf(append(said.Conditions, b.cfg.Reported(b.now())...))
 	}
 	said.Conditions = slices.Clone(said.Conditions)
 	for i := range said.Conditions {

@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 )
 
@@ -102,7 +103,7 @@ func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 }
 
 // announcedHead returns --head or, if that is not set, fetches the publisher's signed head.
-func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) (cid.Cid, error) {
+func announcedHead(c *cli.Context, client *ipnihttp.Client, info peer.AddrInfo) (cid.Cid, error) {
 	if text := c.String(flagHead); text != "" {
 		if head, err := cid.Decode(text); err == nil {
 			return head, nil // any codec is accepted; the receiver validates it
@@ -126,12 +127,12 @@ func announcedHead(c *cli.Context, client *ipnisync.Client, info peer.AddrInfo) 
 
 // publisherClient returns a client that can fetch from any address, including private ones. The returned function
 // closes the client.
-func publisherClient() (client *ipnisync.Client, done func(), err error) {
-	streams, err := ipnisync.OpenStreams(true)
+func publisherClient() (client *ipnihttp.Client, done func(), err error) {
+	streams, err := streams.Open(true)
 	if err != nil {
 		return nil, nil, err
 	}
-	client = ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: true, Streams: streams})
+	client = ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: true, Streams: streams})
 	return client, func() {
 		client.Close()
 		_ = streams.Close()
@@ -142,7 +143,7 @@ var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 
 // announceAndProbe sends an announce to each URL and prints the receiver's probe result. If a receiver does not support
 // probes, it probes the publisher locally.
-func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
+func announceAndProbe(c *cli.Context, client *ipnihttp.Client, a message.Announce, urls []string) (bad error) {
 	sender := message.NewSender(withMember(c, httpclients.Outside()))
 	for _, from := range urls {
 		v, err := publisher.SendProbe(c.Context, sender, from, a)
@@ -160,11 +161,11 @@ func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announc
 // probeResult is the outcome of a probe, and the machine that ran it: a receiver of the announce, or this machine.
 type probeResult struct {
 	From string
-	*ipnisync.Verdict
+	*ipnihttp.Verdict
 }
 
 // printVerdict prints a probe result, and returns errProbe if the probe failed.
-func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
+func printVerdict(c *cli.Context, from string, v *ipnihttp.Verdict) error {
 	err := show(c, probeResult{from, v}, func(screen.Layout) string {
 		text := fmt.Sprintf("seen from %s: %s\n", from, api.PlainText(v.Summary, 0))
 		for _, a := range v.Addresses {

@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
 )
@@ -148,12 +149,12 @@ func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 
 // sampleIndex samples the chains of random publishers that index lists.
 func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, error) {
-	streams, err := ipnisync.OpenStreams(c.Bool(flagAllowPrivate))
+	streams, err := streams.Open(c.Bool(flagAllowPrivate))
 	if err != nil {
 		return nil, err
 	}
 	defer streams.Close()
-	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: clienttls.Roots})
+	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: clienttls.Roots})
 	defer client.Close()
 	keys, err := compare.SampleIndex(c.Context, index, client, c.Int(flagSample), c.App.ErrWriter)
 	if err != nil {

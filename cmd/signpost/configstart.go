@@ -14,11 +14,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/network/objects"
+	"github.com/signpost-index/signpost/internal/network/tracing"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/store/objects"
 )
 
 // This file has the checks of signpost config check that a daemon makes only while it opens its files and ports. They create nothing

@@ -9,7 +9,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -70,14 +69,14 @@ func frontendCommand() *cli.Command {
 }
 
 func cacheFlag() cli.Flag {
-	return durationFlag(flagCacheFor, fanout.DefaultCacheFor,
+	return durationFlag(flagCacheFor, frontend.MaxCacheFor,
 		"`DURATION`, at most 5s, for which the frontend caches a complete response with results; 0 to query the indexers every time")
 }
 
 func cacheFor(c *cli.Context) (time.Duration, error) {
 	d := c.Duration(flagCacheFor)
-	if d < 0 || d > fanout.DefaultCacheFor {
-		return 0, misused("--%s %s: give a duration from 0 to %s", flagCacheFor, d, fanout.DefaultCacheFor)
+	if d < 0 || d > frontend.MaxCacheFor {
+		return 0, misused("--%s %s: give a duration from 0 to %s", flagCacheFor, d, frontend.MaxCacheFor)
 	}
 	return d, nil
 }

@@ -36,7 +36,6 @@ const (
 )
 
 const (
-	flagLocal = "local"
 	flagCodes = "codes"
 )
 
@@ -59,7 +58,6 @@ func healthCommand() *cli.Command {
 			stringFlag(flagAdmin, "", "`URL` of the daemon to query, instead of the argument"),
 			tokenFlag(),
 			boolFlag(flagCodes, "list all conditions that a daemon can report"),
-			boolFlag(flagLocal, "Deprecated: use health without URL"),
 		},
 		Action: runHealth,
 	}
@@ -79,10 +77,7 @@ func runHealth(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	at := c.Args().First()
-	if at == "" && !c.Bool(flagLocal) {
-		at = c.String(flagAdmin)
-	}
+	at := cmp.Or(c.Args().First(), c.String(flagAdmin))
 	hc := poolClient(c)
 	defer hc.CloseIdleConnections()
 	if at == "" {

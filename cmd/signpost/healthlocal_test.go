@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/api/relay"
+	"github.com/signpost-index/signpost/internal/features/relay"
 )
 
 // silent returns an address that accepts connections but never responds, like a stopped process.

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 const (

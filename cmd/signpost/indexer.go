@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/cluster/hooks"
 	"github.com/signpost-index/signpost/internal/network/host"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -88,7 +88,7 @@ func indexerCommand() *cli.Command {
 			&cli.Int64Flag{Name: flagPublisherAds, EnvVars: settings.Env(flagPublisherAds),
 				Usage: "ingest an average of at most `COUNT` new advertisements per hour from each publisher; 0 for no limit"},
 			stringFlag(flagPublisherByte, "0", "fetch an average of at most `BYTES` per hour from each publisher; 0 for no limit"),
-			durationFlag(flagFetchTimeout, ipnisync.DefaultMaxTimeout,
+			durationFlag(flagFetchTimeout, ipnihttp.DefaultMaxTimeout,
 				"longest `TIME` to wait for a slow publisher's response; "+
 					"the timeout starts at 20s and triples with each retry up to this limit"),
 			stringFlag(flagMirror, "",

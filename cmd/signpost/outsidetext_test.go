@@ -21,13 +21,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 )
@@ -41,7 +41,7 @@ var outsideLookup = "/multihash/" + cid.MustParse(outsideAd).Hash().B58String()
 
 // outsideAnswers has the type of the response for each pattern of paths.
 var outsideAnswers = map[string]any{
-	"/announce":                   ipnisync.Verdict{},
+	"/announce":                   ipnihttp.Verdict{},
 	outsideLookup:                 find.Response{},
 	"/providers":                  []find.ProviderInfo{},
 	"/sync/status/ad/":            adstatus.Ad{},

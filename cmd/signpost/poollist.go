@@ -15,12 +15,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -146,7 +146,7 @@ func diskCells(m assigner.Member) (free, limit, left string) {
 }
 
 // vitalLines summarizes the pool's health, lookup latency, replication, indexing delay and disk forecast.
-func vitalLines(v page.Vitals, verdict string, follows bool) string {
+func vitalLines(v poolpage.Vitals, verdict string, follows bool) string {
 	var t screen.Text
 	t.Line("health     %s", verdict)
 	if v.FailedShare+v.PartialShare > 0 {
@@ -203,7 +203,7 @@ func vitalLines(v page.Vitals, verdict string, follows bool) string {
 }
 
 // worstTable lists the publishers that need attention. It returns "" if there are none.
-func worstTable(s screen.Layout, worst []page.Publisher) string {
+func worstTable(s screen.Layout, worst []poolpage.Publisher) string {
 	var rows [][]any
 	for _, p := range worst {
 		if p.Standing.State.Need() > 0 {
@@ -355,14 +355,14 @@ func askEvents(statesOnly bool, text func(screen.Layout, []assigner.Event) strin
 // eventLines formats events as the pool page does, oldest first. On a terminal, events that differ only in time and
 // publisher share one line, which has the time of the last event.
 func eventLines(s screen.Layout, events []assigner.Event) string {
-	whole := page.Pool{Called: make(map[peer.ID]string)} // full IDs; the layout replaces them with names
-	var all []page.Event
+	whole := poolpage.Pool{Called: make(map[peer.ID]string)} // full IDs; the layout replaces them with names
+	var all []poolpage.Event
 	for _, e := range slices.Backward(events) {
 		for _, id := range []peer.ID{e.Publisher, e.Indexer, e.From} {
 			whole.Called[id] = id.String()
 		}
 		all = append(all,
-			page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
+			poolpage.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error})
 	}
 	lines := whole.Tell(all, len(all))
 	if s.Width == 0 { // scripts need one line per event

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/internal/serve/backup"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 func poolSnapshotCommand() *cli.Command {

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/streams"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -255,12 +255,12 @@ func (p *publishing) useGossip(g *gossip.Node) error {
 	if len(g.Addrs()) == 0 {
 		return nil
 	}
-	streams, err := ipnisync.ListenStreams(g.Host())
+	ln, err := streams.Listen(g.Host())
 	if err != nil {
 		return err
 	}
 	p.tasks = append(p.tasks, func(ctx context.Context) error {
-		return ipnisync.ServeStreams(ctx, streams, p.server.Publisher.Handler())
+		return streams.Serve(ctx, ln, p.server.Publisher.Handler())
 	})
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
+	"github.com/signpost-index/signpost/internal/testutil/golden"
 )
 
 const referenceIntro = "# Commands\n\n" +
@@ -242,6 +242,6 @@ func TestHelpIsInTheDocs(t *testing.T) {
 		fmt.Fprintf(&page, "\n## signpost %s\n", name)
 		writeBlock(t, &page, flagLine.ReplaceAllStringFunc(help, func(line string) string { return "   " + flagRow(flagsIn(line)[0]) }))
 	}
-	surfacetest.CheckPage(t, "reference/commands.md", page.String())
+	golden.Check(t, "../../doc/reference/commands.md", page.String())
 	holdManPage(t)
 }

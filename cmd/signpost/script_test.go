@@ -12,7 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
+	"github.com/signpost-index/signpost/internal/testutil/golden"
 )
 
 func TestMain(m *testing.M) {
@@ -71,7 +71,7 @@ func holdManPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	surfacetest.CheckPage(t, "../cmd/signpost/deploy/debian/signpost.1", trimLines(page))
+	golden.Check(t, "deploy/debian/signpost.1", trimLines(page))
 }
 
 func trimLines(s string) string {

@@ -22,14 +22,14 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/loglimit"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/features/relay"
+	"github.com/signpost-index/signpost/internal/network/tracing"
 	"github.com/signpost-index/signpost/internal/serve/node"
 )
 

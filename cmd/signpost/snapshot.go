@@ -25,12 +25,12 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
+	"github.com/signpost-index/signpost/internal/network/objects"
 	"github.com/signpost-index/signpost/internal/network/s3client"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/objects"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 const (

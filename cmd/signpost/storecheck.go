@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 const (

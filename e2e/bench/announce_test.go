@@ -24,7 +24,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
@@ -168,7 +168,7 @@ func floodFrom(
 		}
 		publisher := ids[(n*floodSenders+w)%(len(ids)/floodSenders*floodSenders)]
 		heads[publisher] = uint64(time.Now().UnixNano())
-		m := announce.Message{Cid: floodHead(heads[publisher]), Addrs: []multiaddr.Multiaddr{
+		m := message.Message{Cid: floodHead(heads[publisher]), Addrs: []multiaddr.Multiaddr{
 			multiaddr.Join(location, multiaddr.StringCast("/p2p/"+publisher.String())),
 		}}
 		body, err := m.EncodeCBOR()

@@ -12,7 +12,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 )
 
@@ -34,7 +34,7 @@ func startOwner(t *testing.T, id peer.ID, ids []peer.ID) *ownerIndexer {
 		f.owns = append(f.owns, admin.Assignment{Publisher: p})
 	}
 	f.admin = httptest.NewServer(admin.NewHandler(f, admin.HandlerConfig{}))
-	f.ingest = httptest.NewServer(announce.NewHandler(f.announced))
+	f.ingest = httptest.NewServer(message.NewHandler(f.announced))
 	t.Cleanup(f.admin.Close)
 	t.Cleanup(f.ingest.Close)
 	return f
@@ -48,7 +48,7 @@ func (f *ownerIndexer) Preferred(context.Context) ([]peer.ID, error)           {
 func (f *ownerIndexer) Sync(context.Context, peer.ID, admin.SyncOptions) error { return nil }
 func (f *ownerIndexer) Assign(context.Context, peer.ID) error                  { return admin.ErrAlreadyAssigned }
 
-func (f *ownerIndexer) announced(_ context.Context, a announce.Announce) error {
+func (f *ownerIndexer) announced(_ context.Context, a message.Announce) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.heads[a.Publisher.ID] = max(f.heads[a.Publisher.ID], floodNumber(a.Head))

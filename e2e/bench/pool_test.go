@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -368,7 +368,7 @@ func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 		defer tick.Stop()
 		due = tick.C
 	}
-	sender := announce.NewSender(harness.Client)
+	sender := message.NewSender(harness.Client)
 	for {
 		select {
 		case err := <-done:

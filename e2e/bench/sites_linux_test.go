@@ -10,9 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -43,9 +44,9 @@ func TestBenchSecondSite(t *testing.T) {
 	// The publishers are at the first site.
 	newPublisher := func(name string) *harness.Chain {
 		c := &harness.Chain{T: t, Key: harness.KeyOf(t, name), Codec: schema.DagCBOR}
-		c.Mem = ipnisync.NewMemory(c.Key, announce.DefaultTopic)
+		c.Mem = ipnihttp.NewMemory(c.Key, gossip.DefaultTopic)
 		c.ID = c.Mem.ID()
-		c.Addr = harness.AddrOf(t, first.Serve(ipnisync.NewHandler(c.Mem)))
+		c.Addr = harness.AddrOf(t, first.Serve(ipnihttp.NewHandler(c.Mem)))
 		return c
 	}
 	await := func(d *harness.NetDaemon, seed string) {
@@ -67,7 +68,7 @@ func TestBenchSecondSite(t *testing.T) {
 		for _, seed := range seeds {
 			c.Push(c.Ad(seed, c.Entries(harness.Multihashes(seed, size), harness.BenchChunkSize)[0]))
 		}
-		if err := announce.NewSender(first.Client).Send(t.Context(), first.URL(harness.NetIngestPort), c.Announced()); err != nil {
+		if err := message.NewSender(first.Client).Send(t.Context(), first.URL(harness.NetIngestPort), c.Announced()); err != nil {
 			t.Fatal(err)
 		}
 		for _, seed := range seeds {

@@ -12,7 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/e2e/internal/harness"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -166,7 +166,7 @@ func (bc benchCase) chain(t *testing.T, publisher int) *benchChain {
 	}
 	c.oldest = c.Genesis()
 	c.wire = harness.NewWire(c.Chain, bc.delay)
-	c.wire.Own = ipnisync.NewHandler(c.Chain.Mem)
+	c.wire.Own = ipnihttp.NewHandler(c.Chain.Mem)
 	c.wire.Start()
 	for _, r := range c.wire.Blocks {
 		c.bytes += int64(len(r.Body))
@@ -178,7 +178,7 @@ func (bc benchCase) chain(t *testing.T, publisher int) *benchChain {
 func roundTrip(t *testing.T, c *benchChain) time.Duration {
 	t.Helper()
 	const times = 101
-	u := "http://" + c.wire.Ln.Addr().String() + ipnisync.Path + "/" + c.Head.String()
+	u := "http://" + c.wire.Ln.Addr().String() + ipnihttp.Path + "/" + c.Head.String()
 	var took []time.Duration
 	for range times {
 		start := time.Now()

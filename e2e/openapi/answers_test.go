@@ -14,8 +14,8 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/internal/features/follow"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 // shelf is a fake finder that returns the same results for every multihash. If missing is set, its responses are partial.

@@ -14,13 +14,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -33,7 +33,7 @@ var typed = []any{
 	admin.Outcome{}, admin.PoolMap{}, admin.Coverage{}, admin.Telemetry{},
 	poolstate.Copy{}, poolstate.Update{}, statelist.Entry{}, judge.Admission{},
 	assigner.PoolPage{}, assigner.Placement{}, assigner.Done{}, assigner.PlanPage{}, assigner.Explanation{}, assigner.IntentsPage{}, assigner.EventPage{}, assigner.PoolCoverage{}, assigner.TasksPage{}, assigner.Advice{},
-	adstatus.Ad{}, adstatus.Probed{}, find.Stats{}, health.Report{}, ingest.SyncStatus{}, ipnisync.Verdict{},
+	adstatus.Ad{}, adstatus.Probed{}, find.Stats{}, health.Report{}, ingest.SyncStatus{}, ipnihttp.Verdict{},
 }
 
 // publishedPrefixes lists the packages whose schemas are published under another prefix. Generated clients depend on these names.

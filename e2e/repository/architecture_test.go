@@ -138,7 +138,7 @@ func TestImportRulesCoverNewPackages(t *testing.T) {
 	}{
 		{"indexer/internal/new", "internal/cluster/new", true},
 		{"indexer", "indexer/internal/new", true},
-		{"api/new", "store/keyset", true},
+		{"api/new", "internal/content/keyset", true},
 		{"api/new", "store", false},
 		{"api/new", "api/frontend", false},
 		{"api/new", "github.com/cockroachdb/pebble/v2/vfs", false},

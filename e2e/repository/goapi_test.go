@@ -3,8 +3,10 @@ package repository
 import (
 	"go/parser"
 	"go/token"
+	"io/fs"
+	"os"
 	"path/filepath"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -33,11 +35,19 @@ func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
 	const notice = "This is an implementation detail of Signpost."
 	root := packageComment(t, "..")
 	public := make(map[string]bool)
-	for _, m := range regexp.MustCompile(`(?m)^pkg (\S+),`).FindAllStringSubmatch(read(t, "surface/go.txt"), -1) {
-		public[m[1]] = true
-	}
-	if len(public) == 0 {
-		t.Fatal("surface/go.txt lists no packages")
+	err := fs.WalkDir(os.DirFS(".."), ".", func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && slices.Contains([]string{".git", "bin", "cmd", "e2e", "internal", "testdata"}, entry.Name()):
+			return fs.SkipDir
+		case strings.HasSuffix(path, ".go") && strings.Contains(path, "/"):
+			public[filepath.Dir(path)] = true
+		}
+		return nil
+	})
+	if err != nil || len(public) == 0 {
+		t.Fatalf("found no packages: %v", err)
 	}
 	for name := range public {
 		listed := strings.Contains(root, "["+module+"/"+name+"]")

@@ -1,10 +1,8 @@
 package repository
 
 import (
-	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -23,16 +21,11 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 }
 
-// metricNames returns the names of all metrics, as listed in surface/metrics.txt. A test in e2e/surface checks that this file matches the
-// code.
+// metricNames returns the names of all metrics. A test in e2e/surface keeps their page up to date.
 func metricNames(t *testing.T) (names []string) {
 	t.Helper()
-	list, err := os.ReadFile("surface/metrics.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(list)) {
-		names = append(names, strings.Fields(line)[0])
+	for _, row := range regexp.MustCompile("(?m)^\\| `(signpost_\\w+)` ").FindAllStringSubmatch(read(t, "reference/metrics.md"), -1) {
+		names = append(names, row[1])
 	}
 	return names
 }

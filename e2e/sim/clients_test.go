@@ -11,8 +11,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // observe starts the background clients of a machine. Throughout the simulation, they record which advertisements the machine reports

@@ -70,19 +70,20 @@ func generatedLines(kinds []historyKind) []string {
 	return slices.Collect(maps.Keys(lines))
 }
 
-// listCommands returns the commands that have no subcommands, or that have flags of their own. A test of the command keeps the file that
-// lists them up to date.
+// listCommands returns the commands that have no subcommands, or that have options of their own. A test of the command keeps their page
+// up to date.
 func listCommands(t *testing.T) (commands []string) {
-	surface, err := os.ReadFile("../../doc/surface/commands.txt")
+	page, err := os.ReadFile("../../doc/reference/commands.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, match := range regexp.MustCompile(`(?m)^signpost((?: [a-z][a-z0-9-]*)+)$`).FindAllStringSubmatch(string(surface), -1) {
-		commands = append(commands, match[1][1:])
+	hasOptions := make(map[string]bool)
+	for _, section := range strings.Split(string(page), "\n## signpost ")[1:] {
+		command, help, _ := strings.Cut(section, "\n")
+		commands, hasOptions[command] = append(commands, command), strings.Contains(help, "OPTIONS:")
 	}
 	all := slices.Clone(commands)
 	return slices.DeleteFunc(commands, func(command string) bool {
-		isGroup := slices.ContainsFunc(all, func(other string) bool { return strings.HasPrefix(other, command+" ") })
-		return isGroup && !strings.Contains(string(surface), "\nsignpost "+command+" -")
+		return !hasOptions[command] && slices.ContainsFunc(all, func(other string) bool { return strings.HasPrefix(other, command+" ") })
 	})
 }

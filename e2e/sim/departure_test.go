@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/internal/base/wait"
 )
 
@@ -143,7 +143,7 @@ func (r *record) expiresWithPublisher() bool {
 // hasExpired reports whether a lookup that was sent at the given time must not find the record. The caller must hold world.mu.
 func (r *record) hasExpired(sent time.Time) bool {
 	p := r.publisher
-	return p.expiry != notExpired && r.expiresWithPublisher() && sent.Sub(p.expired) > fanout.DefaultCacheFor
+	return p.expiry != notExpired && r.expiresWithPublisher() && sent.Sub(p.expired) > frontend.MaxCacheFor
 }
 
 // reviveExpired is called when a machine gets an older disk, on which dead publishers may not have expired yet. The caller must hold

@@ -21,7 +21,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
@@ -429,7 +428,7 @@ func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger
 	}
 	if m.name != "f2" {
 		cfg.IndexSecret = indexSecret
-		cfg.CacheFor = fanout.DefaultCacheFor
+		cfg.CacheFor = frontend.MaxCacheFor
 	}
 	if m.name == "f3" {
 		cfg.FilterDir = filepath.Join(p.disk.Dir, "filters")

@@ -12,7 +12,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 )
 
@@ -186,7 +186,7 @@ func (p *publisher) isInactive() bool {
 // judge checks the outcome of a lookup that was sent to a frontend at the given time.
 func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 	w.reviewExcuses(f, r, sent, got)
-	uncached := sent.Add(-fanout.DefaultCacheFor)
+	uncached := sent.Add(-frontend.MaxCacheFor)
 	switch {
 	case got == found && w.mustHide(f, r.provider(), sent):
 		text := fmt.Sprintf("is found, but its provider was blocked %v ago; it is on %v", sent.Sub(r.provider().block.since), w.holders(r))
@@ -208,7 +208,7 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 // noteFindable is called when a lookup has found a record's first multihash, which is ingested last. The others do not show that the pool
 // has the record, because lookups find the chunks of an unfinished advertisement if it extends a context.
 func (w *world) noteFindable(r *record, sent time.Time) {
-	r.findable = r.findable || sent.Add(-fanout.DefaultCacheFor).After(w.volatile)
+	r.findable = r.findable || sent.Add(-frontend.MaxCacheFor).After(w.volatile)
 }
 
 // forgetVolatile is called when an indexer may lose unsynced data. Lookups can find content before it is on disk, so a record is no

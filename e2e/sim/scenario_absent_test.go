@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // missNames checks that a miss at a frontend returns 503, and that both the header and the body name the cause.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // The indexer has the head, but freezes before it gets the entries of an older advertisement. It then skips those, which must not make the

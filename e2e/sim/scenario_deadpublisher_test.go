@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -63,7 +63,7 @@ func TestDeadAndBrokenPublishersLeaveThePoolGreen(t *testing.T) {
 		pool := a1.poolPage()
 		for _, name := range []string{"p2", "p3", "p4", "p5", "p6", "p7"} {
 			id := w.publisher(name).id
-			listed := slices.ContainsFunc(pool.Worst, func(p page.Publisher) bool { return p.ID == id && p.Standing.State != judge.Indexed })
+			listed := slices.ContainsFunc(pool.Worst, func(p poolpage.Publisher) bool { return p.ID == id && p.Standing.State != judge.Indexed })
 			w.must(expect(listed, "%s is not listed with a problem in %+v", name, pool.Worst))
 		}
 		v := pool.Vitals

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/internal/serve/backup"
 	"github.com/signpost-index/signpost/internal/serve/checkpoints"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 // poolBackup is a backup of a pool of signpost serve.

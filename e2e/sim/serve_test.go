@@ -15,7 +15,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/indexer"
@@ -172,7 +171,7 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	ix := m.indexerConfig(p, log)
 	front := frontend.Config{Listener: public, Draining: p.draining}
 	if m.name == "s3" { // on all machines, caches would hide most failures
-		front.CacheFor = fanout.DefaultCacheFor
+		front.CacheFor = frontend.MaxCacheFor
 	}
 	cfg := node.ServeConfig(member, ix, front)
 	cfg.StoreFS = p.disk

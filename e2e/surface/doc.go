@@ -1,3 +1,2 @@
-// Package surface checks that the Go API, the HTTP API, the metrics and the health codes keep the promises that are listed in
-// doc/surface. It contains only tests. The list of commands and flags is checked in cmd/signpost, which defines them.
+// Package surface checks the two lists that are derived from the source code: the Go library and the metrics.
 package surface

@@ -15,20 +15,17 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/tools/go/packages"
 
-	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
+	"github.com/signpost-index/signpost/internal/testutil/golden"
 )
 
-// TestMetricsStay checks the metrics against doc/surface/metrics.txt (name, type and labels) and doc/reference/metrics.md. It
-// reads the code that creates the metrics, because a registry omits vectors that have no series yet.
-func TestMetricsStay(t *testing.T) {
-	var now []surfacetest.Promise
+// TestMetricsAreInTheDocs checks doc/reference/metrics.md. It reads the code that creates the metrics, because a registry omits vectors
+// that have no series yet.
+func TestMetricsAreInTheDocs(t *testing.T) {
 	rows := make(map[string]string) // rows of the table in metrics.md, keyed by metric name
 	add := func(m metric) {
 		rows[m.name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, m.kind, strings.Join(m.labels, ", "), strings.ReplaceAll(m.help, "|", "\\|"))
-		line := strings.Join(append([]string{m.name, m.kind}, m.labels...), " ")
-		now = append(now, surfacetest.Described(line, m.name, m.help))
 	}
-	for _, p := range loadGo(t).pkgs {
+	for _, p := range loadProduct(t) {
 		s := newMetricSource(p)
 		for _, file := range p.Syntax {
 			ast.PreorderStack(file, nil, func(n ast.Node, stack []ast.Node) bool {
@@ -54,7 +51,6 @@ func TestMetricsStay(t *testing.T) {
 			})
 		}
 	}
-	surfacetest.Check(t, "metrics.txt", now)
 
 	var page strings.Builder
 	page.WriteString("# Metrics\n\nEvery metric with its help text; a test writes this page (`make golden`). Those to watch are in [monitoring.md](monitoring.md).\n")
@@ -66,7 +62,7 @@ func TestMetricsStay(t *testing.T) {
 		}
 		page.WriteString(rows[name])
 	}
-	surfacetest.CheckPage(t, "reference/metrics.md", page.String())
+	golden.Check(t, "../../doc/reference/metrics.md", page.String())
 }
 
 type metric struct {

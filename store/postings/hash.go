@@ -8,7 +8,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/store/keyset"
+	"github.com/signpost-index/signpost/internal/content/keyset"
 )
 
 // HashBits is the length of a Hash in bits.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/store/keyset"
+	"github.com/signpost-index/signpost/internal/content/keyset"
 )
 
 func TestSipHashAgreesWithTheReference(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/durable"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 const (
@@ -129,7 +129,7 @@ func halved(c []float32) (half []float32) {
 }
 
 // Of returns the named chart.
-func (d *Day) Of(name string) page.Chart {
+func (d *Day) Of(name string) poolpage.Chart {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	known, values := d.Charts[name], make([]float64, max(d.Count, 5))
@@ -139,7 +139,7 @@ func (d *Day) Of(name string) page.Chart {
 			values[i] = float64(known[at])
 		}
 	}
-	return page.Chart{Over: time.Duration(len(values)) * d.Every, Values: values}
+	return poolpage.Chart{Over: time.Duration(len(values)) * d.Every, Values: values}
 }
 
 func (d *Day) write() {

@@ -57,10 +57,6 @@ type TaskStep struct {
 	Text string `json:",omitempty"`
 	// Started is the start time of the indexer process that is to be restarted.
 	Started time.Time `json:",omitzero"`
-	// Deprecated: use State.
-	Commands int `json:",omitzero"`
-	// Deprecated: use State.
-	Refused bool `json:",omitzero"`
 	// Lost is the fraction of multihashes whose index entries the indexer had lost when its re-index started.
 	// PassedOver is the number of publishers that the re-index skipped.
 	Lost       float64 `json:",omitzero"`

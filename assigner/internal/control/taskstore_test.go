@@ -60,7 +60,7 @@ func TestTaskOfOlderReleaseResumes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if task, ok := ctl.ActiveTask(); !ok || task.By != "root" || task.Settings.DownFor != DefaultDownFor || task.Steps[0].State != StepAway || task.Steps[0].Commands != 1 {
+	if task, ok := ctl.ActiveTask(); !ok || task.By != "root" || task.Settings.DownFor != DefaultDownFor || task.Steps[0].State != StepAway {
 		t.Errorf("%v %+v", ok, task)
 	}
 	if _, err := ctl.ChangeTask("upgrade-2", TaskChange{Do: "end"}); err != nil {

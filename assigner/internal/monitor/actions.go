@@ -11,21 +11,21 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
-// actionRequest returns the method and URL of an action with one query parameter, in the format of page.Action.Do.
+// actionRequest returns the method and URL of an action with one query parameter, in the format of poolpage.Action.Do.
 func actionRequest(method, path, key, value string) string {
 	return method + " " + path + "?" + neturl.Values{key: {value}}.Encode()
 }
 
 // nodeActions returns the actions that apply to a member in its current state. Here and below, alone is true if the pool has only one
 // member. The actions that need a second one are then omitted.
-func nodeActions(m pool.Seen, alone bool) (as []page.Action) {
+func nodeActions(m pool.Seen, alone bool) (as []poolpage.Action) {
 	name, host := m.Name(), m.Host()
 	add := func(label, method, path, ask string) {
-		as = append(as, page.Action{Label: label, Do: actionRequest(method, path, "indexer", name), Ask: ask})
+		as = append(as, poolpage.Action{Label: label, Do: actionRequest(method, path, "indexer", name), Ask: ask})
 	}
 	responsive := []pool.State{pool.StateActive, pool.StateFrozen, pool.StateStandby, pool.StateDraining, pool.StateDrained}
 	answers := slices.Contains(responsive, m.State)
@@ -46,7 +46,7 @@ func nodeActions(m pool.Seen, alone bool) (as []page.Action) {
 		add("Drain", http.MethodPut, control.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
 	if m.LostDisk {
-		return append(as, page.Action{
+		return append(as, poolpage.Action{
 			Label: "Give up", Do: actionRequest(http.MethodDelete, control.MembersPath, "indexer", name) + "&accept-loss=true", Apart: true,
 			Ask: "Give up the content that only " + host + " had? Lookups will report it as not found.",
 		})
@@ -59,9 +59,9 @@ func nodeActions(m pool.Seen, alone bool) (as []page.Action) {
 }
 
 // taskActions returns the actions for an unfinished task.
-func taskActions(t control.Task) (as []page.Action) {
+func taskActions(t control.Task) (as []poolpage.Action) {
 	add := func(label, do, ask string) {
-		as = append(as, page.Action{
+		as = append(as, poolpage.Action{
 			Label: label,
 			Do:    actionRequest(http.MethodPut, control.TasksPath, "id", t.ID) + "&do=" + do,
 			Ask:   ask,
@@ -81,35 +81,35 @@ func taskActions(t control.Task) (as []page.Action) {
 }
 
 // publisherActions returns the actions that apply to a publisher, given the current operator settings.
-func publisherActions(id peer.ID, requests intents.Requests, alone bool) (as []page.Action) {
+func publisherActions(id peer.ID, requests intents.Requests, alone bool) (as []poolpage.Action) {
 	name := id.String()
-	as = append(as, page.Action{Label: "Set name", Do: actionRequest(http.MethodPut, control.NamePath, "publisher", name),
+	as = append(as, poolpage.Action{Label: "Set name", Do: actionRequest(http.MethodPut, control.NamePath, "publisher", name),
 		Field: "name", FieldLabel: "Display name, such as the company; leave empty to remove it",
 		Ask: "Set the display name of this publisher."})
 	if !alone {
-		as = append(as, page.Action{Label: "Pin to indexers", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name),
+		as = append(as, poolpage.Action{Label: "Pin to indexers", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name),
 			Field: "indexer", FieldLabel: "Peer IDs of indexers, separated by commas",
 			Ask: "Pin this publisher. Only these indexers will store it."})
 	}
 	if len(requests.PinnedTo(id)) > 0 {
-		as = append(as, page.Action{Label: "Unpin", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name) + "&indexer=",
+		as = append(as, poolpage.Action{Label: "Unpin", Do: actionRequest(http.MethodPut, control.PinPath, "publisher", name) + "&indexer=",
 			Ask: "Unpin this publisher? It can then be assigned to any indexer."})
 	}
 	if !alone {
-		as = append(as, page.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
+		as = append(as, poolpage.Action{Label: "Set replicas", Do: actionRequest(http.MethodPut, control.ReplicationPath, "publisher", name),
 			Field: "copies", FieldLabel: "Number of replicas; 0 uses the pool's default",
 			Ask: "How many replicas should this publisher have?"})
 	}
 	if requests.Policy.Allows(id) {
-		return append(as, page.Action{Label: "Deny", Do: actionRequest(http.MethodPut, control.PolicyPath, "deny", name),
+		return append(as, poolpage.Action{Label: "Deny", Do: actionRequest(http.MethodPut, control.PolicyPath, "deny", name),
 			Ask: "Deny announces from this publisher? Its indexed content is kept."})
 	}
-	return append(as, page.Action{Label: "Allow", Do: actionRequest(http.MethodPut, control.PolicyPath, "allow", name),
+	return append(as, poolpage.Action{Label: "Allow", Do: actionRequest(http.MethodPut, control.PolicyPath, "allow", name),
 		Ask: "Accept announces from this publisher?"})
 }
 
-func (mon *Monitor) poolActions(noRebalance, alone bool) []page.Action {
-	as := []page.Action{
+func (mon *Monitor) poolActions(noRebalance, alone bool) []poolpage.Action {
+	as := []poolpage.Action{
 		{Label: "Add an indexer", Do: http.MethodPost + " " + control.MembersPath,
 			Field: "body", FieldLabel: "find=URL ingest=URL admin=URL",
 			Ask: "Add an indexer to the pool. Enter a line in the format of the pool file."},
@@ -117,29 +117,29 @@ func (mon *Monitor) poolActions(noRebalance, alone bool) []page.Action {
 			Ask: "Delete replicas beyond the configured number?"},
 	}
 	if mon.Setup.Joined() {
-		as[0] = page.Action{Label: "Add a machine"}
+		as[0] = poolpage.Action{Label: "Add a machine"}
 		as[0].Ask, as[0].Commands = advice.Textf("To %s", mon.AddIndexer()).Unpack()
 	}
 	if alone {
 		return as[:1]
 	}
 	if noRebalance {
-		return append(as, page.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "true"),
+		return append(as, poolpage.Action{Label: "Enable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "true"),
 			Ask: "Move publishers between indexers to balance load?"})
 	}
-	return append(as, page.Action{Label: "Disable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "false"),
+	return append(as, poolpage.Action{Label: "Disable rebalancing", Do: actionRequest(http.MethodPut, control.RebalancePath, "on", "false"),
 		Ask: "Stop moving publishers to balance load?"})
 }
 
 // Proposals converts proposals to their page representation.
-func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
+func Proposals(proposals []intents.Proposal) (shown []poolpage.Proposal) {
 	for _, p := range proposals {
-		act := func(label, method, more, ask string) page.Action {
-			return page.Action{Label: label, Do: actionRequest(method, control.ProposalsPath, "id", p.ID) + more, Ask: ask}
+		act := func(label, method, more, ask string) poolpage.Action {
+			return poolpage.Action{Label: label, Do: actionRequest(method, control.ProposalsPath, "id", p.ID) + more, Ask: ask}
 		}
-		shown = append(shown, page.Proposal{
+		shown = append(shown, poolpage.Proposal{
 			ID: p.ID, Text: p.Text, By: p.By, Reason: p.Reason, Since: p.Since, Until: p.Since.Add(control.ProposalAge),
-			Actions: []page.Action{
+			Actions: []poolpage.Action{
 				act("Confirm", http.MethodPut, "", "Confirm this request from "+p.By+"? It takes effect immediately."),
 				act("Withdraw", http.MethodDelete, "", "Withdraw this request from "+p.By+"?"),
 				act("Override", http.MethodPut, "&override=true",
@@ -151,14 +151,14 @@ func Proposals(proposals []intents.Proposal) (shown []page.Proposal) {
 }
 
 // spareOf returns the suggestion to remove an indexer, or nil if there is none.
-func spareOf(a plan.Advice) *page.Spare {
+func spareOf(a plan.Advice) *poolpage.Spare {
 	if a.Indexer == "" {
 		return nil
 	}
 	name := a.Indexer.String()
-	return &page.Spare{
+	return &poolpage.Spare{
 		Node: a.Indexer, Publishers: a.Owned + a.Held, Fetched: a.Fetched, Bytes: a.Bytes, Days: int(a.FullDays),
-		Actions: []page.Action{
+		Actions: []poolpage.Action{
 			{Label: "Drain", Do: actionRequest(http.MethodPut, control.DrainPath, "indexer", name),
 				Ask: "Drain this indexer? All its publishers and content move to other indexers."},
 			{Label: "Keep it", Do: actionRequest(http.MethodPut, control.AdvicePath, "indexer", name),

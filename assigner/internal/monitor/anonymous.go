@@ -10,40 +10,40 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // AnonymousHandler returns the handler for the pool page of the public listener. That page has the fields in public.go,
 // but neither admin addresses nor instructions for operators. It calls the indexers "indexer 1", "indexer 2" and so on,
 // in pool order.
 func (mon *Monitor) AnonymousHandler() http.Handler {
-	return page.Handler(page.Config{
-		Access:    page.ReadOnly,
-		Pool:      func() *page.Pool { return mon.anonymousView().pool },
-		Publisher: func(id peer.ID) *page.Detail { return anonymousCopy(mon.anonymousView(), mon.publisher(id, false)) },
-		Find: func(query string) ([]page.Publisher, bool) {
+	return poolpage.Handler(poolpage.Config{
+		Access:    poolpage.ReadOnly,
+		Pool:      func() *poolpage.Pool { return mon.anonymousView().pool },
+		Publisher: func(id peer.ID) *poolpage.Detail { return anonymousCopy(mon.anonymousView(), mon.publisher(id, false)) },
+		Find: func(query string) ([]poolpage.Publisher, bool) {
 			v := mon.anonymousView()
 			found, more := mon.find(cmp.Or(v.hosts[query], query), false)
 			return anonymousCopy(v, found), more
 		},
-		Events: func(about string) []page.Event {
+		Events: func(about string) []poolpage.Event {
 			v := mon.anonymousView()
 			return anonymousCopy(v, mon.events(cmp.Or(v.hosts[about], about), false))
 		},
-		Chart: func(name string) page.Chart {
+		Chart: func(name string) poolpage.Chart {
 			if n := strings.LastIndexByte(name, ' '); n >= 0 { // the chart of an indexer
 				name = mon.anonymousView().adminURLs[name[:n]] + name[n:]
 			}
 			return mon.chart(name, false)
 		},
-		History: func(id peer.ID) []page.Turn { return anonymousCopy(mon.anonymousView(), mon.history(id, false)) },
+		History: func(id peer.ID) []poolpage.Turn { return anonymousCopy(mon.anonymousView(), mon.history(id, false)) },
 	})
 }
 
 // anonymousView holds the page data for the public listener, and the aliases of the indexers. It is immutable.
 type anonymousView struct {
-	pool             *page.Pool
+	pool             *poolpage.Pool
 	aliases          map[string]string // by admin host
 	hosts, adminURLs map[string]string // by alias
 }
@@ -53,7 +53,7 @@ func (mon *Monitor) anonymousView() *anonymousView {
 	return mon.anonymous.Get(p, func(time.Time) *anonymousView { return newAnonymousView(p) })
 }
 
-func newAnonymousView(p *page.Pool) *anonymousView {
+func newAnonymousView(p *poolpage.Pool) *anonymousView {
 	v := &anonymousView{aliases: make(map[string]string), hosts: make(map[string]string), adminURLs: make(map[string]string)}
 	for n, node := range p.Nodes {
 		if node.Admin == "" { // a lost indexer has no address

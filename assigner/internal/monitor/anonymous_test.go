@@ -3,11 +3,11 @@ package monitor
 import (
 	"testing"
 
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 func TestAnonymousTextsHaveNoAddressesOrCommands(t *testing.T) {
-	v := newAnonymousView(&page.Pool{Nodes: []page.Node{
+	v := newAnonymousView(&poolpage.Pool{Nodes: []poolpage.Node{
 		{Name: "a.example:3002", Admin: "http://a.example:3002"},
 		{Name: "[2001:db8::1]:3002", Admin: "https://[2001:db8::1]:3002"},
 		{Name: "b.example", Admin: "https://b.example"},
@@ -23,12 +23,12 @@ func TestAnonymousTextsHaveNoAddressesOrCommands(t *testing.T) {
 		"not a member: restart it with --assigned-only": "not a member",
 		"1.5 GiB are free at 3 MiB/s":                   "1.5 GiB are free at 3 MiB/s",
 	} {
-		if got := anonymousCopy(v, page.Event{Text: in}).Text; got != want {
+		if got := anonymousCopy(v, poolpage.Event{Text: in}).Text; got != want {
 			t.Errorf("%q: got %q, want %q", in, got, want)
 		}
 	}
 	const ofPublisher = "http://publisher.example:3104/ipni/v1/ad/head: 404"
-	if got := anonymousCopy(v, page.Publisher{LastError: ofPublisher}).LastError; got != ofPublisher {
+	if got := anonymousCopy(v, poolpage.Publisher{LastError: ofPublisher}).LastError; got != ofPublisher {
 		t.Errorf("got the publisher's error %q, want %q", got, ofPublisher)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -25,7 +25,7 @@ const stalledAfter = 30 * time.Second
 
 // isBroken reports whether a publisher is dead, or serves content that no owner can fetch or use. It returns false while any
 // owner reaches the publisher, and has all of the content or is still fetching it.
-func isBroken(p page.Publisher) bool {
+func isBroken(p poolpage.Publisher) bool {
 	j := p.Standing
 	switch j.State {
 	case judge.Failing:

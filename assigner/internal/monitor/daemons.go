@@ -8,10 +8,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // This file presents the pool's assigners and frontends, and what the frontends measure.
@@ -96,7 +96,7 @@ func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urg
 }
 
 // addVitals sets the key figures that frontends measure.
-func (v frontendView) addVitals(vitals *page.Vitals) {
+func (v frontendView) addVitals(vitals *poolpage.Vitals) {
 	var weight, worst float64
 	for _, f := range v.all {
 		vitals.Asked += f.PerSecond
@@ -125,23 +125,23 @@ func (v frontendView) addVitals(vitals *page.Vitals) {
 
 // addDaemons adds the assigners, the frontends and the frontends' measurements to the page p. The given members must be
 // in the same order as p.Nodes.
-func (mon *Monitor) addDaemons(p *page.Pool, known []pool.Seen) {
+func (mon *Monitor) addDaemons(p *poolpage.Pool, known []pool.Seen) {
 	v := mon.frontendView(p.At, known)
 	v.addVitals(&p.Vitals)
 	for n, m := range known {
 		if ix, address := checkin.Worst(v.all, m.Listed().Find); address != "" {
-			p.Nodes[n].Measured = page.Measured{Frontend: address, State: ix.State, Seconds: ix.Seconds99, FailedShare: ix.FailedShare}
+			p.Nodes[n].Measured = poolpage.Measured{Frontend: address, State: ix.State, Seconds: ix.Seconds99, FailedShare: ix.FailedShare}
 		}
 	}
 	for n, a := range mon.Assigners() {
-		d := page.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
+		d := poolpage.Daemon{Name: text.Host(a.URL), Role: a.Role, State: a.State, Self: n == 0, Silent: seconds(a.SilentSeconds)}
 		if i := slices.IndexFunc(known, func(m pool.Seen) bool { return discovery.SharesPort(a, m.Admin) }); i >= 0 {
 			d.Name = known[i].Host()
 		}
 		p.Assigners = append(p.Assigners, d)
 	}
 	for _, f := range v.all {
-		p.Frontends = append(p.Frontends, page.Daemon{
+		p.Frontends = append(p.Frontends, poolpage.Daemon{
 			Name: cmp.Or(f.Machine, f.Address), State: f.State, Silent: seconds(f.SilentSeconds),
 			Lookups: f.PerSecond, LookupSeconds: f.Seconds99, FailedShare: f.FailedShare, PartialShare: f.PartialShare,
 			Cause: checkin.Cause(f.Indexers, v.name),

@@ -2,13 +2,11 @@ package monitor
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/pagedata"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/features/metering"
@@ -29,14 +27,6 @@ type largestWatch struct {
 	list       []admin.ProviderSize
 	expires    time.Time
 	collecting bool
-}
-
-// withOperatorData passes what only operators see to a handler of the pool page: the largest providers, and the flags for commands.
-func (mon *Monitor) withOperatorData(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ctx := pagedata.WithLargest(r.Context(), mon.largestProviders())
-		next.ServeHTTP(w, r.WithContext(pagedata.WithReader(ctx, mon.Setup.ForPage(r.Header))))
-	})
 }
 
 // largestProviders returns the last list, and starts to replace it if it has expired.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -25,8 +25,8 @@ type PoolPage struct {
 	Standings map[judge.State]int `json:",omitempty"`
 	// Vitals holds the pool's key figures. Worst lists the publishers that most need attention. Publishers whose
 	// content clients cannot find come first, followed by the slowest publishers.
-	Vitals page.Vitals
-	Worst  []page.Publisher `json:",omitempty"`
+	Vitals poolpage.Vitals
+	Worst  []poolpage.Publisher `json:",omitempty"`
 	// Assigners lists the assigner that sent this response, followed by the other assigners of the pool.
 	Assigners []discovery.Assigner `json:",omitempty"`
 	// Frontends lists the frontends that report to this assigner. Only operators see them.

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 var (
@@ -87,8 +87,8 @@ func (mon *Monitor) Collect(ch chan<- prometheus.Metric) {
 }
 
 // isExcused reports whether the pool has a problem with the given code that needs no action.
-func isExcused(p *page.Pool, code health.Code) bool {
-	return slices.ContainsFunc(p.Problems, func(q page.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) })
+func isExcused(p *poolpage.Pool, code health.Code) bool {
+	return slices.ContainsFunc(p.Problems, func(q poolpage.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) })
 }
 
 func oneIf(condition bool) float64 {

@@ -21,11 +21,11 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/discovery"
 	"github.com/signpost-index/signpost/internal/features/metering"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // Config holds the dependencies of Monitor.
@@ -53,7 +53,7 @@ type Monitor struct {
 	Config
 	// dataCache caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
 	dataCache  memo.Last[time.Time, views]
-	anonymous  memo.Last[*page.Pool, *anonymousView] // its key is the public view in dataCache
+	anonymous  memo.Last[*poolpage.Pool, *anonymousView] // its key is the public view in dataCache
 	next       memo.Last[struct{}, preview]
 	largest    largestWatch
 	networks   networkWatch
@@ -62,11 +62,11 @@ type Monitor struct {
 }
 
 // views holds two versions of the page data, one for operators and one for the public.
-type views struct{ operator, public *page.Pool }
+type views struct{ operator, public *poolpage.Pool }
 
 // preview summarizes what a plan would do now.
 type preview struct {
-	steps   []page.Steps
+	steps   []poolpage.Steps
 	omitted int // number of omitted steps
 	advice  plan.Advice
 }
@@ -76,7 +76,7 @@ func New(cfg Config) *Monitor {
 	return &Monitor{
 		Config:    cfg,
 		dataCache: memo.Last[time.Time, views]{Age: time.Second, Rest: 9},
-		anonymous: memo.Last[*page.Pool, *anonymousView]{Age: time.Hour},
+		anonymous: memo.Last[*poolpage.Pool, *anonymousView]{Age: time.Hour},
 		next:      memo.Last[struct{}, preview]{Age: 10 * time.Second, Rest: 100},
 	}
 }
@@ -90,26 +90,26 @@ func (mon *Monitor) following() []admin.Followed {
 }
 
 // Handler returns the handler for the pool page of the admin listener. The page shows operators' requests and the plan
-// preview only if access is page.Operate.
-func (mon *Monitor) Handler(access page.Access) http.Handler {
-	operate := access == page.Operate
-	h := page.Handler(page.Config{
+// preview only if access is poolpage.Operate.
+func (mon *Monitor) Handler(access poolpage.Access) http.Handler {
+	operate := access == poolpage.Operate
+	cfg := poolpage.Config{
 		Access:    access,
-		Pool:      func() *page.Pool { return mon.Page(operate) },
-		Publisher: func(id peer.ID) *page.Detail { return mon.publisher(id, operate) },
-		Find:      func(text string) ([]page.Publisher, bool) { return mon.find(text, operate) },
-		Events:    func(about string) []page.Event { return mon.events(about, operate) },
-		Chart:     func(name string) page.Chart { return mon.chart(name, operate) },
-		History:   func(id peer.ID) []page.Turn { return mon.history(id, operate) },
-	})
-	if operate {
-		return mon.withOperatorData(h)
+		Pool:      func() *poolpage.Pool { return mon.Page(operate) },
+		Publisher: func(id peer.ID) *poolpage.Detail { return mon.publisher(id, operate) },
+		Find:      func(text string) ([]poolpage.Publisher, bool) { return mon.find(text, operate) },
+		Events:    func(about string) []poolpage.Event { return mon.events(about, operate) },
+		Chart:     func(name string) poolpage.Chart { return mon.chart(name, operate) },
+		History:   func(id peer.ID) []poolpage.Turn { return mon.history(id, operate) },
 	}
-	return h
+	if operate {
+		cfg.Largest, cfg.Advice = mon.largestProviders, mon.Setup
+	}
+	return poolpage.Handler(cfg)
 }
 
 // Page returns the page data: the operators' view if operate is true, and the public view otherwise.
-func (mon *Monitor) Page(operate bool) *page.Pool {
+func (mon *Monitor) Page(operate bool) *poolpage.Pool {
 	if !operate {
 		return mon.current().public
 	}
@@ -162,7 +162,7 @@ func nameMatcher(text string) func(name string) bool {
 
 // find returns the publishers that match the search text, by their peer ID, their display name, or the name of one of
 // their indexers. The publishers that most need attention come first.
-func (mon *Monitor) find(text string, operate bool) (found []page.Publisher, more bool) {
+func (mon *Monitor) find(text string, operate bool) (found []poolpage.Publisher, more bool) {
 	has, called := nameMatcher(text), mon.Page(operate).Called
 	s := summarizePublishers(mon.Pool.Registry.Members(time.Now()), mon.Admission, func(id peer.ID, indexer string) bool {
 		return has(indexer) || has(id.String()) || strings.Contains(strings.ToLower(called[id]), strings.ToLower(text))
@@ -174,7 +174,7 @@ func (mon *Monitor) find(text string, operate bool) (found []page.Publisher, mor
 }
 
 // events returns the events about the indexers and publishers that match the search text, newest first.
-func (mon *Monitor) events(about string, operate bool) (shown []page.Event) {
+func (mon *Monitor) events(about string, operate bool) (shown []poolpage.Event) {
 	has, names := nameMatcher(about), mon.Page(operate).Names
 	known := make(map[peer.ID]bool)
 	is := func(id peer.ID) bool {
@@ -198,12 +198,12 @@ func (mon *Monitor) events(about string, operate bool) (shown []page.Event) {
 	return shown
 }
 
-func eventOf(e events.Event) page.Event {
-	return page.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error}
+func eventOf(e events.Event) poolpage.Event {
+	return poolpage.Event{Time: e.Time, Kind: e.Kind, Publisher: e.Publisher, Indexer: e.Indexer, From: e.From, Text: e.Text, Error: e.Error}
 }
 
 // publisher returns the details of a publisher, or nil if it is unknown.
-func (mon *Monitor) publisher(id peer.ID, operate bool) *page.Detail {
+func (mon *Monitor) publisher(id peer.ID, operate bool) *poolpage.Detail {
 	if operate {
 		d := detailOf(mon.Explain(id))
 		if d != nil {
@@ -217,16 +217,16 @@ func (mon *Monitor) publisher(id peer.ID, operate bool) *page.Detail {
 	return publicCopy(detailOf(x))
 }
 
-func detailOf(x control.Explanation) *page.Detail {
+func detailOf(x control.Explanation) *poolpage.Detail {
 	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 && len(x.Events) == 0 {
 		return nil
 	}
-	d := &page.Detail{
+	d := &poolpage.Detail{
 		ID: x.Publisher, Standing: x.Standing, Wished: x.Wished, Whole: x.Whole, Bound: x.Bound, Waiting: x.Waiting,
 		Next: stepsOf(x.Steps), Underway: stepsOf(x.Underway),
 	}
 	for _, p := range x.Places {
-		d.Places = append(d.Places, page.Place{
+		d.Places = append(d.Places, poolpage.Place{
 			Node: p.Indexer, State: string(p.State), Role: string(p.Role), Continued: p.Continued, Since: p.Since,
 			Height: p.Height, Lag: p.Pending, Filling: p.Filling, Rate: p.Load, LastError: p.LastError,
 		})
@@ -240,15 +240,15 @@ func detailOf(x control.Explanation) *page.Detail {
 	return d
 }
 
-func stepsOf(steps []control.PlannedStep) (out []page.Steps) {
+func stepsOf(steps []control.PlannedStep) (out []poolpage.Steps) {
 	for _, s := range steps {
-		out = append(out, page.Steps{Kind: s.Kind, Why: s.Why, On: s.Indexer, From: s.From, Total: 1})
+		out = append(out, poolpage.Steps{Kind: s.Kind, Why: s.Why, On: s.Indexer, From: s.From, Total: 1})
 	}
 	return out
 }
 
 // chart returns the named chart.
-func (mon *Monitor) chart(name string, operate bool) page.Chart {
+func (mon *Monitor) chart(name string, operate bool) poolpage.Chart {
 	if !operate {
 		return publicCopy(mon.Charts.Of(name))
 	}
@@ -259,11 +259,11 @@ func (mon *Monitor) chart(name string, operate bool) page.Chart {
 const historyShown = 50
 
 // history returns an indexer's state history, newest first.
-func (mon *Monitor) history(id peer.ID, operate bool) (turns []page.Turn) {
+func (mon *Monitor) history(id peer.ID, operate bool) (turns []poolpage.Turn) {
 	until := time.Time{}
 	states, _ := mon.Events.Find(events.Query{States: true, Indexer: id, Limit: historyShown})
 	for _, e := range slices.Backward(states) {
-		t := page.Turn{Since: e.Time, Until: until, State: string(e.State), By: e.By, Reason: e.Reason}
+		t := poolpage.Turn{Since: e.Time, Until: until, State: string(e.State), By: e.By, Reason: e.Reason}
 		t.Why = strings.TrimPrefix(strings.TrimPrefix(e.Text, t.State), ": ")
 		turns, until = append(turns, t), e.Time
 	}

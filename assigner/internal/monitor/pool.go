@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -24,8 +24,8 @@ const EventsShown = 1000
 
 // Make builds two versions of the page data: the first for operators, and the second for the public. Neither includes
 // the plan preview.
-func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
-	p := &page.Pool{At: now, ID: mon.ID, Passive: !mon.Active(), Names: make(map[peer.ID]string), Called: make(map[peer.ID]string)}
+func (mon *Monitor) Make(now time.Time) (full, open *poolpage.Pool) {
+	p := &poolpage.Pool{At: now, ID: mon.ID, Passive: !mon.Active(), Names: make(map[peer.ID]string), Called: make(map[peer.ID]string)}
 	state := stateOf(mon.Pool, now)
 	known := state.members
 	requests := mon.Requests.Current()
@@ -88,18 +88,18 @@ func (mon *Monitor) Make(now time.Time) (full, open *page.Pool) {
 	// Problems is a public field, so the operators' version must be set after the copy.
 	p.Problems = mon.problems(now, known, summary.Missing, false)
 	open = publicCopy(p)
-	open.Events = slices.DeleteFunc(open.Events, func(e page.Event) bool { return private(e.Kind) })
+	open.Events = slices.DeleteFunc(open.Events, func(e poolpage.Event) bool { return private(e.Kind) })
 	p.Problems = mon.problems(now, known, summary.Missing, true)
 	return p, open
 }
 
 // task returns the active task, if there is one.
-func (mon *Monitor) task() []page.Task {
+func (mon *Monitor) task() []poolpage.Task {
 	t, ok := mon.ActiveTask()
 	if !ok {
 		return nil
 	}
-	s := page.Task{ID: t.ID, State: string(t.State), Why: t.Reason, Total: len(t.Steps), Actions: taskActions(t)}
+	s := poolpage.Task{ID: t.ID, State: string(t.State), Why: t.Reason, Total: len(t.Steps), Actions: taskActions(t)}
 	for _, step := range t.Steps {
 		if step.State == control.StepDone || step.State == control.StepSkipped {
 			s.Done++
@@ -107,13 +107,13 @@ func (mon *Monitor) task() []page.Task {
 			s.Node, s.Step, s.Text = step.Indexer, string(step.State), step.Text
 		}
 	}
-	return []page.Task{s}
+	return []poolpage.Task{s}
 }
 
 // nodeOf converts a member to its page representation. alone is true if the pool has no other member.
-func nodeOf(k pool.Seen, alone bool) page.Node {
+func nodeOf(k pool.Seen, alone bool) poolpage.Node {
 	m := MemberOf(k)
-	n := page.Node{
+	n := poolpage.Node{
 		ID: m.ID, Name: k.Host(), Admin: k.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
 		Usage: m.Usage, UsageOf: m.UsageOf, DiskUsage: -1, RoomBytes: m.RoomBytes, FreeBytes: -1, StoredBytes: m.StoredBytes,
 		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond,
@@ -145,7 +145,7 @@ func nodeOf(k pool.Seen, alone bool) page.Node {
 			n.Filling++
 		}
 	}
-	if !alone && !slices.ContainsFunc(n.Actions, func(a page.Action) bool { return a.Apart }) {
+	if !alone && !slices.ContainsFunc(n.Actions, func(a poolpage.Action) bool { return a.Apart }) {
 		n.Keep = "To remove it, drain it first."
 		if !k.Up {
 			n.Keep = "To remove it, wait until its publishers have moved to other indexers."
@@ -156,20 +156,20 @@ func nodeOf(k pool.Seen, alone bool) page.Node {
 
 // leavingOf returns the progress of moving publishers off a frozen or draining member. It returns nil for other
 // members. It also returns nil for a member that is only frozen and no longer owns any publisher.
-func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
+func leavingOf(m pool.Seen, requests intents.Requests) *poolpage.Leaving {
 	d, drained := requests.DrainOf(m.ID())
 	if m.Leaving.Since.IsZero() || m.Facts == nil || !drained && m.Facts.Owned() == 0 {
 		return nil
 	}
-	return &page.Leaving{
+	return &poolpage.Leaving{
 		Node: m.ID(), Drained: drained, Why: d.Reason, Since: m.Leaving.Since, Waiting: m.Leaving.Waiting,
 		Owned: m.Facts.Owned(), OwnedTotal: m.Leaving.Owned, Held: m.Publishers(), HeldTotal: m.Leaving.Held,
 	}
 }
 
 // vitals computes the pool's key figures from its indexers and the states of its publishers.
-func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
-	v := page.Vitals{
+func vitals(nodes []poolpage.Node, s publisherSummary) poolpage.Vitals {
+	v := poolpage.Vitals{
 		Lookups:       -1,
 		IndexSeconds:  -1,
 		LongestIndex:  s.Slowest.IndexSeconds,
@@ -218,7 +218,7 @@ const minAnnounceWait = 2 * time.Second
 
 // addBacklog adds the announces that no indexer has accepted to the key figures. The indexers cannot report these
 // delays, because they have not received the announces.
-func addBacklog(v *page.Vitals, b delivery.Backlog) {
+func addBacklog(v *poolpage.Vitals, b delivery.Backlog) {
 	v.WaitingAnnounces = b.Announces
 	if b.Announces > 0 && (!v.StillWaits || b.Longest.Seconds() > v.LongestIndex) {
 		v.SlowPublisher, v.LongestIndex, v.StillWaits = b.Publisher, b.Longest.Seconds(), true
@@ -266,11 +266,11 @@ const (
 
 // stepGroups counts the steps of a plan, grouped by kind, reason, indexer and previous owner. It keeps only the first
 // maxGroups groups.
-type stepGroups map[page.Steps]*page.Steps
+type stepGroups map[poolpage.Steps]*poolpage.Steps
 
 // Add counts a step, and returns its group.
-func (gs stepGroups) Add(s plan.Step) *page.Steps {
-	key := page.Steps{Kind: s.Kind.String(), Why: string(s.Why), On: s.Indexer, From: s.From}
+func (gs stepGroups) Add(s plan.Step) *poolpage.Steps {
+	key := poolpage.Steps{Kind: s.Kind.String(), Why: string(s.Why), On: s.Indexer, From: s.From}
 	g := gs[key]
 	if g == nil {
 		g = &key
@@ -284,11 +284,11 @@ func (gs stepGroups) Add(s plan.Step) *page.Steps {
 
 // Largest returns the groups with the most steps. It also returns how many of the plan's totalSteps are not in those
 // groups.
-func (gs stepGroups) Largest(totalSteps int) (all []page.Steps, omitted int) {
+func (gs stepGroups) Largest(totalSteps int) (all []poolpage.Steps, omitted int) {
 	for _, g := range gs {
 		all = append(all, *g)
 	}
-	slices.SortFunc(all, func(a, b page.Steps) int {
+	slices.SortFunc(all, func(a, b poolpage.Steps) int {
 		return cmp.Or(cmp.Compare(b.Total, a.Total), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.From, b.From),
 			cmp.Compare(a.On, b.On), cmp.Compare(a.Why, b.Why))
 	})

@@ -11,9 +11,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/features/metering"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // problemText holds the texts for a problem that affects indexers. If one indexer is affected, the text One is appended
@@ -54,7 +54,7 @@ func unresponsive(k pool.Seen) bool {
 // card is the description of a member's health condition on the pool page.
 type card struct {
 	problemText
-	page.Trouble
+	poolpage.Trouble
 }
 
 // conditions returns the health conditions of the assigner and the indexers. For operators, it includes the conditions
@@ -184,7 +184,7 @@ const placesShown = 5
 
 // problems returns the pool's problems, most severe first. Two kinds of information are included only for operators:
 // the frontends' reports, and details that are otherwise available only on an admin port.
-func (mon *Monitor) problems(now time.Time, known []pool.Seen, missing map[string]int, operator bool) (shown []page.Problem) {
+func (mon *Monitor) problems(now time.Time, known []pool.Seen, missing map[string]int, operator bool) (shown []poolpage.Problem) {
 	all, cards := mon.conditions(now, known, operator)
 	for _, p := range health.Problems(all) {
 		if p.Code != health.StandingBy { // the page shows the standby state separately
@@ -199,8 +199,8 @@ func (mon *Monitor) problems(now time.Time, known []pool.Seen, missing map[strin
 // that this release does not.
 //
 // unfindable maps an indexer's name to the number of publishers that cannot be found because of that indexer.
-func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map[string]int, details bool) page.Problem {
-	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Commands: p.Commands, Since: p.Since}
+func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map[string]int, details bool) poolpage.Problem {
+	shown := poolpage.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Commands: p.Commands, Since: p.Since}
 	for _, c := range p.At {
 		at, ok := cards[c]
 		at.Name = c.From

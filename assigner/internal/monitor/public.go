@@ -4,38 +4,38 @@ import (
 	"reflect"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // public lists the fields of the pool page that anyone may see. All other fields and types are visible only to operators.
 var public = newAllowlist(map[reflect.Type]string{
-	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
+	reflect.TypeFor[poolpage.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
 		"Broken MoreSteps Vitals Worst Events Actions Names Assigners Problems",
-	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
+	reflect.TypeFor[poolpage.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
 		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces Needed",
 	reflect.TypeFor[health.Machines](): "Machines BytesEach Zones",
-	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
+	reflect.TypeFor[poolpage.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
 		"FullIn NearFull QuotaUsage StoredBytes " +
 		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +
 		"Full ReserveBytes ReserveAt Zone",
-	reflect.TypeFor[page.Daemon]():     "Name Role State Self Silent",
-	reflect.TypeFor[page.Task]():       "ID State Done Total Node Step Actions",
-	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",
-	reflect.TypeFor[page.Steps]():      "Kind Why On From Total Done Unsure",
-	reflect.TypeFor[page.Publisher]():  "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
-	reflect.TypeFor[judge.Judgement](): "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",
-	reflect.TypeFor[judge.Subjects]():  "At",
-	reflect.TypeFor[page.Event]():      "Time Kind Publisher Indexer From Text Error",
-	reflect.TypeFor[page.Action]():     "Label Do Ask Field FieldLabel Apart",
-	reflect.TypeFor[page.Detail]():     "ID Places Standing Waiting Events",
-	reflect.TypeFor[page.Place]():      "Node State Role Continued Since Height Lag Filling Rate LastError",
-	reflect.TypeFor[page.Turn]():       "Since Until State Why",
-	reflect.TypeFor[page.Chart]():      "Over Values",
+	reflect.TypeFor[poolpage.Daemon]():    "Name Role State Self Silent",
+	reflect.TypeFor[poolpage.Task]():      "ID State Done Total Node Step Actions",
+	reflect.TypeFor[poolpage.Leaving]():   "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",
+	reflect.TypeFor[poolpage.Steps]():     "Kind Why On From Total Done Unsure",
+	reflect.TypeFor[poolpage.Publisher](): "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
+	reflect.TypeFor[judge.Judgement]():    "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",
+	reflect.TypeFor[judge.Subjects]():     "At",
+	reflect.TypeFor[poolpage.Event]():     "Time Kind Publisher Indexer From Text Error",
+	reflect.TypeFor[poolpage.Action]():    "Label Do Ask Field FieldLabel Apart",
+	reflect.TypeFor[poolpage.Detail]():    "ID Places Standing Waiting Events",
+	reflect.TypeFor[poolpage.Place]():     "Node State Role Continued Since Height Lag Filling Rate LastError",
+	reflect.TypeFor[poolpage.Turn]():      "Since Until State Why",
+	reflect.TypeFor[poolpage.Chart]():     "Over Values",
 
 	// Monitor.problems writes separate texts for the public.
-	reflect.TypeFor[page.Problem](): "Severity Code Text Remedy Since Places More Effects",
-	reflect.TypeFor[page.Trouble](): "Name Text Missing Moves Actions",
+	reflect.TypeFor[poolpage.Problem](): "Severity Code Text Remedy Since Places More Effects",
+	reflect.TypeFor[poolpage.Trouble](): "Name Text Missing Moves Actions",
 })
 
 // publicCopy returns a deep copy of value with only the public fields.

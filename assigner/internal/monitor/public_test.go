@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // fill sets every field of v to a non-zero value, and gives each slice and map one element.
@@ -79,16 +79,16 @@ func hidden[T any](t *testing.T) []string {
 // field public, list it in public.go and remove it from this test.
 func TestPublicViewHasOnlyListedFields(t *testing.T) {
 	for got, want := range map[string]string{
-		strings.Join(hidden[page.Pool](t), " "): ".Actions.Commands " +
+		strings.Join(hidden[poolpage.Pool](t), " "): ".Actions.Commands " +
 			".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups .Assigners.PartialShare " +
-			".Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Actions.Commands .Nodes.Measured " +
-			".Planned .Problems.Commands .Problems.Places.Actions.Commands .Proposals .Rest .Spare .Steps.Last " +
+			".Called .Following .Frontends .Leaving.Why .MoreNext .Next .Nodes.Actions.Commands .Nodes.Measured " +
+			".Planned .Problems.Commands .Problems.Places.Actions.Commands .Proposals .Spare " +
 			".Tasks.Actions.Commands .Tasks.Text .Tasks.Why .Vitals.Asked .Vitals.AskedSeconds " +
 			".Vitals.AskedSlowest .Vitals.AskedSlowestSeconds .Vitals.FailedShare .Vitals.FailureCause .Vitals.FallbackHits " +
 			".Vitals.LocalHits .Vitals.PartialShare",
-		strings.Join(hidden[page.Detail](t), " "): ".Actions .Bound .Explained .Next .Refused .Underway .Whole .Wished",
-		strings.Join(hidden[page.Turn](t), " "):   ".By .Reason",
-		strings.Join(hidden[page.Chart](t), " "):  "",
+		strings.Join(hidden[poolpage.Detail](t), " "): ".Actions .Bound .Explained .Next .Refused .Underway .Whole .Wished",
+		strings.Join(hidden[poolpage.Turn](t), " "):   ".By .Reason",
+		strings.Join(hidden[poolpage.Chart](t), " "):  "",
 	} {
 		if got != want {
 			t.Errorf("strangers do not see %s, want %s", got, want)

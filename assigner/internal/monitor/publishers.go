@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -19,12 +19,12 @@ const WorstShown = 50
 // publisherSummary summarizes the states of a pool's publishers.
 type publisherSummary struct {
 	Publishers map[judge.State]int
-	Worst      []page.Publisher
+	Worst      []poolpage.Publisher
 	Lagging    int // number of working publishers with content that is not findable yet
 	Broken     int // number of dead or broken publishers; see isBroken
 	// Missing maps the name of each unresponsive indexer to the number of publishers that are unfindable because of it.
 	Missing map[string]int
-	Slowest page.Publisher
+	Slowest poolpage.Publisher
 	seconds []float64 // the known latencies from announce to indexed
 }
 
@@ -38,7 +38,7 @@ func summarizePublishers(
 
 // judgedPublisher is the evaluation of a publisher, without the field Owners, and the admission that it assumes.
 type judgedPublisher struct {
-	page.Publisher
+	poolpage.Publisher
 	admission judge.Admission
 }
 
@@ -106,7 +106,7 @@ func summarize(members []pool.Seen, judged map[peer.ID]*judgedPublisher) publish
 }
 
 // addWorking adds a publisher that is neither dead nor broken to the figures that measure the pool.
-func (s *publisherSummary) addWorking(p page.Publisher) {
+func (s *publisherSummary) addWorking(p poolpage.Publisher) {
 	if p.Standing.State.Lagging() || p.Standing.State.Found() && p.Lag > 0 {
 		s.Lagging++
 	}
@@ -120,9 +120,9 @@ func (s *publisherSummary) addWorking(p page.Publisher) {
 
 // publisherOf evaluates one publisher. If the publisher's state is due to a specific indexer, the result's Node field
 // is that indexer. Otherwise Node is an owner.
-func publisherOf(id peer.ID, readings []judge.Reading, unread int, admission judge.Admission) page.Publisher {
+func publisherOf(id peer.ID, readings []judge.Reading, unread int, admission judge.Admission) poolpage.Publisher {
 	j := judge.Publisher(readings, unread, admission)
-	p := page.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
+	p := poolpage.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
 	for i := range readings {
 		r := &readings[i]
 		if len(j.At) == 0 && (p.Node == "" || r.Role == admin.RoleOwner) || len(j.At) > 0 && r.Indexer == j.At[0] {
@@ -141,7 +141,7 @@ func publisherOf(id peer.ID, readings []judge.Reading, unread int, admission jud
 	return p
 }
 
-// ownersOf returns the peer IDs of a publisher's owners, separated by spaces, for page.Publisher.Owners.
+// ownersOf returns the peer IDs of a publisher's owners, separated by spaces, for poolpage.Publisher.Owners.
 func ownersOf(readings []judge.Reading) string {
 	var owners []string
 	for i := range readings {
@@ -153,7 +153,7 @@ func ownersOf(readings []judge.Reading) string {
 }
 
 // compareByUrgency orders publishers so that those that most need attention come first.
-func compareByUrgency(a, b page.Publisher) int {
+func compareByUrgency(a, b poolpage.Publisher) int {
 	return cmp.Or(cmp.Compare(b.Standing.State.Need(), a.Standing.State.Need()), cmp.Compare(b.Lag, a.Lag),
 		cmp.Compare(b.IndexSeconds, a.IndexSeconds), cmp.Compare(a.ID, b.ID))
 }

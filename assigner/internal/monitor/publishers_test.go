@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -69,7 +69,7 @@ func TestFiguresAreCurrent(t *testing.T) {
 // TestForecastCountsSpaceOfAllIndexers checks the forecast for the whole pool. The space of an indexer that is not growing counts,
 // because it will take over the publishers of a full one. The space of an indexer that is down or draining does not.
 func TestForecastCountsSpaceOfAllIndexers(t *testing.T) {
-	nodes := []page.Node{
+	nodes := []poolpage.Node{
 		{State: "active", RoomBytes: 3600, FullIn: time.Hour}, {State: "standby", RoomBytes: 7200},
 		{State: "down", RoomBytes: 1e6}, {State: "draining", RoomBytes: 1e6}, {State: "active", RoomBytes: -1},
 	}

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/assigner/page"
+	"github.com/signpost-index/signpost/internal/features/poolpage"
 )
 
 // checkHidden checks that neither of the public pages would show any part of value.
 func checkHidden[T any](t *testing.T, value T) {
 	t.Helper()
-	copies := map[string]T{"read-only": publicCopy(value), "anonymous": anonymousCopy(newAnonymousView(new(page.Pool)), value)}
+	copies := map[string]T{"read-only": publicCopy(value), "anonymous": anonymousCopy(newAnonymousView(new(poolpage.Pool)), value)}
 	for name, got := range copies {
 		if !reflect.ValueOf(&got).Elem().IsZero() {
 			t.Errorf("the %s page shows %#v, want the zero value", name, got)

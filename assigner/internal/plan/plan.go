@@ -79,10 +79,6 @@ type View struct {
 	MaxStrangers int
 	// Moves limits the number of steps that balance load or spread replicas over the zones. A negative value means no limit.
 	Moves int
-	// Fills has no effect.
-	//
-	// Deprecated: use Plan without it; a plan starts any number of backfills.
-	Fills int
 
 	own map[peer.ID]bool // see SetOwn
 }

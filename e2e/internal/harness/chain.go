@@ -22,8 +22,9 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/announce"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -43,7 +44,7 @@ type Chain struct {
 	Key   crypto.PrivKey
 	ID    peer.ID
 	Codec schema.Codec
-	Mem   *ipnisync.Memory
+	Mem   *ipnihttp.Memory
 	Head  cid.Cid
 	Addr  multiaddr.Multiaddr
 	Made  []cid.Cid // blocks that wire.publish has not copied yet
@@ -57,9 +58,9 @@ type Chain struct {
 func NewChain(t testing.TB, name string) *Chain {
 	t.Helper()
 	c := &Chain{T: t, Key: KeyOf(t, name), Codec: schema.DagJSON}
-	c.Mem = ipnisync.NewMemory(c.Key, announce.DefaultTopic)
+	c.Mem = ipnihttp.NewMemory(c.Key, gossip.DefaultTopic)
 	c.ID = c.Mem.ID()
-	c.Addr = c.Serve(ipnisync.NewHandler(c.Mem))
+	c.Addr = c.Serve(ipnihttp.NewHandler(c.Mem))
 	return c
 }
 
@@ -128,7 +129,7 @@ func AddrOf(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	if err != nil {
 		t.Fatal(err)
 	}
-	addr, err := ipnisync.FromURL(u)
+	addr, err := ipnihttp.FromURL(u)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,8 +137,8 @@ func AddrOf(t testing.TB, rawURL string) multiaddr.Multiaddr {
 }
 
 // Announced returns an announce for the chain's head.
-func (c *Chain) Announced() announce.Announce {
-	return announce.Announce{Head: c.Head, Publisher: peer.AddrInfo{ID: c.ID, Addrs: []multiaddr.Multiaddr{c.Addr}}}
+func (c *Chain) Announced() message.Announce {
+	return message.Announce{Head: c.Head, Publisher: peer.AddrInfo{ID: c.ID, Addrs: []multiaddr.Multiaddr{c.Addr}}}
 }
 
 // Announce announces the chain's head to the indexer or assigner at url.
@@ -147,16 +148,16 @@ func (c *Chain) Announce(url string) {
 }
 
 // Send sends an announce. Like a real publisher, it retries while the receiver responds with 503.
-func Send(t testing.TB, url string, a announce.Announce) {
+func Send(t testing.TB, url string, a message.Announce) {
 	t.Helper()
 	Eventually(t, "the announce is taken", func() error { return SendOnce(t, url, a) })
 }
 
 // SendOnce sends an announce once. It returns an error if the receiver responds with 503, and fails the test on any other error.
-func SendOnce(t testing.TB, url string, a announce.Announce) error {
+func SendOnce(t testing.TB, url string, a message.Announce) error {
 	t.Helper()
-	err := announce.NewSender(Client).Send(t.Context(), url, a)
-	if status := new(announce.StatusError); err != nil && !(errors.As(err, &status) && status.Code == http.StatusServiceUnavailable) {
+	err := message.NewSender(Client).Send(t.Context(), url, a)
+	if status := new(message.StatusError); err != nil && !(errors.As(err, &status) && status.Code == http.StatusServiceUnavailable) {
 		t.Fatal(err)
 	}
 	return err
@@ -323,13 +324,13 @@ func (g *gate) Pass(ctx context.Context, what string) bool {
 func FetchAd(t testing.TB, info peer.AddrInfo, c cid.Cid) *schema.Advertisement {
 	t.Helper()
 	ad, err := func() (*schema.Advertisement, error) {
-		hc := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: true})
+		hc := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: true})
 		defer hc.Close()
 		pub, err := hc.Publisher(info)
 		if err != nil {
 			return nil, err
 		}
-		block, err := pub.Block(t.Context(), c, ipnisync.HintAdvertisement)
+		block, err := pub.Block(t.Context(), c, ipnihttp.HintAdvertisement)
 		if err != nil {
 			return nil, err
 		}

@@ -15,8 +15,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/announce"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -92,7 +92,7 @@ func (w *Wire) Publish(c *Chain) {
 // RenderHead returns the response that serves ad as the signed head of c.
 func RenderHead(t testing.TB, c *Chain, ad cid.Cid) *Rendered {
 	t.Helper()
-	head, err := schema.SignHead(ad, announce.DefaultTopic, c.Key)
+	head, err := schema.SignHead(ad, gossip.DefaultTopic, c.Key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +210,7 @@ func (w *Wire) answer(resource string) *Rendered {
 // ownPaths is the prefix of the paths that only Signpost's publishers serve.
 const ownPaths = "/signpost/v1/"
 
-// readRequest reads a request without a body and returns the requested resource: the part of the path after ipnisync.Path, the
+// readRequest reads a request without a body and returns the requested resource: the part of the path after ipnihttp.Path, the
 // full path if it starts with ownPaths, or "" for any other path.
 func readRequest(in *bufio.Reader) (resource string, err error) {
 	line, err := in.ReadSlice('\n')
@@ -218,7 +218,7 @@ func readRequest(in *bufio.Reader) (resource string, err error) {
 		return "", err
 	}
 	if fields := bytes.Fields(line); len(fields) > 1 {
-		if after, ok := strings.CutPrefix(string(fields[1]), ipnisync.Path+"/"); ok {
+		if after, ok := strings.CutPrefix(string(fields[1]), ipnihttp.Path+"/"); ok {
 			resource = after
 		} else if strings.HasPrefix(string(fields[1]), ownPaths) {
 			resource = string(fields[1])

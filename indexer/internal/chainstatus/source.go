@@ -13,16 +13,16 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
@@ -211,7 +211,7 @@ func (s *Source) Probe(ctx context.Context, id peer.ID) (found adstatus.Probed, 
 	if err != nil {
 		return found, err
 	}
-	verdict := answer.(ipnisync.Verdict)
+	verdict := answer.(ipnihttp.Verdict)
 	found.OK = verdict.OK
 	for _, a := range verdict.Addresses {
 		if !found.OK && found.Problem == "" {

@@ -14,7 +14,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
@@ -23,6 +22,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/text"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"

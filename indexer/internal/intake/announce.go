@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
 )
@@ -28,7 +28,7 @@ type Config struct {
 	Policy     *policy.Keeper
 	Liveness   *liveness.Tracker
 	Ingester   *ingest.Ingester
-	Client     *ipnisync.Client
+	Client     *ipnihttp.Client
 	Heard      func(message.Announce) // called for each received announce, before the policy is checked; may be nil
 	Log        *slog.Logger
 	Registerer prometheus.Registerer

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
 )
 
@@ -37,7 +37,7 @@ func (in *Receiver) Probe(ctx context.Context, a message.Announce) (any, error) 
 
 // probeRemarks returns reasons why a publisher's content may not be indexed even though a probe succeeded. The probe
 // itself cannot find these reasons, because it fetches only the newest advertisement.
-func (in *Receiver) probeRemarks(a message.Announce, verdict ipnisync.Verdict) (remarks []string) {
+func (in *Receiver) probeRemarks(a message.Announce, verdict ipnihttp.Verdict) (remarks []string) {
 	if !verdict.OK {
 		return nil
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/network/hostlimit"
 )
 
 const (
 	// probesASecond limits all probes together.
 	probesASecond = 10
-	// maxProbedAddrs is the number of addresses that ipnisync.Client.Probe contacts.
+	// maxProbedAddrs is the number of addresses that ipnihttp.Client.Probe contacts.
 	maxProbedAddrs = 16
 )
 
@@ -55,9 +55,9 @@ func (l *probeLimits) admit(ctx context.Context, publisher peer.AddrInfo) error 
 }
 
 // refund resets the limits of the addresses that have served the publisher's chain, so that a host can have any number of publishers.
-func (l *probeLimits) refund(ctx context.Context, publisher peer.AddrInfo, verdict ipnisync.Verdict) {
+func (l *probeLimits) refund(ctx context.Context, publisher peer.AddrInfo, verdict ipnihttp.Verdict) {
 	working := slices.DeleteFunc(slices.Clone(publisher.Addrs), func(addr multiaddr.Multiaddr) bool {
-		return !slices.ContainsFunc(verdict.Addresses, func(v ipnisync.AddressVerdict) bool { return v.OK && v.Address == addr.String() })
+		return !slices.ContainsFunc(verdict.Addresses, func(v ipnihttp.AddressVerdict) bool { return v.OK && v.Address == addr.String() })
 	})
 	l.hosts.Reset(l.hosts.Resolve(ctx, working))
 }

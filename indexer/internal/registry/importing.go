@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -60,7 +60,7 @@ func (r *Registry) ImportProviders(ctx context.Context, baseURL string) error {
 	}
 	infos, err := client.Providers(ctx)
 	if err != nil {
-		if errors.Is(err, ipnisync.ErrPrivateAddress) {
+		if errors.Is(err, ipnihttp.ErrPrivateAddress) {
 			err = fmt.Errorf("%w; to query it, start this indexer with --allow-private", err)
 		}
 		r.cfg.Log.Warn("cannot import providers", "indexer", client, "err", err)

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -29,7 +29,7 @@ type Config struct {
 	Policy       *policy.Keeper
 	Liveness     *liveness.Tracker
 	Ingester     *ingest.Ingester
-	Client       *ipnisync.Client
+	Client       *ipnihttp.Client
 	Lag          *lag.Watch
 	Log          *slog.Logger
 }

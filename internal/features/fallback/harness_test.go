@@ -23,9 +23,9 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
+	"github.com/signpost-index/signpost/internal/features/routing"
 )
 
 const (

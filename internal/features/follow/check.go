@@ -12,7 +12,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
@@ -86,11 +86,11 @@ func (c *check) run(ctx context.Context, fetchHead HeadFunc, announce func(conte
 			c.refused = announce(ctx, message.Announce{Head: head, Publisher: info}, c.hint)
 			return
 		}
-		if n == 0 || errors.Is(c.err, ipnisync.ErrNoAddress) {
+		if n == 0 || errors.Is(c.err, ipnihttp.ErrNoAddress) {
 			c.err = err
 		}
 	}
-	if errors.Is(c.err, ipnisync.ErrPrivateAddress) {
+	if errors.Is(c.err, ipnihttp.ErrPrivateAddress) {
 		c.err = fmt.Errorf("%w; to ingest from such publishers, add --allow-private", c.err)
 	}
 }

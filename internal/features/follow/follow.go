@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
@@ -96,7 +96,7 @@ func (p Progress) skipped() int {
 type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
 
 // HeadsFrom returns a HeadFunc that fetches heads through the given client, so the client's address checks apply.
-func HeadsFrom(client *ipnisync.Client) HeadFunc {
+func HeadsFrom(client *ipnihttp.Client) HeadFunc {
 	return func(ctx context.Context, info peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error) {
 		publisher, err := client.Publisher(info)
 		if err != nil {

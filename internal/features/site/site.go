@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/routing"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
+	"github.com/signpost-index/signpost/internal/features/routing"
 	"github.com/signpost-index/signpost/internal/features/site/blockcheck"
 	"github.com/signpost-index/signpost/internal/features/site/overview"
 )

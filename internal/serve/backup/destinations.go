@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/base/text"
-	"github.com/signpost-index/signpost/store/objects"
+	"github.com/signpost-index/signpost/internal/network/objects"
 )
 
 // This file checks a destination directory before a backup writes to it. The mount point of a share that is not mounted looks like a new

@@ -8,8 +8,8 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 	"golang.org/x/time/rate"
 
-	"github.com/signpost-index/signpost/store/objects"
-	"github.com/signpost-index/signpost/store/snapshot"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
+	"github.com/signpost-index/signpost/internal/network/objects"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/store/snapshot"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 )
 
 func TestUploadReadsAMemberOnceAtTheRate(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
-	"github.com/signpost-index/signpost/store/objects"
+	"github.com/signpost-index/signpost/internal/network/objects"
 )
 
 const (

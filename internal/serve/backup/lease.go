@@ -1,5 +1,5 @@
 // Package backup takes snapshots of running indexers: of the one on this machine, or of all members of a pool. Each snapshot also has
-// the pool's intents, machines and settings. Package store/snapshot defines the format.
+// the pool's intents, machines and settings. Package snapshot defines the format.
 package backup
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
-	"github.com/signpost-index/signpost/store/snapshot"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 )
 
 // releaseTimeout is the timeout for releasing a checkpoint.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 // Config configures a backup.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/internal/content/backupfile"
+	"github.com/signpost-index/signpost/internal/features/snapshot"
 	"github.com/signpost-index/signpost/internal/serve/membership"
-	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 func stateFile(path string, value any) (snapshot.StateFile, error) {

@@ -13,9 +13,9 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/keyset"
 	"github.com/signpost-index/signpost/store/postings"
 	"github.com/signpost-index/signpost/store/wal"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
@@ -41,7 +41,7 @@ const (
 // chain backward from the last advertisement that the index has applied. It returns at most size multihashes, and writes the
 // number of sampled publishers to notes.
 func SampleIndex(
-	ctx context.Context, index *find.Client, client *ipnisync.Client, size int, notes io.Writer,
+	ctx context.Context, index *find.Client, client *ipnihttp.Client, size int, notes io.Writer,
 ) ([]multihash.Multihash, error) {
 	infos, err := index.Providers(ctx)
 	if err != nil && len(infos) == 0 {
@@ -77,7 +77,7 @@ func SampleIndex(
 			firstErr = cmp.Or(firstErr, errs[n])
 		}
 	}
-	if errors.Is(firstErr, ipnisync.ErrPrivateAddress) {
+	if errors.Is(firstErr, ipnihttp.ErrPrivateAddress) {
 		firstErr = fmt.Errorf("%w; to sample such publishers, add --%s", firstErr, cliflag.AllowPrivate)
 	}
 	if sampled == 0 {
@@ -104,7 +104,7 @@ func sampleCandidates(infos []find.ProviderInfo) []find.ProviderInfo {
 }
 
 // SamplePublisher returns at most size multihashes from the first entry chunks of the publisher's newest advertisements.
-func SamplePublisher(ctx context.Context, pub *ipnisync.Publisher, size int) ([]multihash.Multihash, error) {
+func SamplePublisher(ctx context.Context, pub *ipnihttp.Publisher, size int) ([]multihash.Multihash, error) {
 	head, err := pub.Head(ctx)
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func SamplePublisher(ctx context.Context, pub *ipnisync.Publisher, size int) ([]
 
 // sampleChain samples multihashes from an advertisement and its predecessors, up to the given limit. If an error
 // occurs, it returns the multihashes collected so far together with the error.
-func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit int) (keys []multihash.Multihash, err error) {
+func sampleChain(ctx context.Context, pub *ipnihttp.Publisher, at cid.Cid, limit int) (keys []multihash.Multihash, err error) {
 	for n := 0; at.Defined() && n < sampledAds && len(keys) < limit; n++ {
 		ad, chunk, err := firstChunk(ctx, pub, at)
 		if err != nil {
@@ -128,8 +128,8 @@ func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit
 
 // firstChunk fetches an advertisement and the multihashes of its first entry chunk. It returns no multihashes if the
 // advertisement has no entries, or if they are a HAMT.
-func firstChunk(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid) (*schema.Advertisement, []multihash.Multihash, error) {
-	block, err := pub.Block(ctx, at, ipnisync.HintAdvertisement)
+func firstChunk(ctx context.Context, pub *ipnihttp.Publisher, at cid.Cid) (*schema.Advertisement, []multihash.Multihash, error) {
+	block, err := pub.Block(ctx, at, ipnihttp.HintAdvertisement)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -137,7 +137,7 @@ func firstChunk(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid) (*sche
 	if err != nil || ad.IsRm || ad.Entries == schema.NoEntries {
 		return ad, nil, err
 	}
-	if block, err = pub.Block(ctx, ad.Entries, ipnisync.HintEntryChunk); err != nil {
+	if block, err = pub.Block(ctx, ad.Entries, ipnihttp.HintEntryChunk); err != nil {
 		return nil, nil, err
 	}
 	chunk, err := schema.DecodeEntryChunk(ad.Entries, block)

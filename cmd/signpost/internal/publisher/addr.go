@@ -12,7 +12,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
@@ -33,7 +32,7 @@ func ParseAddr(text string) (multiaddr.Multiaddr, error) {
 	if port := map[string]string{"http": "80", "https": "443"}[u.Scheme]; port != "" && u.Host != "" && u.Port() == "" {
 		u.Host = net.JoinHostPort(u.Hostname(), port)
 	}
-	return ipnisync.FromURL(u)
+	return ipnihttp.FromURL(u)
 }
 
 // warnOfUnusableAddrs warns about advertised addresses that the clients of o's indexes cannot use.

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
@@ -144,7 +144,7 @@ func ExplainAnnounceError(to string, err error) error {
 }
 
 // SendProbe sends an announce and returns the receiver's probe result, or nil if the receiver does not support probes.
-func SendProbe(ctx context.Context, sender *message.Sender, to string, a message.Announce) (v *ipnisync.Verdict, err error) {
+func SendProbe(ctx context.Context, sender *message.Sender, to string, a message.Announce) (v *ipnihttp.Verdict, err error) {
 	body, err := sender.SendProbe(ctx, to, a)
 	if err != nil {
 		return nil, ExplainAnnounceError(to, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
@@ -56,7 +56,7 @@ func (s *Server) adsAfter(ctx context.Context, id cid.Cid) (newer map[cid.Cid]bo
 // isAbandoned reports whether an advertisement is known not to be in the chain. Its block proves nothing, because a backup may have been
 // restored over the newer files.
 func (s *Server) isAbandoned(ctx context.Context, id cid.Cid) bool {
-	if _, err := s.Publisher.Block(ctx, id); errors.Is(err, ipnisync.ErrNotFound) {
+	if _, err := s.Publisher.Block(ctx, id); errors.Is(err, ipnihttp.ErrNotFound) {
 		return true
 	}
 	_, found, err := s.adsAfter(ctx, id)

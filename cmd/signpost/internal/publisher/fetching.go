@@ -12,10 +12,10 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // storetheindex sets a provider's LastAdvertisement before it fetches that advertisement's entries. This file finds out when it is done.

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/base/text"
 )
@@ -106,11 +106,11 @@ func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
 	}
 	head, err := s.Publisher.Head(ctx)
 	switch {
-	case errors.Is(err, ipnisync.ErrNoHead) && o.CIDs != nil: // the first list is empty
+	case errors.Is(err, ipnihttp.ErrNoHead) && o.CIDs != nil: // the first list is empty
 		return failed
-	case errors.Is(err, ipnisync.ErrNoHead) && o.Wait:
+	case errors.Is(err, ipnihttp.ErrNoHead) && o.Wait:
 		return settings.Misused("nothing is published yet: give a PATH")
-	case errors.Is(err, ipnisync.ErrNoHead):
+	case errors.Is(err, ipnihttp.ErrNoHead):
 		say.event("empty", nil, "nothing is published yet; give a PATH, here or in another run of this command")
 		return nil
 	case err != nil:

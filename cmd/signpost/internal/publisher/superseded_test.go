@@ -15,9 +15,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // newListServer returns a Server that has published each of the lists in turn. Its HTTP client reaches fake indexes, which behave as

@@ -19,8 +19,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // A fakeIndex answers from the state of a publisher, unless its fields say otherwise. It has only the GET routes of storetheindex.

@@ -14,8 +14,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // An uncachedTransport gets current answers through a CDN like that of cid.contact, which keeps every response to a GET for minutes,

@@ -15,8 +15,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/features/adstatus"
 )
 
 // TestPublishWaitContinuesIfIndexIsFrozen checks that --wait keeps waiting if a frozen index has skipped the content, and explains
