@@ -149,7 +149,8 @@ func TestAlertsWhenClocksDiffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	var wrong atomic.Bool
-	machine := httputil.NewSingleHostReverseProxy(to)
+	// The proxy stands for the assigner's machine, so it adds no forwarding header.
+	machine := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(to) }}
 	machine.Transport = harness.Client.Transport
 	machine.ModifyResponse = func(resp *http.Response) error {
 		if wrong.Load() {

@@ -186,12 +186,15 @@ func (s *sandbox) read(out string) {
 	}
 }
 
+var snapshotCommand = regexp.MustCompile(`signpost snapshot .* --data DIR`)
+
 var poolCommand = regexp.MustCompile(`(signpost (?:pool|policy) .*|--whole-pool) --data DIR`)
 
 // forSeparateDaemons rewrites commands that assume "signpost serve" so that they work with separate daemons. It follows "Commands for
 // separate daemons" in doc/reference/pools.md. The --data flag needs a join token, which the pools of these tests do not have.
 func (s *sandbox) forSeparateDaemons(text string) string {
 	text = poolCommand.ReplaceAllString(text, "$1 --admin http://ASSIGNER:3004")
+	text = snapshotCommand.ReplaceAllString(text, "$0 --index-secret /etc/signpost/index-secret")
 	return strings.ReplaceAll(text, "--data DIR", s.indexerFlags)
 }
 

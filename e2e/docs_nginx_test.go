@@ -195,7 +195,13 @@ func TestNginxCachingProxy(t *testing.T) {
 			cid + "?provider=" + server.ID.String(): {false, true},
 		} {
 			for _, accept := range []string{harness.AsJSON, harness.AsNDJSON} {
-				body := string(cachedAnswer(t, cdn, cdnLookup{path, accept}).Body)
+				var body string
+				if strings.Contains(path, "?provider=") { // such an answer is never cached
+					a, _ := harness.Get(cdn+path, accept)
+					body = string(a.Body)
+				} else {
+					body = string(cachedAnswer(t, cdn, cdnLookup{path, accept}).Body)
+				}
 				if got := [2]bool{strings.Contains(body, peer.ID.String()), strings.Contains(body, server.ID.String())}; got != want {
 					t.Errorf("%s as %s: has the Bitswap and the HTTP provider: %v, want %v", path, accept, got, want)
 				}
@@ -205,7 +211,7 @@ func TestNginxCachingProxy(t *testing.T) {
 
 	t.Run("positions do not mix", func(t *testing.T) {
 		for _, l := range cdnLookups(small)[:2] {
-			for query, order := range map[string][]bool{"?limit=10": {true, false}, "?limit=11": {false, true}} {
+			for query, order := range map[string][]bool{"?order=1": {true, false}, "?order=2": {false, true}} {
 				for _, want := range order {
 					req, _ := http.NewRequest(http.MethodGet, cdn+l.path+query, nil)
 					req.Header.Set("Accept", l.accept)

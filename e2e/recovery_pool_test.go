@@ -116,7 +116,7 @@ func TestPoolIsRestored(t *testing.T) {
 		line := strings.Fields(listed[slices.IndexFunc(listed, func(line string) bool { return strings.Contains(line, original.ID) })])
 		s := &harness.Served{Dir: original.Dir + "-restored"}
 		harness.CommandOK(t, args(restore, s.Dir, "FOLDER", line[len(line)-1], "SNAPSHOT", snapshotID)...)
-		flags := []string{"--listen", harness.FreeAddr(t), "--listen-pool", harness.FreeAddr(t), "--away-for", "0"}
+		flags := []string{"--listen", harness.FreeAddr(t), "--listen-pool", harness.FreeAddr(t), "--away-for", "0", "--allow-private"}
 		s.Process = harness.Spawn(t, dir, filepath.Base(s.Dir), append(args(block, s.Dir, replacements...), flags...)...)
 		s.ReadyLine = s.AwaitReady()
 		return s
@@ -132,7 +132,7 @@ func TestPoolIsRestored(t *testing.T) {
 	for _, s := range []*harness.Served{founder, joiner} {
 		harness.Eventually(t, "the pool is complete", func() error { return checkMiss(s, http.StatusNotFound) })
 		for _, b := range ledgers {
-			b.Want.MustFind(t, s.HTTP, "in the restored pool") // the newer content needs the restored --allow-private
+			b.Want.MustFind(t, s.HTTP, "in the restored pool")
 		}
 	}
 	harness.Eventually(t, "the intents apply to the restored machines", func() error {

@@ -80,7 +80,8 @@ func (p *servedPool) run(on *harness.NetDaemon, block string, other *harness.Net
 // serve runs a code block of installPage that starts a daemon on m. Once the daemon is ready, clients start to send it lookups.
 func (p *servedPool) serve(m *harness.NetMachine, block string, other *harness.NetMachine) *harness.NetDaemon {
 	p.T.Helper()
-	proc := m.Spawn("sh", p.shell(m, "exec "+block, other)...)
+	// The test's addresses are private, and that flag applies only while a current member has it.
+	proc := m.Spawn("sh", p.shell(m, "exec env SIGNPOST_ALLOW_PRIVATE=true "+block, other)...)
 	d := &harness.NetDaemon{NetMachine: m, Proc: proc, Ready: proc.AwaitReady()}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,10 +162,10 @@ func TestServeInstall(t *testing.T) {
 	announceElsewhere()
 	traffic := startCapture(p.TestNetwork)
 
-	// Only the first machine gets these settings. They are needed because the test's addresses are private, and because the test
-	// cannot wait five minutes for a repair. The machine also follows the public index, as the page suggests.
+	// Only the first machine gets these settings. The test cannot wait five minutes for a repair, and the page suggests to follow the
+	// public index.
 	machine := p.AddMachine("first")
-	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s SIGNPOST_FOLLOW=https://cid.contact "+p.start, machine)
+	first := p.serve(machine, "env SIGNPOST_GRACE=10s SIGNPOST_FOLLOW=https://cid.contact "+p.start, machine)
 	if want := "--join " + first.HostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.Proc.Log(), want) {
 		t.Errorf("the first machine has not printed %q:\n%s", want, first.Proc.Log())
 	}

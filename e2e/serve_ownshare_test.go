@@ -69,12 +69,12 @@ func TestOwnContentComesFirst(t *testing.T) {
 			awaitMachines("only publishers that announce directly")
 			first.AwaitOutput(t, "health", "only publishers that announce directly")
 
-			// The followed publisher still has its removals applied, but gets no space.
+			// The followed publisher still has its removals applied, but gets no space. Its backlog makes misses inconclusive.
 			publish(public, followed.Ingest, "skipped", 1)
 			public.Remove("early")
 			public.Announce(followed.Ingest)
-			awaitLookup("early", http.StatusNotFound)
-			awaitLookup("skipped", http.StatusNotFound)
+			awaitLookup("early", http.StatusServiceUnavailable)
+			awaitLookup("skipped", http.StatusServiceUnavailable)
 
 			first.Kill()
 			first.Start().AwaitReady()
@@ -86,6 +86,7 @@ func TestOwnContentComesFirst(t *testing.T) {
 			}
 			public.Announce(followed.Ingest)
 			awaitLookup("skipped", http.StatusOK)
+			awaitLookup("early", http.StatusNotFound)
 			awaitLookup("own", http.StatusOK)
 			first.AwaitActive(t, machines)
 		})

@@ -59,6 +59,17 @@ func (ctl *Controller) noRoomRemedy() advice.Text {
 	return advice.Concat("; ", remedies...)
 }
 
+// UnpinRemedies says how to unpin the publishers that have no owner because they are pinned. It is empty if there are none.
+func (ctl *Controller) UnpinRemedies(members []pool.Seen) advice.Text {
+	var remedies []advice.Text
+	for _, id := range ctl.Pool.Planner.Outcome().HomelessExamples() {
+		if remedy := ctl.unpinRemedy(id, members); !slices.Contains(remedies, remedy) {
+			remedies = append(remedies, remedy)
+		}
+	}
+	return advice.Concat("; ", remedies...)
+}
+
 // unpinRemedy says how to undo what has pinned a publisher, or returns an empty message if it is not pinned.
 func (ctl *Controller) unpinRemedy(publisher peer.ID, members []pool.Seen) advice.Text {
 	var steps []advice.Text

@@ -22,6 +22,7 @@ type roomStatus struct {
 	forGrowth *health.Machines // what the pool needs once the filling indexers are frozen
 	// lacksReplicas is true if some publishers have too few owners or replicas.
 	lacksReplicas bool
+	unpin         advice.Text // how to unpin those that have no owner
 	partial       partialIndex
 }
 
@@ -29,6 +30,7 @@ type roomStatus struct {
 func (mon *Monitor) roomOf(members []pool.Seen, conditions []health.Condition) roomStatus {
 	return roomStatus{
 		partial:   mon.partialIndexOf(members),
+		unpin:     mon.UnpinRemedies(members),
 		needed:    mon.Needed(members),
 		forGrowth: mon.NeededForGrowth(members),
 		lacksReplicas: slices.ContainsFunc(conditions, func(c health.Condition) bool {
@@ -65,6 +67,9 @@ func (mon *Monitor) rateFrozen(k pool.Seen, texts problemText, room roomStatus) 
 		resume, removal = advice.Plain(makeRoom), metering.Removal(k.Facts.Node.LargestProviders, true)
 	}
 	remedy := advice.Concat("; ", resume, removal)
+	if k.Facts.Owned() > 0 {
+		remedy = advice.Concat("; or ", remedy, room.unpin)
+	}
 	switch {
 	case room.partial.isCovered:
 		return health.Info, advice.Textf("%s; optionally, %s", advice.CoveredByFallback, resume)

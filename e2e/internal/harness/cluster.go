@@ -47,11 +47,15 @@ func StartIndexer(t testing.TB, dir, name string, flags ...string) *Indexer {
 
 // Flags returns the command line that runs the indexer on the given addresses.
 func (ix *Indexer) Flags(find, ingest, admin string) []string {
-	return append([]string{
-		"indexer", "--data", ix.Dir, "--listen-find", find, "--listen-ingest", ingest, "--listen-admin", admin,
+	flags := []string{
+		"indexer", "--listen-find", find, "--listen-ingest", ingest, "--listen-admin", admin,
 		"--allow-private", "--listen-p2p", "none",
 		"--store-memory", "128MiB", "--ingest-memory", "128MiB",
-	}, ix.Extra...) // the last occurrence of a flag takes effect
+	}
+	if !slices.Contains(ix.Extra, "--data") {
+		flags = append(flags, "--data", ix.Dir)
+	}
+	return append(flags, ix.Extra...) // the last value of a limit or an address takes effect
 }
 
 // Restart starts an indexer that has exited, on the same ports as before.
