@@ -287,7 +287,7 @@ crowd: ## disturb one and three machines for ten minutes each with careless publ
 	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 45m -v -run '^TestServeWithstandsACrowd$$' .
 
 scale: ## model a very large index with a dense slice, sparse page files, and a provider with RECORDS records
-	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/postings
+	$(TEST) -run '^$$' -bench DenseSlice -benchtime 1x -cpu 1 ./store/internal/postings
 	$(TEST) -run '^$$' -bench MergeOfOneAd -benchtime 1x -cpu 1 ./store/internal/merge
 	cd e2e/bench && SIGNPOST_BENCH=1 SIGNPOST_BENCH_RECORDS=$(RECORDS) $(TEST) -count 1 -timeout 0 -run '^TestBenchScale' -v .
 
@@ -320,7 +320,7 @@ soak: export SIGNPOST_SEED ?= random
 soak: tools kubo ## run the long forms of all tests, all unit tests under the race detector, and the Kubo tests
 	$(GO) test -race -count 1 -timeout 4h $(PACKAGES)
 	$(GO) test -count 1 -timeout 4h ./store -soak
-	$(GO) test -count 1 -timeout 4h ./store/wal -soak
+	$(GO) test -count 1 -timeout 4h ./store/internal/wal -soak
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest
 	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 4h ./...
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...

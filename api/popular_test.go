@@ -78,7 +78,6 @@ func deals(p *peer.AddrInfo, n int) (records []find.ProviderResult) {
 // frugalStore is a Finder that applies a selection.Query itself, and returns only the selected records. It counts its lookups and the
 // records that it returns.
 type frugalStore struct {
-	selection.Native
 	fixture
 	lookups, returned atomic.Int64
 	before            func() // if not nil, called at the start of each lookup

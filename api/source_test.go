@@ -8,7 +8,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/internal/fanout"
 	"github.com/signpost-index/signpost/internal/content/selection"
 )
 
@@ -23,8 +22,8 @@ func (hideAll) FindBatch(context.Context, []multihash.Multihash) (find.Batch, er
 	return find.Batch{}, nil
 }
 
-// TestSourceOfKeepsTheOverridesOfWrappers checks that SourceOf passes a selection.Query on to each of our exported Finders. A wrapper
-// that embeds such a Finder must instead be called through its own Find and FindBatch, so that its overrides are not bypassed.
+// TestSourceOfKeepsTheOverridesOfWrappers checks that SourceOf passes a selection.Query on to each of our Finders. A wrapper
+// that embeds a Client must instead be called through its own Find and FindBatch, so that its overrides are not bypassed.
 func TestSourceOfKeepsTheOverridesOfWrappers(t *testing.T) {
 	t.Parallel()
 	store := storeOf(deals(providerNumber(0), 200)...)
@@ -32,12 +31,8 @@ func TestSourceOfKeepsTheOverridesOfWrappers(t *testing.T) {
 	pool := poolOf(0, store)
 	shared := pool.Share()
 
-	// These types embed each Finder one level deeper than the wrappers below embed hideAll, so the methods of hideAll take precedence.
-	type (
-		embedsClient struct{ *find.Client }
-		embedsPool   struct{ *fanout.Finder }
-		embedsShared struct{ *fanout.Shared }
-	)
+	// This type embeds the Client one level deeper than the wrapper below embeds hideAll, so the methods of hideAll take precedence.
+	type embedsClient struct{ *find.Client }
 	for _, tc := range []struct {
 		name   string
 		finder find.Finder
@@ -49,19 +44,6 @@ func TestSourceOfKeepsTheOverridesOfWrappers(t *testing.T) {
 		{"wrapped client", struct {
 			hideAll
 			embedsClient
-		}{embedsClient: embedsClient{client}}, 0},
-		{"wrapped pool", struct {
-			hideAll
-			embedsPool
-		}{embedsPool: embedsPool{pool}}, 0},
-		{"wrapped shared", struct {
-			hideAll
-			embedsShared
-		}{embedsShared: embedsShared{shared}}, 0},
-		{"wrapper that shadows Selects", struct {
-			hideAll
-			embedsClient
-			Selects int
 		}{embedsClient: embedsClient{client}}, 0},
 	} {
 		source := find.SourceOf(tc.finder)

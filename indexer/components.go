@@ -31,7 +31,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -49,7 +48,7 @@ func (ix *Indexer) openPoolMap() *poolmap.Keeper {
 func (ix *Indexer) poolMapChanged() {
 	ix.copier.Wake()
 	for publisher := range ix.poolMap.View().Boundaries() {
-		storeapi.Of(ix.store).Changes.Note(publisher) // the layout of its role may have changed
+		ix.store.ChangeLog.Note(publisher) // the layout of its role may have changed
 	}
 }
 
@@ -103,10 +102,10 @@ func (p livenessPool) PublisherAddrs() map[peer.ID]string { return p.poolMap.Vie
 
 func (ix *Indexer) newLagWatch() *lag.Watch {
 	return lag.New(lag.Config{
-		Changes:    storeapi.Of(ix.store).Changes,
+		Changes:    ix.store.ChangeLog,
 		Publishers: ix.store.Publishers,
 		Count: func() int {
-			publishers, _ := storeapi.Of(ix.store).Inventory.Counts()
+			publishers, _ := ix.store.Inventory.Counts()
 			return publishers
 		},
 		Progress:     ix.store.ProgressSummary,
@@ -157,7 +156,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 
 // space returns the size of the store, and how much it can grow.
 func (ix *Indexer) space() diskwatch.Space {
-	return ix.disk.Space(ix.store.DiskUsage(), storeapi.Of(ix.store).Inventory.Quota())
+	return ix.disk.Space(ix.store.DiskUsage(), ix.store.Inventory.Quota())
 }
 
 func (ix *Indexer) openRestored() *restore.Tracker {

@@ -32,7 +32,6 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -372,7 +371,7 @@ func TestCopyUnfinishedDoesNotBlockLaterCopy(t *testing.T) {
 		wantAll(t, out, err)
 	}
 	a.index(nodes...)
-	if _, err := storeapi.Of(nodes[1].ix.store).Bulk.Loader("copy"); err != nil {
+	if _, err := nodes[1].ix.store.Bulk.Loader("copy"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := nodes[1].ix.store.RemoveProvider(a.info.ID); err != nil {

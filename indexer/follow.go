@@ -14,7 +14,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/internal/features/fallback"
 	"github.com/signpost-index/signpost/internal/features/follow"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -50,7 +49,7 @@ func (s *followSite) Progress() func(peer.ID) follow.Progress { return s.progres
 func (s *followSite) progress(publisher peer.ID) follow.Progress {
 	st := s.store
 	addrs := st.PublisherAddrs(publisher)
-	mark, height, _ := storeapi.Of(st).Inventory.EstimatedHeight(publisher)
+	mark, height, _ := st.Inventory.EstimatedHeight(publisher)
 	if len(addrs) == 0 && !mark.Defined() {
 		return follow.Progress{} // return early, to avoid store reads for many dead publishers
 	}

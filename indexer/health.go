@@ -14,7 +14,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/features/metering"
 	"github.com/signpost-index/signpost/internal/network/certexpiry"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -177,7 +176,7 @@ func (ix *Indexer) unfetched(time.Time) string {
 
 // storeInconsistent returns the detail of health.StoreInconsistent.
 func (ix *Indexer) storeInconsistent(now time.Time) string {
-	violation := storeapi.Of(ix.store).LastViolation()
+	violation := ix.store.LastViolation()
 	if violation == nil || now.Sub(violation.Time) > recentWindow {
 		return ""
 	}

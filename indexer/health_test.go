@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // condition returns the detail of a health condition, or "" if the condition is absent.
@@ -26,24 +26,23 @@ func (n *node) condition(code health.Code) string {
 // package state check that the store makes that report.
 func TestHealthReportsRecentViolationOfAnInvariant(t *testing.T) {
 	t.Parallel()
-	var last atomic.Pointer[storeapi.Violation]
+	var last atomic.Pointer[store.Violation]
 	n := startNode(t, nil, func(ix *Indexer) {
-		handle := storeapi.Of(ix.store)
-		last.Store(handle.LastViolation())
-		handle.LastViolation = last.Load
+		last.Store(ix.store.LastViolation())
+		ix.store.LastViolation = last.Load
 	})
 	if detail := n.condition(health.StoreInconsistent); detail != "" {
 		t.Fatalf("a new store is inconsistent: %s", detail)
 	}
 
 	violation := errors.New("the owner has no open range")
-	last.Store(&storeapi.Violation{Err: violation, Time: time.Now()})
+	last.Store(&store.Violation{Err: violation, Time: time.Now()})
 	n.eventually("health reports the violation", func() bool { return n.condition(health.StoreInconsistent) == violation.Error() })
 	const alertsOn = `signpost_health_condition{code="store-inconsistent",severity="warning"} 1`
 	if _, _, metrics := n.call(http.MethodGet, n.admin+"/metrics", ""); !strings.Contains(metrics, alertsOn) {
 		t.Errorf("the metrics lack %s", alertsOn)
 	}
 
-	last.Store(&storeapi.Violation{Err: violation, Time: time.Now().Add(-11 * time.Minute)})
+	last.Store(&store.Violation{Err: violation, Time: time.Now().Add(-11 * time.Minute)})
 	n.eventually("the condition ends after ten minutes", func() bool { return n.condition(health.StoreInconsistent) == "" })
 }

@@ -76,7 +76,6 @@ import (
 	"github.com/signpost-index/signpost/internal/features/statelist"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/host"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -216,7 +215,7 @@ func (ix *Indexer) open() error {
 	ix.recent = ix.openRecent()
 	ix.disk, err = diskwatch.Open(diskwatch.Config{
 		Store:         st,
-		Inventory:     storeapi.Of(st).Inventory,
+		Inventory:     st.Inventory,
 		Checkpoints:   ix.checkpoints,
 		CacheDirs:     ix.cacheDirs(),
 		DataDir:       ix.cfg.DataDir,
@@ -235,7 +234,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.useSimulatedMachine()
 	ix.limitCaches()
-	storeapi.Of(st).PausesChains.Store(new(ix.disk.PausesChains))
+	st.PausesChains.Store(new(ix.disk.PausesChains))
 	ix.ingester, err = ingest.Open(ingest.Config{
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
@@ -270,7 +269,7 @@ func (ix *Indexer) open() error {
 	ix.restored = ix.openRestored()
 	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()
-	storeapi.Of(st).FindFork.Store(new(storeapi.ForkFinder(ix.copier.FindFork)))
+	st.FindFork.Store(new(store.ForkFinder(ix.copier.FindFork)))
 	ix.lag = ix.newLagWatch()
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
@@ -408,7 +407,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	})
 	g.Go(func() error {
 		return runPeriodically(ctx, growth.SampleInterval, func() {
-			storeapi.Of(ix.store).Changes.Note(ix.rates.Update(time.Now(), ix.store.PutCounts())...)
+			ix.store.ChangeLog.Note(ix.rates.Update(time.Now(), ix.store.PutCounts())...)
 		})
 	})
 	if ix.gossip != nil {

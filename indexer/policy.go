@@ -11,7 +11,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // openPolicy loads the indexer's own policy and the pool's.
@@ -82,7 +81,7 @@ func (ix *Indexer) poolFollows() bool {
 // policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
 // unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
-	storeapi.Of(ix.store).Changes.NoteAll()
+	ix.store.ChangeLog.NoteAll()
 	ix.reconciler.AdoptSoon()
 	ix.copier.Wake() // the replicas of a denied publisher may have stopped at different advertisements
 	known := maps.Keys(ix.liveness.Snapshot())

@@ -16,7 +16,6 @@ import (
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/features/relay"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
@@ -191,7 +190,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 		r.height = uint64(c.last.Pos)
 		model.records = append(model.records, r)
 	}
-	for range storeapi.MaxFew + 50 {
+	for range store.MaxFew + 50 {
 		add(chains[rng.IntN(2)*rng.IntN(len(chains))])
 	}
 

@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // TestUnobtainableRangeIsAGapUntilSkipped asks an indexer for a range that no member has, and of which the publisher has lost the newest
@@ -48,7 +47,7 @@ func TestUnobtainableRangeIsAGapUntilSkipped(t *testing.T) {
 	// The first request ends at the gap. Like the assigner, the test then asks for the rest.
 	n.requestFill(fill.Request{Publisher: a.info.ID, Top: a.head.String(), Height: 3})
 	n.eventually("the first request ends", func() bool {
-		_, isBusy := storeapi.Of(n.ix.store).Bulk.TransferOf(a.info.ID)
+		_, isBusy := n.ix.store.Bulk.TransferOf(a.info.ID)
 		return !isBusy
 	})
 	n.requestFill(fill.Request{Publisher: a.info.ID, Top: lost.String(), Height: 2})

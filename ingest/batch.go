@@ -11,7 +11,6 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -78,19 +77,19 @@ func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 // It finishes even if ctx is done, so that a stopped walk keeps its progress.
 func (w *walk) record(ctx context.Context, jobs []job, walkComplete bool) ([]job, error) {
 	ctx = context.WithoutCancel(ctx)
-	batch := storeapi.WalkBatch{Publisher: w.s.publisher, PreviousPos: uint64(w.row), Check: w.s.checkNotRecovered}
+	batch := store.WalkBatch{Publisher: w.s.publisher, PreviousPos: uint64(w.row), Check: w.s.checkNotRecovered}
 	if !walkComplete {
-		batch.Cursor = &storeapi.WalkCursor{Next: w.at.Next, Pos: uint64(w.at.Pos), Depth: w.at.Depth}
+		batch.Cursor = &store.WalkCursor{Next: w.at.Next, Pos: uint64(w.at.Pos), Depth: w.at.Depth}
 	}
-	batch.Ads = make([]storeapi.WalkedAd, len(jobs))
+	batch.Ads = make([]store.WalkedAd, len(jobs))
 	for n, j := range jobs {
 		removal, err := w.lane.verifyRemoval(ctx, j.ad)
 		if err != nil {
 			return nil, err
 		}
-		batch.Ads[n] = storeapi.WalkedAd{Ad: j.Ad, Prev: j.Prev, Pos: uint64(j.Pos), Removal: removal}
+		batch.Ads[n] = store.WalkedAd{Ad: j.Ad, Prev: j.Prev, Pos: uint64(j.Pos), Removal: removal}
 	}
-	applied, err := storeapi.Of(w.s.i.cfg.Store).Walks.Record(batch)
+	applied, err := w.s.i.cfg.Store.Walks.Record(batch)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +109,7 @@ func (w *walk) record(ctx context.Context, jobs []job, walkComplete bool) ([]job
 }
 
 // verifyRemoval returns the removal that an ad requests, or nil if the ad is not a valid removal.
-func (l *lane) verifyRemoval(ctx context.Context, ad *schema.Advertisement) (*storeapi.Removal, error) {
+func (l *lane) verifyRemoval(ctx context.Context, ad *schema.Advertisement) (*store.Removal, error) {
 	if !ad.IsRm {
 		return nil, nil
 	}
@@ -122,7 +121,7 @@ func (l *lane) verifyRemoval(ctx context.Context, ad *schema.Advertisement) (*st
 	if err != nil {
 		return nil, nil // applyWithoutEntries stores the rejection
 	}
-	return &storeapi.Removal{Provider: provider, ContextID: ad.ContextID, Addrs: validAddrs(ad.Addresses)}, nil
+	return &store.Removal{Provider: provider, ContextID: ad.ContextID, Addrs: validAddrs(ad.Addresses)}, nil
 }
 
 // reportRemoval passes a removal that the store has applied on to the mirror, the sync status, the metrics, the trace and the log.
@@ -142,7 +141,7 @@ func (l *lane) reportRemoval(ctx context.Context, j job) {
 // applied, and the ads whose content a previous owner has.
 func (w *walk) applyWithoutEntries(ctx context.Context, jobs []job) ([]job, error) {
 	defer w.lane.releaseCPU()
-	spans := storeapi.Of(w.s.i.cfg.Store).Bulk
+	spans := w.s.i.cfg.Store.Bulk
 	others := jobs[:0]
 	for _, j := range jobs {
 		if !j.ad.IsRm && !spans.Borrows(w.s.publisher, uint64(j.Pos)) {

@@ -7,14 +7,13 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
 // flushUnlessForked is like flush for a walk that has not reached a known ad. If the chain has forked at one of the loaded ads, it ends the
-// walk there and reports that; see storeapi.ForkFinder.
+// walk there and reports that; see store.ForkFinder.
 func (w *walk) flushUnlessForked(ctx context.Context, walkComplete bool) (ended bool, err error) {
-	if find := storeapi.Of(w.s.i.cfg.Store).FindFork.Load(); find != nil && len(w.jobs) > 0 {
+	if find := w.s.i.cfg.Store.FindFork.Load(); find != nil && len(w.jobs) > 0 {
 		ads := make([]cid.Cid, len(w.jobs))
 		for i, j := range w.jobs {
 			ads[i] = j.Ad
@@ -32,7 +31,7 @@ func (w *walk) flushUnlessForked(ctx context.Context, walkComplete bool) (ended 
 // need a copy, nor compare the heights of the replicas, so a drain would never end. scans are the store's unfinished walks.
 func (s *session) recordFork(ctx context.Context, sec *section, scans []store.Scan) (recorded bool, err error) {
 	st, first := s.i.cfg.Store, sec.oldest
-	if admitted, err := storeapi.Of(st).Walks.AdmitsFork(s.publisher, first.ad.PreviousID); !admitted || err != nil {
+	if admitted, err := st.Walks.AdmitsFork(s.publisher, first.ad.PreviousID); !admitted || err != nil {
 		return false, err
 	}
 	if sec.fromHead {
@@ -59,7 +58,7 @@ func (s *session) recordFork(ctx context.Context, sec *section, scans []store.Sc
 		}
 	}
 	w.pass(first.ad, first.block)
-	if err := w.flush(ctx, true); !errors.Is(err, storeapi.ErrQuotaFull) {
+	if err := w.flush(ctx, true); !errors.Is(err, store.ErrQuotaFull) {
 		return err == nil, err
 	}
 	return false, nil

@@ -40,7 +40,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -101,8 +100,8 @@ type Ingester struct {
 	metrics *ingestMetrics
 	tracer  trace.Tracer
 
-	inventory storeapi.Inventory
-	diskQuota storeapi.Quota
+	inventory store.Inventory
+	diskQuota store.Quota
 
 	slots *slots // session slots for publishers that have served a valid head
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
@@ -170,7 +169,7 @@ func Open(cfg Config) (*Ingester, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
-	inventory := storeapi.Of(cfg.Store).Inventory
+	inventory := cfg.Store.Inventory
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
@@ -196,7 +195,7 @@ func Open(cfg Config) (*Ingester, error) {
 		ctx:     ctx,
 		cancel:  cancel,
 		workers: make(map[peer.ID]*worker), unverified: make(map[peer.ID]*worker),
-		status: newStatusBook(storeapi.Of(cfg.Store).Changes),
+		status: newStatusBook(cfg.Store.ChangeLog),
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
 		maxScans: maxScans, maxHiddenAds: maxHiddenAds, maxRemovedInMemory: maxRemovedInMemory,

@@ -8,7 +8,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -110,18 +109,18 @@ func (l *lane) neededEntries(jobs []job) (needed []cid.Cid) {
 	if !l.i.cfg.Store.Takes(l.publisher) {
 		return nil
 	}
-	var ads []storeapi.ContentAd
+	var ads []store.ContentAd
 	var links []cid.Cid
 	for _, j := range jobs {
 		if j.ad == nil || effectOf(j.ad) != store.EffectContent {
 			continue
 		}
 		if provider, err := j.ad.ProviderID(); err == nil {
-			ads = append(ads, storeapi.ContentAd{Pos: uint64(j.Pos), Provider: provider, ContextID: j.ad.ContextID})
+			ads = append(ads, store.ContentAd{Pos: uint64(j.Pos), Provider: provider, ContextID: j.ad.ContextID})
 			links = append(links, j.ad.Entries)
 		}
 	}
-	superseded, err := storeapi.Of(l.i.cfg.Store).Walks.Superseded(l.publisher, ads)
+	superseded, err := l.i.cfg.Store.Walks.Superseded(l.publisher, ads)
 	if err != nil {
 		return nil // applying the ads reports the error
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -63,7 +62,7 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 }
 
 // skipReprocessing gives up a reprocessing walk at its gap. It rejects that ad if a freeze or a handoff has skipped its content.
-func (i *Ingester) skipReprocessing(publisher peer.ID, gap storeapi.ReprocessingGap, reason string) error {
+func (i *Ingester) skipReprocessing(publisher peer.ID, gap store.ReprocessingGap, reason string) error {
 	st := i.cfg.Store
 	request, _, err := st.Revisit(publisher)
 	if err != nil {
@@ -82,7 +81,7 @@ func (i *Ingester) skipReprocessing(publisher peer.ID, gap storeapi.Reprocessing
 	if err := st.RevisitGivenUp(publisher, gap.Request); err != nil {
 		return err
 	}
-	i.reprocessing().SetGap(publisher, storeapi.ReprocessingGap{})
+	i.reprocessing().SetGap(publisher, store.ReprocessingGap{})
 	i.log.Warn("reprocessing ended on request", "publisher", publisher, "ad", gap.Ad, "reason", reason)
 	return i.enqueue(publisher, syncRequest{})
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -60,8 +59,8 @@ type revisit struct {
 	fill        *fetchedRange // set if the request is for one range; see revisitfill.go
 	// hasFilled is true if the store has filled a range. It can then have content that is older than ads which it has skipped.
 	hasFilled bool
-	sameAd    func(a, b cid.Cid) bool   // see storeapi.Spans
-	borrows   func(store.Position) bool // see storeapi.Spans
+	sameAd    func(a, b cid.Cid) bool   // see store.Bulk
+	borrows   func(store.Position) bool // see store.Bulk
 	// recovered is closed if the store may have lost the ads and removals that the walk has written.
 	recovered <-chan struct{}
 }
@@ -74,7 +73,7 @@ func (w *worker) dropRevisit() {
 	if w.revisit.removed.spilled {
 		_ = w.i.reprocessing().ClearRemoved(w.publisher) // after an error, the next walk or restart deletes the rows
 	}
-	w.i.reprocessing().SetGap(w.publisher, storeapi.ReprocessingGap{})
+	w.i.reprocessing().SetGap(w.publisher, store.ReprocessingGap{})
 	w.revisit = nil
 }
 
@@ -88,9 +87,9 @@ func (s *session) dueRevisit() (*revisit, error) {
 	if wish.Copied { // the missing ads are copied from another indexer, so the walk need not fetch them
 		wish.Fill = false
 	}
-	spans := storeapi.Of(st).Bulk
+	spans := st.Bulk
 	transfer, hasTransfer := spans.TransferOf(s.publisher)
-	fillsRange := wish.Fill && hasTransfer && transfer.Extent == storeapi.OneRange
+	fillsRange := wish.Fill && hasTransfer && transfer.Extent == store.OneRange
 	if !ok || !needsWalk(wish) || !s.mayStore(wish, fillsRange) {
 		s.w.dropRevisit()
 		return nil, nil
@@ -173,7 +172,7 @@ func (rv *revisit) isOutdated(s *session, current store.Revisit) bool {
 
 // countReadmitted returns an upper bound of the publisher's ads that the policy had rejected and now allows.
 func (s *session) countReadmitted() int {
-	if ads, exact := storeapi.Of(s.i.cfg.Store).Rejections.Lifted(s.publisher, s.i.cfg.MayPublish, s.i.cfg.MaySign); exact {
+	if ads, exact := s.i.cfg.Store.Rejections.Lifted(s.publisher, s.i.cfg.MayPublish, s.i.cfg.MaySign); exact {
 		return ads
 	}
 	return allAds
@@ -193,7 +192,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 		switch {
 		case err == nil && !done:
 			if rv.blocked {
-				s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{})
+				s.i.reprocessing().SetGap(s.publisher, store.ReprocessingGap{})
 			}
 			rv.trouble, rv.blocked = store.Trouble{}, false
 		case errors.Is(err, errNextPass):
@@ -365,7 +364,7 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, ad cid.Cid, 
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
 	if rv.mustComplete(s) {
 		rv.blocked = true
-		s.i.reprocessing().SetGap(s.publisher, storeapi.ReprocessingGap{Ad: ad, Reason: rv.trouble.Reason, Request: rv.request.Number})
+		s.i.reprocessing().SetGap(s.publisher, store.ReprocessingGap{Ad: ad, Reason: rv.trouble.Reason, Request: rv.request.Number})
 	}
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }

@@ -6,11 +6,10 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
-// A pool fetches a range of a chain from the publisher if no member has it any more (storeapi.Transfer). The reprocessing walk still
+// A pool fetches a range of a chain from the publisher if no member has it any more (store.Transfer). The reprocessing walk still
 // starts at the newest ad, because it needs the removals. It queues only the ads from the top of the range to the first stop.
 //
 // If the publisher has lost an ad within the range, the range starts after that ad. If the walk cannot even reach the top, it reports a
@@ -19,7 +18,7 @@ import (
 // fetchedRange is the progress of a reprocessing walk through a requested range.
 type fetchedRange struct {
 	stops   []cid.Cid
-	inSpan  func(store.Position) bool // see storeapi.Spans
+	inSpan  func(store.Position) bool // see store.Bulk
 	probed  bool                      // the publisher has served the top of the range
 	reached bool                      // the walk has reached the top of the range
 }
@@ -30,7 +29,7 @@ func (rv *revisit) probeTop(ctx context.Context, s *session) error {
 	if rv.fill == nil || rv.fill.probed {
 		return nil
 	}
-	if _, isKey := storeapi.KeyOfAd(rv.request.Top.Ad); isKey {
+	if _, isKey := store.KeyOfAd(rv.request.Top.Ad); isKey {
 		return nil // only the walk can find the ad's CID
 	}
 	_, _, err := s.loadAd(ctx, rv.request.Top.Ad)
@@ -75,5 +74,5 @@ func (rv *revisit) isStoredOutsideRange(at visitedAd) bool {
 // endRange records that the fetched range starts after the given ad, which precedes the one that the walk has examined last.
 func (rv *revisit) endRange(s *session, from cid.Cid) error {
 	rv.request.Fill = false
-	return storeapi.Of(s.i.cfg.Store).Bulk.FillWalked(s.publisher, rv.request.Number, from, uint64(rv.above))
+	return s.i.cfg.Store.Bulk.FillWalked(s.publisher, rv.request.Number, from, uint64(rv.above))
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -26,8 +25,8 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 	}
 	n.notify(c, c.head)
 	n.until("the backfill reports a gap", func() bool { return n.i.reprocessing().Gap(c.id()).Ad == lost })
-	bulk := storeapi.Of(n.store).Bulk
-	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: top}))
+	bulk := n.store.Bulk
+	succeed(t, bulk.RequestFill(c.id(), store.FillRequest{Top: top}))
 	n.notify(c, c.head)
 	n.until("the fill has ended", func() bool {
 		_, isRequested, err := n.store.Revisit(c.id())
@@ -46,7 +45,7 @@ func TestFetchKeepsWhatFollowsALostAd(t *testing.T) {
 	n.wantRanges(c, store.Range{From: top})
 
 	asked := c.timesAsked(top)
-	request := storeapi.FillRequest{Top: lost, Height: 2}
+	request := store.FillRequest{Top: lost, Height: 2}
 	if err := errors.Join(bulk.RequestFill(c.id(), request), bulk.FillByCopy(c.id(), lost, false)); err != nil {
 		t.Fatal(err)
 	}
@@ -65,14 +64,14 @@ func TestFetchedRangeHasAllOfItsContent(t *testing.T) {
 	n.know(c)
 	takeover := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: c.head, Pos: positionStride}, Height: 6}
 	succeed(t, n.store.TakeOver([]store.Takeover{takeover})[0])
-	bulk := storeapi.Of(n.store).Bulk
+	bulk := n.store.Bulk
 
 	// Record a copy of the first ad. Its content is omitted, so the larger range can get that content only from the publisher.
-	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: ads[0], Height: 1}))
-	succeed(t, bulk.AddLedger([]storeapi.LedgerRow{{Publisher: c.id(), Key: bulk.LedgerKey(ads[0]), Verdict: uint8(store.Applied)}}))
-	succeed(t, bulk.Filled(c.id(), ads[0], storeapi.ChainPart{}, c.head, uint64(positionStride)))
+	succeed(t, bulk.RequestFill(c.id(), store.FillRequest{Top: ads[0], Height: 1}))
+	succeed(t, bulk.AddLedger([]store.LedgerRow{{Publisher: c.id(), Key: bulk.LedgerKey(ads[0]), Verdict: uint8(store.Applied)}}))
+	succeed(t, bulk.Filled(c.id(), ads[0], store.ChainPart{}, c.head, uint64(positionStride)))
 
-	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: ads[3], Height: 4}))
+	succeed(t, bulk.RequestFill(c.id(), store.FillRequest{Top: ads[3], Height: 4}))
 	succeed(t, bulk.FillByCopy(c.id(), ads[3], false))
 	n.finishRequests(c)
 

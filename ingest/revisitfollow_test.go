@@ -6,7 +6,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -66,8 +65,8 @@ func TestFetchedRangeEndsAtSupersededAd(t *testing.T) {
 	top := c.put("superseded", testMultihashes(t, "superseded", 10))
 	c.remove("superseded")
 	n.takeOverAgain(t, c, 5)
-	bulk := storeapi.Of(n.store).Bulk
-	succeed(t, bulk.RequestFill(c.id(), storeapi.FillRequest{Top: top, Height: 4, Stops: []cid.Cid{from}}))
+	bulk := n.store.Bulk
+	succeed(t, bulk.RequestFill(c.id(), store.FillRequest{Top: top, Height: 4, Stops: []cid.Cid{from}}))
 	succeed(t, bulk.FillByCopy(c.id(), top, false))
 	n.finishRequests(c)
 	n.wantFound(kept, "reused")

@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -119,9 +118,9 @@ func TestReprocessingPassesMoreRemovalsThanFitInMemory(t *testing.T) {
 }
 
 func TestRestartDeletesRemovalsOfInterruptedWalk(t *testing.T) {
-	fs, removed := vfs.NewMem(), storeapi.ContextHash{1}
+	fs, removed := vfs.NewMem(), store.ContextHash{1}
 	n := openNode(t, fs)
-	succeed(t, n.i.reprocessing().AddRemoved("publisher", []storeapi.ContextHash{removed}))
+	succeed(t, n.i.reprocessing().AddRemoved("publisher", []store.ContextHash{removed}))
 	n.close()
 	if left, err := openNode(t, fs).i.reprocessing().HasRemoved("publisher", removed); left || err != nil {
 		t.Errorf("the removals are still on disk: %v, error %v", left, err)

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // maxRemovedInMemory limits the removals that one reprocessing walk keeps in memory, at about 40 bytes each. An unfreeze starts a walk for
@@ -17,7 +17,7 @@ import (
 const maxRemovedInMemory = 1 << 14
 
 // contextOf returns a hash of the ad's provider and context ID.
-func contextOf(ad *schema.Advertisement) (key storeapi.ContextHash) {
+func contextOf(ad *schema.Advertisement) (key store.ContextHash) {
 	provider, err := ad.ProviderID()
 	if err != nil {
 		provider = peer.ID(ad.Provider)
@@ -30,7 +30,7 @@ func contextOf(ad *schema.Advertisement) (key storeapi.ContextHash) {
 // removedSet is the set of contexts whose removals a reprocessing walk has passed. Whenever its part in memory is full, it moves that part
 // to the store. The zero value is an empty set.
 type removedSet struct {
-	recent  map[storeapi.ContextHash]struct{}
+	recent  map[store.ContextHash]struct{}
 	spilled bool // the store has a part of the set
 }
 
@@ -44,7 +44,7 @@ func (r *removedSet) add(s *session, removal *schema.Advertisement) error {
 		}
 	}
 	if r.recent == nil {
-		r.recent = make(map[storeapi.ContextHash]struct{})
+		r.recent = make(map[store.ContextHash]struct{})
 	}
 	r.recent[contextOf(removal)] = struct{}{}
 	return nil
@@ -79,4 +79,4 @@ func (r *removedSet) supersedes(s *session, ad *schema.Advertisement) (bool, err
 	return found, errors.Join(err, s.checkNotRecovered())
 }
 
-func (i *Ingester) reprocessing() storeapi.Reprocessing { return storeapi.Of(i.cfg.Store).Reprocessing }
+func (i *Ingester) reprocessing() *store.Reprocessing { return i.cfg.Store.Reprocessing }

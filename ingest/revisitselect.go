@@ -6,7 +6,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -81,7 +80,7 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 // wasBorrowed reports whether the store has left an ad's content to a previous owner, and no longer borrows its range. After a takeover
 // at an older ad, the open range includes that ad, so its content must be fetched like that of a skipped ad.
 func (rv *revisit) wasBorrowed(at visitedAd) bool {
-	return storeapi.OutcomeOf(at.state.Verdict, at.state.Reason) == storeapi.OutcomeBorrowed && !rv.borrows(at.state.Pos)
+	return store.OutcomeOf(at.state.Verdict, at.state.Reason) == store.OutcomeBorrowed && !rv.borrows(at.state.Pos)
 }
 
 // position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that
@@ -186,9 +185,9 @@ func (rv *revisit) queue(s *session, refs []store.AdRef, pending bool) error {
 	if len(refs) == 0 {
 		return nil
 	}
-	ads := make([]storeapi.QueuedAd, len(refs))
+	ads := make([]store.QueuedAd, len(refs))
 	for i, ref := range refs {
-		ads[i] = storeapi.QueuedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
+		ads[i] = store.QueuedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
 	}
 	if err := s.i.reprocessing().Queue(s.publisher, rv.request.Number, ads, pending); err != nil {
 		return err

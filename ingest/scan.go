@@ -11,7 +11,6 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -98,7 +97,7 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 		if postponed, err := s.postponeBehindGap(walks[0]); postponed || err != nil {
 			return true, err
 		}
-		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, storeapi.ErrQuotaFull) {
+		if err := s.resumeWalk(walks[0]).run(ctx); !errors.Is(err, store.ErrQuotaFull) {
 			return true, err
 		}
 		return true, nil
@@ -114,7 +113,7 @@ func (s *session) readChain(ctx context.Context) (worked bool, err error) {
 // No walk has led to that range. The unread ads after it may remove the older content, or show that a previous owner has it already.
 func (s *session) postponeBehindGap(walk store.Scan) (postponed bool, err error) {
 	st := s.i.cfg.Store
-	if !storeapi.Of(st).Bulk.CopyEndsAt(s.publisher, uint64(walk.Pos)) {
+	if !st.Bulk.CopyEndsAt(s.publisher, uint64(walk.Pos)) {
 		return false, nil
 	}
 	scans, err := st.Scans(s.publisher)

@@ -19,7 +19,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -31,7 +30,7 @@ func (i *Ingester) skims(publisher peer.ID) bool {
 	if i.diskQuota.Full() {
 		return true
 	}
-	paused := storeapi.Of(i.cfg.Store).PausesChains.Load()
+	paused := i.cfg.Store.PausesChains.Load()
 	return paused != nil && (*paused)() && !i.cfg.Store.Takes(publisher)
 }
 
@@ -82,9 +81,9 @@ type section struct {
 	trouble  store.Trouble
 	oldest   loadedAd // the ad at which the section has ended
 
-	overtaken bool                          // a newer section has started, so this one applies only removals
-	contexts  map[storeapi.ContextHash]bool // the records whose metadata a newer ad has set
-	providers map[peer.ID]bool              // the providers whose addresses a newer ad has set
+	overtaken bool                       // a newer section has started, so this one applies only removals
+	contexts  map[store.ContextHash]bool // the records whose metadata a newer ad has set
+	providers map[peer.ID]bool           // the providers whose addresses a newer ad has set
 }
 
 // loadedAd is an ad with its CID and its encoded form.
@@ -107,7 +106,7 @@ func restoreSection(saved skimmed.Section) *section {
 	return &section{
 		next: saved.Next, pos: store.Position(saved.Pos), fromHead: saved.FromHead, stop: saved.Stop, ads: saved.Ads,
 		passed: slices.Clone(saved.Passed), overtaken: saved.RemovalsOnly,
-		contexts: make(map[storeapi.ContextHash]bool), providers: make(map[peer.ID]bool),
+		contexts: make(map[store.ContextHash]bool), providers: make(map[peer.ID]bool),
 	}
 }
 
@@ -180,7 +179,7 @@ func (w *worker) dropSkim() {
 	}
 }
 
-func (i *Ingester) skimmed() *skimmed.Tracker { return storeapi.Of(i.cfg.Store).Skimmed }
+func (i *Ingester) skimmed() *skimmed.Tracker { return i.cfg.Store.Skimmed }
 
 // skimFromHead schedules the ads from a new head back to the previous one.
 func (s *session) skimFromHead(head cid.Cid, depth int) error {
@@ -215,7 +214,7 @@ func (s *session) addSection(sec *section) error {
 	if _, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, sec.pos); err != nil || !ok && !assigned {
 		return err
 	}
-	sec.contexts, sec.providers = make(map[storeapi.ContextHash]bool), make(map[peer.ID]bool)
+	sec.contexts, sec.providers = make(map[store.ContextHash]bool), make(map[peer.ID]bool)
 	k := s.w.skim
 	if len(k.sections) > maxScans {
 		k.sections = slices.Delete(k.sections, 0, 1)
@@ -271,7 +270,7 @@ func (sec *section) run(ctx context.Context, s *session) (done bool, err error) 
 	if err != nil {
 		return false, err
 	}
-	sameAd := storeapi.Of(s.i.cfg.Store).Bulk.SameAd
+	sameAd := s.i.cfg.Store.Bulk.SameAd
 	s.prefetcher.unlistedAds = 0
 	stopsAt := func(ad cid.Cid) (bool, error) {
 		if !ad.Defined() || ad == sec.stop {
@@ -327,7 +326,7 @@ func (sec *section) apply(s *session, ad *schema.Advertisement) error {
 	if err != nil {
 		return err
 	}
-	change := storeapi.UnrecordedAd{
+	change := store.UnrecordedAd{
 		Publisher: s.publisher, Provider: provider, Ad: sec.next, Pos: uint64(sec.pos), ContextID: ad.ContextID, Passed: sec.passed,
 		Remove: ad.IsRm && (held || !s.i.cfg.Store.Frozen()),
 	}

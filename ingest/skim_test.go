@@ -12,7 +12,6 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -29,7 +28,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 	if err := n.store.Freeze(timeNow()); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Total: 1 << 30})
 
 	var newest []byte
 	wantNewest := func() {
@@ -59,7 +58,7 @@ func TestFullStoreAppliesRemovalsAndUpdatesWithoutRecordingAds(t *testing.T) {
 	if err := n.store.Unfreeze(); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
 	n.until("the chain is read without another announce", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
 	n.wantGone(removed)
 	n.wantGone(replaced)
@@ -79,11 +78,11 @@ func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
 
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
-	bulk := storeapi.Of(n.store).Bulk
-	if err := bulk.Hold(c.id(), storeapi.ReadPoint{Ad: c.head, Height: 5}, nil, timeNow()); err != nil {
+	bulk := n.store.Bulk
+	if err := bulk.Hold(c.id(), store.ReadPoint{Ad: c.head, Height: 5}, nil, timeNow()); err != nil {
 		t.Fatal(err)
 	}
-	request := storeapi.FillRequest{Top: storeapi.AdOfKey(bulk.LedgerKey(top)), Stops: []cid.Cid{removal}, Height: 4}
+	request := store.FillRequest{Top: store.AdOfKey(bulk.LedgerKey(top)), Stops: []cid.Cid{removal}, Height: 4}
 	if err := errors.Join(bulk.RequestFill(c.id(), request), bulk.FillByCopy(c.id(), request.Top, false)); err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +96,7 @@ func TestSkimmedRemovalKeepsTheNewerContentOfASpan(t *testing.T) {
 	if err := n.store.Freeze(timeNow()); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Total: 1 << 30})
 	n.notify(c, c.remove("removed"))
 	n.until("the older removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
 	n.wantGone(removed)
@@ -115,7 +114,7 @@ func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
 	if err := n.store.Freeze(timeNow()); err != nil {
 		t.Fatal(err)
 	}
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Total: 1 << 30})
 	cursor := c.put("cursor", testMultihashes(t, "cursor", 1))
 	n.notify(c, cursor)
 	n.until("the first head is skimmed", func() bool { return n.i.skimmed().Has(cursor) })
@@ -134,7 +133,7 @@ func TestSkimResumesAtAGapAfterARestart(t *testing.T) {
 	c.setFault(nil)
 	askedBefore := c.timesAsked(afterGap)
 	n = openNode(t, fs, c)
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Total: 1 << 30})
 	n.notify(c, afterGap)
 	n.until("the removal behind the gap is applied", func() bool { return len(n.found(removed[0])) == 0 })
 	if got := n.found(updated[0]); len(got) != 1 || string(got[0].Metadata) != "newer" {
@@ -166,7 +165,7 @@ func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Total: 1 << 30})
+	n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Total: 1 << 30})
 	n.notify(c, removal)
 	n.until("the removal is skimmed", func() bool { return n.i.skimmed().Has(removal) })
 	_, err = w.Commit(store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
@@ -177,7 +176,7 @@ func TestSkimmedRemovalSupersedesPendingContent(t *testing.T) {
 }
 
 // fullHolder returns a holder with a full quota, which has stored the three returned ads.
-func fullHolder(t *testing.T, c *testChain, limits storeapi.QuotaLimits) (n *testNode, ads []cid.Cid) {
+func fullHolder(t *testing.T, c *testChain, limits store.QuotaLimits) (n *testNode, ads []cid.Cid) {
 	for _, contextID := range []string{"first", "second", "third"} {
 		ads = append(ads, c.put(contextID, testMultihashes(t, contextID, 1)))
 	}
@@ -206,7 +205,7 @@ func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestChain(t)
-			n, ads := fullHolder(t, c, storeapi.QuotaLimits{Total: 1 << 30})
+			n, ads := fullHolder(t, c, store.QuotaLimits{Total: 1 << 30})
 			if tc.skimsOldBranch {
 				n.notify(c, c.put("unrecorded", testMultihashes(t, "unrecorded", 1)))
 				n.until("the old branch is skimmed", func() bool { return n.i.skimmed().Has(c.head) })
@@ -238,7 +237,7 @@ func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
 			}
 			n.wantFound(testMultihashes(t, "third", 1), "third")
 
-			n.i.diskQuota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
+			n.i.diskQuota.SetLimits(store.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
 			n.until("the rest is recorded when there is room", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
 		})
 	}
@@ -246,7 +245,7 @@ func TestFullHolderReportsAnAbandonedBranch(t *testing.T) {
 
 func TestForkDoesNotUseTheRoomForRemovals(t *testing.T) {
 	c := newTestChain(t)
-	n, ads := fullHolder(t, c, storeapi.QuotaLimits{})
+	n, ads := fullHolder(t, c, store.QuotaLimits{})
 	c.head = ads[0]
 	n.notify(c, c.remove("first"))
 	n.until("the branch is skimmed", func() bool { return n.i.skimmed().Progress(c.id()).Complete })

@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -52,7 +51,7 @@ func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t s
 		newAds = min(newAds, len(t.notices))
 	}
 	w.expressAbove = w.at.Pos - store.Position(newAds)
-	if err := w.run(ctx); !errors.Is(err, storeapi.ErrQuotaFull) || s.repair != nil {
+	if err := w.run(ctx); !errors.Is(err, store.ErrQuotaFull) || s.repair != nil {
 		return err
 	}
 	return s.skimFromHead(head.Head, t.depth)
@@ -121,7 +120,7 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 
 // run performs the walk. It stops early at a gap in the chain, which is an ad that is missing or cannot be decoded. It
 // also stops early when the time slice ends or a new sync request is due. In all these cases, run returns nil and the
-// walk resumes later. If the store has no room to record the ads, run returns storeapi.ErrQuotaFull.
+// walk resumes later. If the store has no room to record the ads, run returns store.ErrQuotaFull.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	loading, interrupt := context.WithCancel(ctx)
@@ -145,7 +144,7 @@ func (w *walk) run(ctx context.Context) error {
 			}
 			return w.flush(ctx, true)
 		case s.i.skims(s.publisher):
-			return storeapi.ErrQuotaFull
+			return store.ErrQuotaFull
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
 		case n >= minWalkAds && s.shouldYield():

@@ -14,9 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 const (
@@ -75,12 +74,12 @@ func BenchmarkFindDuringIngest(b *testing.B) {
 func loadCompacted(b *testing.B, cfg Config, n uint64) {
 	s, err := Open(cfg)
 	storetest.Must(b, err)
-	loader, err := storeapi.Of(s).Bulk.Loader("bench")
+	loader, err := s.Bulk.Loader("bench")
 	storetest.Must(b, err)
 	var mhs benchMHs
 	ps := make([]postings.Posting, duringAd)
 	for first := uint64(0); first < n; first += duringAd {
-		ids, err := loader.Add([]storeapi.LoadRecord{{
+		ids, err := loader.Add([]LoadRecord{{
 			Publisher: "publisher", Provider: "provider", ContextID: strconv.AppendUint(nil, first, 10),
 			Metadata: benchMetadata, Multihashes: duringAd,
 		}})

@@ -13,9 +13,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // BenchmarkLoad loads LOAD_N (10 million) postings of 100,000 records into an on-disk store with LOAD_MEMORY_MIB (1024) of memory. It
@@ -56,11 +55,11 @@ func benchLoad(b *testing.B, dir string, n, memory uint64, sorted bool) {
 	s, err := Open(Config{Dir: dir, MemoryBytes: int64(memory)})
 	storetest.Must(b, err)
 	start, cpu := time.Now(), processorTime()
-	l, err := storeapi.Of(s).Bulk.Loader("bench")
+	l, err := s.Bulk.Loader("bench")
 	storetest.Must(b, err)
-	records := make([]storeapi.LoadRecord, 100_000)
+	records := make([]LoadRecord, 100_000)
 	for i := range records {
-		records[i] = storeapi.LoadRecord{Publisher: "publisher", Provider: peer.ID("provider"), ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}}
+		records[i] = LoadRecord{Publisher: "publisher", Provider: peer.ID("provider"), ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}}
 	}
 	ids, err := l.Add(records)
 	storetest.Must(b, err)

@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // BenchmarkLookups looks up the record IDs of single hashes in three compacted indexes, each with 64 MiB of memory:

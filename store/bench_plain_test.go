@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // benchPlain is the baseline benchDB. It is a Pebble database with the layout of plain_test.go: one merge key per multihash. Two

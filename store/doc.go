@@ -6,7 +6,7 @@
 //
 // # Finding a method
 //
-// [Open] returns a [Store]. Its methods are grouped by subject, with one source file for each:
+// [Open] returns a [Store]. These are its main methods, by subject:
 //
 //   - Lookups: [Store.Find], [Store.FindBatch].
 //   - Writing content: [Store.Begin] applies an ad, and [Store.Relay] stores content without one.
@@ -75,9 +75,8 @@
 //
 // # Layers
 //
-// This package defines the public API. The implementation is in internal/, where each layer calls only the
-// layers below it. The methods of Store delegate to those layers. Signpost's own components reach further operations
-// through the handle that a Store wraps; see the module's package internal/storeapi.
+// A Store consists of these layers, which are packages in internal/ and document their own methods. Each calls only the layers
+// below it.
 //
 //	merge      adding what another replica has of a chain
 //	load       bulk import and export
@@ -90,6 +89,7 @@
 //	state      in-memory state, and transactions that update it together with the rows
 //	engine     two databases with one write-ahead log; durability and recovery
 //	rows       encoding of keys and values
+//	exchange   values that the layers exchange with their callers
 //
 // # Files
 //
@@ -100,8 +100,8 @@
 //	FORMAT    the line "signpost-store 10\n"; written and synced before the databases are created
 //	LOCK      locked while a process has the store open
 //	rows/     a Pebble database; see store/internal/rows for its schema
-//	postings/ see package store/postings
-//	log/      see package store/wal
+//	postings/ see store/internal/postings
+//	log/      see store/internal/wal
 //
 // Open rejects a directory that has an unsupported format number or was created with a different Config.Secret.
 // In both cases the stored content is left unchanged.

@@ -8,24 +8,23 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // copyStore loads all content of the given publishers from one store into another.
 func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	t.Helper()
-	l, err := storeapi.Of(to).Bulk.Loader("copy")
+	l, err := to.Bulk.Loader("copy")
 	storetest.Must(t, err)
 	ids := make(map[uint64]uint64)
 	for at, more := uint64(0), true; more; more = at != 0 {
-		var rs []storeapi.StoredRecord
-		rs, at, err = storeapi.Of(from).Bulk.RecordsOf(nil, func(p peer.ID, _, _ uint64) bool { return publishers[p] }, at, 2)
+		var rs []StoredRecord
+		rs, at, err = from.Bulk.RecordsOf(nil, func(p peer.ID, _, _ uint64) bool { return publishers[p] }, at, 2)
 		storetest.Must(t, err)
 		for _, r := range rs {
-			id, err := l.Add([]storeapi.LoadRecord{r.LoadRecord})
+			id, err := l.Add([]LoadRecord{r.LoadRecord})
 			storetest.Must(t, err)
 			for _, old := range r.IDs {
 				ids[old] = id[0]
@@ -34,7 +33,7 @@ func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	}
 	for at, more := (postings.Hash{}), true; more; more = at != (postings.Hash{}) {
 		var ps []postings.Posting
-		ps, at, err = storeapi.Of(from).Bulk.PostingsFrom(t.Context(), nil, at, 2, 0, func(id uint64) bool { return ids[id] != 0 })
+		ps, at, err = from.Bulk.PostingsFrom(t.Context(), nil, at, 2, 0, func(id uint64) bool { return ids[id] != 0 })
 		storetest.Must(t, err)
 		for i := range ps {
 			ps[i].ID = ids[ps[i].ID]
@@ -76,22 +75,22 @@ func TestLoadCopiesRequestedPublishers(t *testing.T) {
 func TestLoadKeepsLogShort(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := testConfig(vfs.NewMem())
-	cfg.tuning.LogBytes = 64 << 10
+	cfg.Tuning.LogBytes = 64 << 10
 	s, err := Open(cfg)
 	storetest.Must(t, err)
 	defer func() { storetest.Must(t, s.Close()) }()
-	l, err := storeapi.Of(s).Bulk.Loader("test")
+	l, err := s.Bulk.Loader("test")
 	storetest.Must(t, err)
 	for n := range uint64(20) {
-		rs := make([]storeapi.LoadRecord, 1000)
+		rs := make([]LoadRecord, 1000)
 		for i := range rs {
-			rs[i] = storeapi.LoadRecord{Publisher: "publisher", Provider: "provider", ContextID: binary.BigEndian.AppendUint64(nil, n*1000+uint64(i)), Metadata: []byte("m")}
+			rs[i] = LoadRecord{Publisher: "publisher", Provider: "provider", ContextID: binary.BigEndian.AppendUint64(nil, n*1000+uint64(i)), Metadata: []byte("m")}
 		}
 		_, err = l.Add(rs)
 		storetest.Must(t, err, s.Sync(), s.state.TruncateLog(t.Context(), true))
 		t.Log(s.state.Log.Size())
 	}
-	if size := s.state.Log.Size(); size > 4*cfg.tuning.LogBytes {
+	if size := s.state.Log.Size(); size > 4*cfg.Tuning.LogBytes {
 		t.Errorf("log has %d bytes", size)
 	}
 }
@@ -100,9 +99,9 @@ func TestLoadKeepsLogShort(t *testing.T) {
 // call that sets it has no postings.
 func TestLoadCursorMatchesPostingsOnDisk(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
-	l, err := storeapi.Of(s).Bulk.Loader("test")
+	l, err := s.Bulk.Loader("test")
 	storetest.Must(t, err)
-	ids, err := l.Add([]storeapi.LoadRecord{{Publisher: "publisher", Provider: "provider", ContextID: []byte("c"), Metadata: []byte("m")}})
+	ids, err := l.Add([]LoadRecord{{Publisher: "publisher", Provider: "provider", ContextID: []byte("c"), Metadata: []byte("m")}})
 	storetest.Must(t, err, l.Put([]postings.Posting{{Hash: l.Hash(storetest.MH(1)), ID: ids[0]}}, nil), l.Put(nil, []byte("behind")))
 	if l.Cursor() != nil {
 		t.Error("the cursor is on disk before its posting is")
@@ -125,11 +124,11 @@ func TestLoadResumesAfterPowerLoss(t *testing.T) {
 	storetest.Write(t, s.state, chain.Next("other", "1"), storetest.Content)
 	storetest.Must(t, s.AddRevisit("publisher", Revisit{Fill: true, Top: chain.Last}), s.Sync())
 	for begun, ended, removed := 1, false, false; !ended; begun++ {
-		l, err := storeapi.Of(s).Bulk.Loader("test")
+		l, err := s.Bulk.Loader("test")
 		storetest.Must(t, err)
-		var rs []storeapi.LoadRecord
+		var rs []LoadRecord
 		for n := range records {
-			rs = append(rs, storeapi.LoadRecord{Publisher: "publisher", Provider: "provider", ContextID: []byte{byte(n)}, Metadata: []byte{byte(n)}})
+			rs = append(rs, LoadRecord{Publisher: "publisher", Provider: "provider", ContextID: []byte{byte(n)}, Metadata: []byte{byte(n)}})
 		}
 		ids, err := l.Add(rs)
 		storetest.Must(t, err)
@@ -175,7 +174,7 @@ func TestLoadResumesAfterPowerLoss(t *testing.T) {
 	if counts.Postings != uint64((records-1)*each) {
 		t.Errorf("%d postings are counted, want %d", counts.Postings, (records-1)*each)
 	}
-	l, err := storeapi.Of(s).Bulk.Loader("test")
+	l, err := s.Bulk.Loader("test")
 	storetest.Must(t, err)
 	if l.Cursor() != nil {
 		t.Error("a load that has ended has a cursor")
@@ -188,11 +187,11 @@ func TestLoadResumesAfterPowerLoss(t *testing.T) {
 func TestLoadKeepsRemovedProviderRemoved(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openTest(t, fs)
-	bring := func(mhs ...uint64) storeapi.Loader {
+	bring := func(mhs ...uint64) *Loader {
 		t.Helper()
-		l, err := storeapi.Of(s).Bulk.Loader("test")
+		l, err := s.Bulk.Loader("test")
 		storetest.Must(t, err)
-		ids, err := l.Add([]storeapi.LoadRecord{
+		ids, err := l.Add([]LoadRecord{
 			{Publisher: "publisher", Provider: "removed", ContextID: []byte("c"), Metadata: []byte("m")},
 			{Publisher: "publisher", Provider: "stays", ContextID: []byte("c"), Metadata: []byte("m")},
 		})
@@ -235,9 +234,9 @@ func TestMeteringCountsEachMultihashOnce(t *testing.T) {
 			storetest.Write(t, s.state, c.Next(string(rune('a'+n)), "m"), storetest.Content, storetest.MHs(n*50, 100)...)
 		}
 	}
-	got, all, err := storeapi.Of(s).Bulk.Metering(t.Context())
+	got, all, err := s.Bulk.Metering(t.Context())
 	storetest.Must(t, err)
-	if want := (storeapi.Count{Multihashes: 200, Slots: 300}); all != 200 || len(got) != 2 || got["one"] != want || got["two"] != want {
+	if want := (Count{Multihashes: 200, Slots: 300}); all != 200 || len(got) != 2 || got["one"] != want || got["two"] != want {
 		t.Errorf("counted %d, %v", all, got)
 	}
 }

@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 // testConfig is the equivalent of storetest.Config for this package's Config type.
 func testConfig(fs vfs.FS) Config {
 	cfg := Config{Dir: "data", FS: fs, MemoryBytes: 1, SyncEvery: time.Hour, SyncBytes: 1 << 40,
-		tuning: storetest.Tuning}
+		Tuning: storetest.Tuning}
 	if *verbose {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}

@@ -37,7 +37,7 @@ func (j job) put() []multihash.Multihash {
 func TestCheckpointWithManyWritersOfOnePublisher(t *testing.T) {
 	const contexts, workers, n = 12, 4, 400
 	cfg := testConfig(vfs.NewMem())
-	cfg.tuning.MoveRows = 5
+	cfg.Tuning.MoveRows = 5
 	s, err := Open(cfg)
 	storetest.Must(t, err)
 	c, oracle := storetest.NewChain("pub", "prov"), openTest(t, vfs.NewMem())

@@ -8,14 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // checkMetering compares each provider's metering counts with the results of lookups. It looks up the test multihashes numbered below
 // mhs, and the store must contain no others.
 func checkMetering(s *Store, mhs int) error {
-	got, _, err := storeapi.Of(s).Bulk.Metering(context.Background())
+	got, _, err := s.Bulk.Metering(context.Background())
 	if err != nil {
 		return err
 	}
@@ -53,9 +52,9 @@ func TestMeteringIgnoresRepeatedAndRemovedMultihashes(t *testing.T) {
 	storetest.Write(t, s.state, c.Next("updated", "third"), storetest.Content, storetest.MHs(50, 100)...)
 	storetest.Write(t, s.state, c.Next("removed", "m"), storetest.Content, storetest.MHs(100, 100)...)
 	storetest.Write(t, s.state, c.Next("removed", ""), Effect{Verdict: Applied, Kind: EffectRemove})
-	got, all, err := storeapi.Of(s).Bulk.Metering(t.Context())
+	got, all, err := s.Bulk.Metering(t.Context())
 	storetest.Must(t, err)
-	if want := (storeapi.Count{Multihashes: 150, Slots: 150}); all != 150 || got["provider"] != want {
+	if want := (Count{Multihashes: 150, Slots: 150}); all != 150 || got["provider"] != want {
 		t.Errorf("got %v and a total of %d, want %v and 150", got["provider"], all, want)
 	}
 }

@@ -449,12 +449,5 @@ func (m *model) verifyPublisher(s *Store, pub int) error {
 	if err == nil && !slices.Equal(next, holes) {
 		err = fmt.Errorf("backlog of %d: %v, want %v", pub, storetest.Positions(next), storetest.Positions(holes))
 	}
-	if err != nil {
-		return err
-	}
-	last, ok, err := s.LastPending(publisherID(pub))
-	if err == nil && (ok != (len(holes) > 0) || (ok && last != holes[len(holes)-1])) {
-		err = fmt.Errorf("last pending of %d: %v %v, want the last of %v", pub, last.Pos, ok, storetest.Positions(holes))
-	}
 	return err
 }

@@ -29,7 +29,7 @@ import (
 // healConfig is like testConfig, but the store retries recovery within milliseconds.
 func healConfig(fs vfs.FS) Config {
 	cfg := testConfig(fs)
-	cfg.tuning.HealMin, cfg.tuning.HealMax = time.Millisecond, 4*time.Millisecond
+	cfg.Tuning.HealMin, cfg.Tuning.HealMax = time.Millisecond, 4*time.Millisecond
 	return cfg
 }
 

@@ -10,11 +10,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // A bulk load is not atomic: its records go through the write-ahead log, and its postings bypass it. The model therefore has two
@@ -64,7 +63,7 @@ func (r *runner) runLoad(a *modelAd) error {
 }
 
 // startLoad runs the first operation of a load, and returns the record ID for its postings.
-func (r *runner) startLoad(a *modelAd) (loader storeapi.Loader, id uint64, err error) {
+func (r *runner) startLoad(a *modelAd) (loader *Loader, id uint64, err error) {
 	err = r.do(modelOp{kind: opLoadRecord, ad: slices.Index(r.loads, a)}, func() (err error) {
 		loader, id, err = r.addRecord(a)
 		return err
@@ -72,24 +71,24 @@ func (r *runner) startLoad(a *modelAd) (loader storeapi.Loader, id uint64, err e
 	return loader, id, err
 }
 
-func (r *runner) addRecord(a *modelAd) (_ storeapi.Loader, id uint64, _ error) {
+func (r *runner) addRecord(a *modelAd) (_ *Loader, id uint64, _ error) {
 	// Each load has its own name. Resuming another load would not restore anything that was removed since that load began.
-	loader, err := storeapi.Of(r.s).Bulk.Loader(fmt.Sprint("model ", len(r.loads)))
+	loader, err := r.s.Bulk.Loader(fmt.Sprint("model ", len(r.loads)))
 	if err != nil {
 		return nil, 0, err
 	}
-	record := storeapi.LoadRecord{Publisher: a.Publisher, Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
+	record := LoadRecord{Publisher: a.Publisher, Provider: a.Provider, ContextID: a.ContextID, Metadata: a.Metadata}
 	if r.rng.IntN(2) == 0 {
 		record.Multihashes = uint64(len(a.mhs))
 	}
-	ids, err := loader.Add([]storeapi.LoadRecord{record})
+	ids, err := loader.Add([]LoadRecord{record})
 	if err != nil {
 		return nil, 0, err
 	}
 	return loader, ids[0], nil
 }
 
-func (r *runner) putPostings(loader storeapi.Loader, id uint64, a *modelAd) error {
+func (r *runner) putPostings(loader *Loader, id uint64, a *modelAd) error {
 	r.attempts[a] = make(map[int]bool)
 	for _, i := range a.mhs {
 		r.attempts[a][i] = true

@@ -375,7 +375,7 @@ func TestModelResultIsIndependentOfOrder(t *testing.T) {
 func runModel(t *testing.T, rng *rand.Rand, steps int) {
 	fs := vfs.NewCrashableMem()
 	r := &runner{world: newWorld(rng), cfg: testConfig(fs)}
-	r.cfg.tuning.MoveRows = 2
+	r.cfg.Tuning.MoveRows = 2
 	open := func() {
 		t.Helper()
 		s, err := Open(r.cfg)

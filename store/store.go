@@ -2,8 +2,11 @@ package store
 
 import (
 	"errors"
+	"sync/atomic"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/internal/content/changetrack"
+	"github.com/signpost-index/signpost/internal/content/rejected"
+	"github.com/signpost-index/signpost/internal/content/skimmed"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -17,26 +20,53 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store is an open data directory. It is safe for concurrent use. The package documentation lists its methods by
-// subject.
-type Store struct {
-	wrapper
-	state *state.State
+// Config specifies the location of a store and the resources that it may use.
+type Config = engine.Config
 
-	// The layers that implement most methods. They all share s.state.
-	engine  engine.Store
-	records records.Store
-	chains  chains.Store
-	roles   roles.Store
+// Store is an open data directory. It is safe for concurrent use. The package documentation lists its methods by subject.
+//
+// It consists of layers that share one state. The methods of the four basic layers are promoted, and the others are reached through
+// their fields. All of them stay valid when the store recovers from a disk failure.
+type Store struct {
+	engineLayer
+	*recordsLayer
+	*chainsLayer
+	*rolesLayer
+
+	Lookups      *Lookups
+	Inventory    Inventory
+	Walks        apply.Walks
+	Reprocessing *Reprocessing
+	Bulk         Bulk
+	Merger       Merger
+	Damage       integrity.Store
+	ChangeLog    *changetrack.Log
+	Rejections   *rejected.Tally
+	Skimmed      *skimmed.Tracker
+	// LastViolation returns the latest violation of an invariant since the store was opened, or nil.
+	LastViolation func() *Violation
+
+	// FindFork is set by an indexer, for its ingester. It is nil otherwise.
+	FindFork atomic.Pointer[ForkFinder]
+	// PausesChains is set like FindFork. While it returns true, the ingester only skims the chains of the publishers whose content the
+	// store does not accept, as if the quota were full.
+	PausesChains atomic.Pointer[func() bool]
+
+	state *state.State
 }
 
-// wrapper holds the API for Signpost's own components. The alias keeps the embedded field unexported.
-type wrapper = storeapi.Wrapper
+// These aliases give the embedded layers distinct names.
+type (
+	engineLayer  = engine.Store
+	recordsLayer = records.Store
+	chainsLayer  = chains.Store
+	rolesLayer   = roles.Store
+)
 
 // Open opens the store in cfg.Dir, creating it if necessary. If Open returns ErrNewerFormat, ErrOldFormat,
 // ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have been created.
 func Open(cfg Config) (*Store, error) {
-	s, err := open.Store(cfg.internal())
+	s, err := open.Store(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -44,30 +74,23 @@ func Open(cfg Config) (*Store, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	return &Store{
-		wrapper: storeapi.Wrap(newHandle(s)),
-		state:   s,
-		engine:  s.Store,
-		records: *records.On(s),
-		chains:  *chains.On(s),
-		roles:   *roles.On(s),
-	}, nil
-}
-
-func newHandle(s *state.State) *storeapi.Handle {
-	return &storeapi.Handle{
-		Lookups:      records.NewLookups(s),
-		Inventory:    inventory.On(s),
-		Walks:        apply.WalksOn(s),
-		Reprocessing: chains.ReprocessingOn(s),
-		Bulk:         load.On(s),
-		Merger:       merge.On(s),
-		Damage:       integrity.On(s),
-		Changes:      &s.ChangeLog,
-		Rejections:   &s.Rejections,
-		Skimmed:      s.Skimmed,
-
+		engineLayer:   s.Store,
+		recordsLayer:  records.On(s),
+		chainsLayer:   chains.On(s),
+		rolesLayer:    roles.On(s),
+		Lookups:       records.NewLookups(s),
+		Inventory:     inventory.On(s),
+		Walks:         apply.WalksOn(s),
+		Reprocessing:  chains.ReprocessingOn(s),
+		Bulk:          load.On(s),
+		Merger:        merge.On(s),
+		Damage:        integrity.On(s),
+		ChangeLog:     &s.ChangeLog,
+		Rejections:    &s.Rejections,
+		Skimmed:       s.Skimmed,
 		LastViolation: s.LastViolation,
-	}
+		state:         s,
+	}, nil
 }
 
 // Close makes all commits durable and closes the store. It waits for calls in progress; later calls return

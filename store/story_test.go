@@ -328,8 +328,7 @@ func (st *story) provider(b *strings.Builder, id peer.ID) error {
 func (st *story) assign(d *datadriven.TestData, pub peer.ID) error {
 	a := Assignment{Publisher: pub, Continued: peer.ID(value(d, "from")), Time: storetest.Time}
 	if name := value(d, "mark"); name != "" {
-		ref := st.ads[name]
-		return st.s.AssignWithMark(a, &ref, nil)
+		return st.s.TakeOver([]Takeover{{Publisher: pub, From: a.Continued, Time: a.Time, Mark: st.ads[name]}})[0]
 	}
 	return st.s.Assign(a)
 }

@@ -189,11 +189,6 @@ const (
 	MaxCursorBytes = rows.MaxCursorBytes
 	// MaxRevisitAds is the maximum number of ads that one Revisit can list.
 	MaxRevisitAds = rows.MaxRevisitAds
-	// MaxElsewhere has no effect, and exists only for compatibility. It would limit the number of ads per publisher
-	// whose content is left to another indexer, but the store never leaves content to another indexer.
-	//
-	// Deprecated: use TakeOver, which needs no such limit.
-	MaxElsewhere = 1024
 	// MaxPolicyBytes is the maximum size of the policy.
 	MaxPolicyBytes = rows.MaxPolicyBytes
 	// MaxRegistered is the maximum number of providers that are in the registry only because they called

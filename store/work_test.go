@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -78,7 +77,7 @@ func countWork(t *testing.T, unrelatedAds uint64) map[string]readCounts {
 		work[name] = readCounts{rows: after.rows - before.rows, pages: after.pages - before.pages}
 		before = after
 	}
-	api, all := storeapi.Of(s), func(peer.ID) bool { return true }
+	api, all := s, func(peer.ID) bool { return true }
 	isReleased := func(id peer.ID) bool { return id == "released" }
 
 	count("look up", errorOf(s.Find(storetest.MH(1))))

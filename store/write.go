@@ -5,7 +5,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/store/internal/apply"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // Begin returns a writer for an ad. It writes nothing and does not retain the slices in ad. It returns
@@ -37,10 +37,4 @@ func (s *Store) Turn() Turn {
 // returns ErrInvalid for invalid arguments. It returns ErrFrozen or ErrNoSpace only if mhs is not empty.
 func (s *Store) Relay(provider peer.ID, contextID, metadata []byte, mhs []multihash.Multihash) (Seq, error) {
 	return apply.Relay(s.state, provider, contextID, metadata, mhs)
-}
-
-// RemoveRelayed removes the relayed record for (provider, contextID). As with Relay, the change is durable once
-// WaitDurable returns nil for the returned Seq.
-func (s *Store) RemoveRelayed(provider peer.ID, contextID []byte) (Seq, error) {
-	return s.records.RemoveRelayed(provider, contextID)
 }

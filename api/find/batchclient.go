@@ -18,13 +18,11 @@ import (
 // FindBatch looks up several keys in one request. If the server does not support batches, it looks them up
 // individually.
 func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error) {
-	return c.SelectBatch(ctx, keys, selection.Query{})
+	return clientSource{c}.SelectBatch(ctx, keys, selection.Query{})
 }
 
 // SelectBatch is like FindBatch, but sends a query that applies to each key.
-//
-// This is an implementation detail of Signpost. Use [Client.FindBatch].
-func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
+func (c clientSource) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
 	if c.noBatches.Load() {
 		return selectIndividually(ctx, c, keys, q)
 	}

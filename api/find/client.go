@@ -105,16 +105,17 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 	}
 }
 
-// Select is like Find, but sends a query and reports what the server omitted.
-//
-// This is an implementation detail of Signpost. Use [Client.Find].
-func (c *Client) Select(
+// clientSource is the selection.Selector and the selection.BatchSelector of a Client.
+type clientSource struct{ *Client }
+
+// Select implements selection.Selector. It sends the query to the server.
+func (c clientSource) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
 ) (selection.Omitted, error) {
 	return toSelectResult(c.find(ctx, c.sendOnLine(ctx, mh), mh, q, yield))
 }
 
-// toSelectResult converts the return values of Client.find to the return values of Client.Select.
+// toSelectResult converts the return values of Client.find to the return values of clientSource.Select.
 func toSelectResult(omitted selection.Omitted, err error) (selection.Omitted, error) {
 	switch {
 	case errors.Is(err, errStopped):
@@ -126,11 +127,6 @@ func toSelectResult(omitted selection.Omitted, err error) (selection.Omitted, er
 	}
 	return omitted, err
 }
-
-// Selects reports whether the argument is this Client itself, as opposed to a wrapper that embeds it.
-//
-// This is an implementation detail of Signpost.
-func (c *Client) Selects(f any) bool { return f == any(c) }
 
 // errTooLong reports that an NDJSON response exceeds maxFindBytes.
 var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)

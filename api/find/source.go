@@ -10,15 +10,18 @@ import (
 
 // SourceOf adapts f to the lookup interface that Signpost's own components use. Other programs do not need it.
 //
-// Queries are passed only to Signpost's own Finders. Any other Finder, including a wrapper that embeds one of them, is
+// Queries are passed only to Signpost's own Finders. Any other Finder, including a wrapper that embeds a Client, is
 // called through Find and, if it is a [Batcher], through FindBatch.
 //
 // This is an implementation detail of Signpost.
 func SourceOf(f Finder) selection.Source[ProviderResult, Batch] {
+	if c, ok := f.(*Client); ok {
+		f = clientSource{c}
+	}
 	s := &source{}
 	s.batcher, _ = f.(Batcher)
 	selector, ok := f.(selection.Selector[ProviderResult])
-	if !ok || !selection.IsNative(f) {
+	if !ok {
 		s.Selector = findSelector{f}
 		return s
 	}

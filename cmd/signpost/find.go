@@ -189,7 +189,7 @@ func parseAd(text string) (cid.Cid, error) {
 func lookup(ctx context.Context, client *find.Client, q selection.Query, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {
-		f = withoutBatches{Finder: client, Selector: client}
+		f = withoutBatches{Finder: client, Selector: find.SourceOf(client)}
 	}
 	b, err := find.SourceOf(f).SelectBatch(ctx, keys, q)
 	found := b.Results
@@ -213,7 +213,6 @@ func lookup(ctx context.Context, client *find.Client, q selection.Query, keys ..
 
 // withoutBatches hides the batch methods of a client.
 type withoutBatches struct {
-	selection.Native
 	find.Finder
 	selection.Selector[find.ProviderResult]
 }

@@ -371,7 +371,7 @@ func runExplain(c *cli.Context, query string) error {
 	if err != nil {
 		return misused("--%s: %v", flagFind, err)
 	}
-	finder := withPeerRouting{Finder: frontend, Selector: frontend, server: server}
+	finder := withPeerRouting{Finder: frontend, Selector: find.SourceOf(frontend), server: server}
 	r, status := adstatus.Explain(c.Context, finder, adstatus.NewClient(c.String(flagFind), hc), query)
 	if c.Bool(flagJSON) || status != http.StatusBadRequest {
 		if err := show(c, r, func(screen.Layout) string { return explanation(r) }); err != nil {

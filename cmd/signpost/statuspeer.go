@@ -14,7 +14,6 @@ import (
 
 // withPeerRouting adds the peer lookups of delegated routing to a client. Unlike /providers, they use the server's fallback.
 type withPeerRouting struct {
-	selection.Native
 	find.Finder
 	selection.Selector[find.ProviderResult]
 	server *fetch.Server

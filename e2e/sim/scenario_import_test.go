@@ -23,9 +23,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // importRecords writes one publisher's records to a stopped indexer's disk as signpost import does: in bulk, and without their
@@ -47,7 +45,7 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 	}()
 	if checkpoint.Defined() {
 		w.must(st.SetMark(p.id, store.AdRef{Ad: checkpoint, Pos: 1 << 32}))
-		w.must(storeapi.Of(st).Inventory.AddImportedAds([]cid.Cid{checkpoint}))
+		w.must(st.Inventory.AddImportedAds([]cid.Cid{checkpoint}))
 	}
 	_, err = st.UpdatePublisherState(p.id, func(*store.PublisherState) {})
 	w.must(err)
@@ -57,14 +55,14 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 		Publisher:      p.id,
 		PublisherAddrs: []string{p.announcement().Publisher.Addrs[0].String()},
 	}))
-	loader, err := storeapi.Of(st).Bulk.Loader("test")
+	loader, err := st.Bulk.Loader("test")
 	w.must(err)
 	for _, r := range records {
-		ids, err := loader.Add([]storeapi.LoadRecord{{Publisher: p.id, Provider: p.id, ContextID: []byte(r.name), Metadata: r.metadata}})
+		ids, err := loader.Add([]store.LoadRecord{{Publisher: p.id, Provider: p.id, ContextID: []byte(r.name), Metadata: r.metadata}})
 		w.must(err)
-		var batch []postings.Posting
+		var batch []store.Posting
 		for _, mh := range r.multihashes {
-			batch = append(batch, postings.Posting{Hash: loader.Hash(mh), ID: ids[0]})
+			batch = append(batch, store.Posting{Hash: loader.Hash(mh), ID: ids[0]})
 		}
 		w.must(loader.Put(batch, nil))
 	}

@@ -86,7 +86,7 @@ func (p *Publisher) findContexts(ctx context.Context, contents []*content, index
 	}
 	for _, index := range indexes {
 		for some := range slices.Chunk(keys, samplesPerRequest) {
-			batch, err := index.SelectBatch(ctx, some, selection.Query{Provider: p.provider, LocalOnly: true})
+			batch, err := find.SourceOf(index).SelectBatch(ctx, some, selection.Query{Provider: p.provider, LocalOnly: true})
 			if errors.Is(err, find.ErrNoLookups) {
 				break
 			}

@@ -14,7 +14,6 @@ import (
 
 // finder applies a denylist to a Finder.
 type finder struct {
-	selection.Native
 	find.Finder
 	source        selection.Source[find.ProviderResult, find.Batch] // Finder, adapted for lookups
 	list          *List

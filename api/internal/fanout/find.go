@@ -57,9 +57,6 @@ func (f *Finder) Select(
 	return omitted, err
 }
 
-// Selects reports whether the argument is this Finder itself, as opposed to a wrapper that embeds it.
-func (f *Finder) Selects(other any) bool { return other == any(f) }
-
 // CacheState tells Signpost's HTTP handlers for how long they may reuse answers that are too large for the Finder's own
 // cache.
 func (f *Finder) CacheState() selection.CacheState {

@@ -113,9 +113,6 @@ func (s *Shared) Select(
 	return omitted, err
 }
 
-// Selects reports whether the argument is this Shared itself, as opposed to a wrapper that embeds it.
-func (s *Shared) Selects(other any) bool { return other == any(s) }
-
 // FindBatch forwards each key to the frontend that owns the key's region. It then queries the backends for the keys
 // that this frontend owns, and for the keys of any frontend that failed.
 func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {

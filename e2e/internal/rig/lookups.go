@@ -136,6 +136,8 @@ func (c *Checker) Lookup(ctx context.Context, key mix.Key, filter mix.Filter) ([
 	switch {
 	case err != nil:
 		return nil, err
+	case resp.Header.Get(find.HeaderPartial) == "incomplete": // the miss of a follower with a backlog, which the model knows about
+		return nil, nil
 	case resp.StatusCode == http.StatusServiceUnavailable,
 		resp.Header.Get(find.HeaderPartial) != "", resp.Trailer.Get(find.HeaderPartial) != "":
 		cause := cmp.Or(resp.Header.Get(find.HeaderPartial), string(body))

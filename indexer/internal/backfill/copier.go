@@ -1,7 +1,7 @@
 // Package backfill gives an indexer the sections of advertisement chains that it lacks.
 //
 // The assigner asks for one range of a chain, for all advertisements from before the indexer's takeover, or for off-chain content. The
-// store keeps each request as a [storeapi.Transfer]. The [Copier] handles all three kinds with the same steps:
+// store keeps each request as a [store.Transfer]. The [Copier] handles all three kinds with the same steps:
 //
 //	requests.go, fill.go, adopt.go   accept a request
 //	plan.go, sources.go              choose between a copy from a member and a fetch from the publisher
@@ -43,7 +43,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/network/host"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -145,7 +144,7 @@ func New(cfg Config) *Copier {
 	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
 	c.aligner.estimated = c.assignedSubset(func(id peer.ID) bool {
-		_, _, estimated := storeapi.Of(cfg.Store).Inventory.EstimatedHeight(id)
+		_, _, estimated := cfg.Store.Inventory.EstimatedHeight(id)
 		return estimated
 	})
 	// Plan immediately, because the store may have unfinished transfers from before a restart.
@@ -168,7 +167,7 @@ func (c *Copier) assignedSubset(meets func(peer.ID) bool) *changetrack.Subset {
 		}
 		return ids
 	}
-	return changetrack.NewSubset(storeapi.Of(c.cfg.Store).Changes, all, func(id peer.ID) bool {
+	return changetrack.NewSubset(c.cfg.Store.ChangeLog, all, func(id peer.ID) bool {
 		_, assigned := c.cfg.Store.Assignment(id)
 		return assigned && meets(id)
 	})

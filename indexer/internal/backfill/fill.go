@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file accepts the assigner's requests for single ranges.
@@ -52,7 +52,7 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 	for _, r := range requests {
 		switch {
 		case r.SkipsAhead && mayMerge[r.Publisher]:
-			errs[r.Publisher] = storeapi.ErrChainBusy
+			errs[r.Publisher] = store.ErrChainBusy
 		case r.SkipsAhead:
 			errs[r.Publisher] = c.skipAhead(r.Publisher, offers[r.Publisher], points[r.Publisher].Order)
 		default:
@@ -116,7 +116,7 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	bulk := c.bulk()
 	if _, keeps := c.cfg.Store.Assignment(r.Publisher); !keeps {
 		if !from.Ad.Defined() || from.Height < r.Height {
-			return storeapi.ErrUnplaced
+			return store.ErrUnplaced
 		}
 		addrs := httpath.Parse(from.Addrs)
 		addrs = addrs[:min(len(addrs), handover.MaxImportedAddrs)]
@@ -128,13 +128,13 @@ func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
 	}
 	request.FollowsCheckpoint = slices.Contains(from.Order.Older, c.cfg.Store.ProgressSummary(r.Publisher).Mark.Ad)
 	err = bulk.RequestFill(r.Publisher, request)
-	isStuck := errors.Is(err, storeapi.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
-	if isStuck || errors.Is(err, storeapi.ErrNoSlot) {
+	isStuck := errors.Is(err, store.ErrChainBusy) && c.isReprocessingStuck(r.Publisher)
+	if isStuck || errors.Is(err, store.ErrNoSlot) {
 		// Stuck reprocessing and a lack of slots can both last for hours. Report the range as declined, as if it did not fit, so that the
 		// assigner chooses another indexer instead of waiting for this one.
 		c.noteUnfilled(r.Publisher, unfilledRange{top: request.Top, room: c.cfg.Space().Room, awaitsReprocessing: isStuck})
 	}
-	if !errors.Is(err, storeapi.ErrUnplaced) || !from.Ad.Defined() {
+	if !errors.Is(err, store.ErrUnplaced) || !from.Ad.Defined() {
 		return err
 	}
 	// The store cannot tell where the range belongs in the chain, so repeat the request with the order that other members have reported.
@@ -163,17 +163,17 @@ func (c *Copier) mayReprocessingBlock(publisher peer.ID) bool {
 	return err != nil || request.Skipped || c.walkGap(publisher).Ad.Defined()
 }
 
-func parseFill(r fill.Request) (storeapi.FillRequest, error) {
+func parseFill(r fill.Request) (store.FillRequest, error) {
 	var ads []cid.Cid
 	for _, name := range append(slices.Clip(r.Stops), r.Top) {
 		ad, err := adstatus.ParseAd(name)
 		if err != nil {
-			return storeapi.FillRequest{}, fmt.Errorf("%w: advertisement %.100q: %w", admin.ErrBadRequest, name, err)
+			return store.FillRequest{}, fmt.Errorf("%w: advertisement %.100q: %w", admin.ErrBadRequest, name, err)
 		}
 		ads = append(ads, ad)
 	}
 	last := len(ads) - 1
-	return storeapi.FillRequest{Top: ads[last], Stops: ads[:last], Height: r.Height, KeepsRoom: r.KeepsRoom, OffChain: r.OffChain}, nil
+	return store.FillRequest{Top: ads[last], Stops: ads[:last], Height: r.Height, KeepsRoom: r.KeepsRoom, OffChain: r.OffChain}, nil
 }
 
 // errNotBehind rejects a request to skip ahead.
@@ -181,7 +181,7 @@ var errNotBehind = fmt.Errorf("%w: no responding member has a higher checkpoint"
 
 // skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. o.Offer is nil if no member has offered a
 // checkpoint.
-func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order storeapi.Order) error {
+func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order store.Order) error {
 	own, _, err := c.cfg.Store.RoleState(publisher)
 	if err != nil {
 		return err

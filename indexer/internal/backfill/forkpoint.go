@@ -12,14 +12,14 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // skipSilentFor is how long FindFork skips a member that has failed to respond. Each request to such a member would delay a walk until the
 // request times out.
 const skipSilentFor = 30 * time.Second
 
-// FindFork implements storeapi.ForkFinder. It asks the other members whether one of the ads that a walk has read is older than this
+// FindFork implements store.ForkFinder. It asks the other members whether one of the ads that a walk has read is older than this
 // indexer's checkpoint, which means that the chain has forked at that ad.
 func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid) cid.Cid {
 	a, keeps := c.cfg.Store.Assignment(publisher)
@@ -36,7 +36,7 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 	if newest := c.askForForkPoint(ctx, publisher, mark, ads[:min(len(ads), fill.MaxStops)]); newest.Ad.Defined() {
 		point = newest
 	}
-	if err := storeapi.Of(c.cfg.Store).Bulk.AddForkPoint(publisher, point); err != nil {
+	if err := c.cfg.Store.Bulk.AddForkPoint(publisher, point); err != nil {
 		c.cfg.Log.Warn("cannot record where a chain has forked; reading its older ads again", "publisher", publisher, "err", err)
 		return cid.Undef
 	}
@@ -45,7 +45,7 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 
 // askForForkPoint returns the first of the ads that another member knows to be older than this indexer's checkpoint, which is the argument
 // mark. It returns the zero ReadPoint if there is no such ad.
-func (c *Copier) askForForkPoint(ctx context.Context, publisher peer.ID, mark cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint) {
+func (c *Copier) askForForkPoint(ctx context.Context, publisher peer.ID, mark cid.Cid, ads []cid.Cid) (point store.ReadPoint) {
 	question := copies.Part{Publisher: publisher, WantsReadPoint: true, Walked: ads}
 	question.Since.Ad = mark
 	var urls []string

@@ -16,7 +16,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -84,7 +83,7 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 		if height == own.Height {
 			continue
 		}
-		err := storeapi.Of(c.cfg.Store).Inventory.CorrectHeight(publisher, own.Ad, height)
+		err := c.cfg.Store.Inventory.CorrectHeight(publisher, own.Ad, height)
 		level := c.heightFailures.Level(err, slog.LevelWarn)
 		if err != nil {
 			c.cfg.Log.Log(ctx, level, "the estimated height of a chain was not corrected; retrying later", "err", err)
@@ -157,7 +156,7 @@ func (c *Copier) estimatedMarks(view *poolmap.View) map[peer.ID]estimatedMark {
 		if !keeps || !view.MayHave(id) {
 			continue
 		}
-		if ad, height, ok := storeapi.Of(st).Inventory.EstimatedHeight(id); ok {
+		if ad, height, ok := st.Inventory.EstimatedHeight(id); ok {
 			marks[id] = estimatedMark{Ad: ad, Height: height, holder: a.Role == store.RoleHolder}
 		}
 	}

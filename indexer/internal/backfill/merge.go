@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file decides when the indexer merges another member's replica into its own. A merge repairs the differences that no member's cache
@@ -40,14 +40,14 @@ type stuckCheckpoint struct {
 
 // stall tracks this indexer's replica of a chain whose publisher is unavailable. It is replaced whenever the replica's summary changes.
 type stall struct {
-	summary storeapi.ChainSummary
+	summary store.ChainSummary
 	since   time.Time
 	// growing is true if the replica has changed within stalledAfter.
 	growing bool
 	stuck   stuckCheckpoint
 	// merged maps each member whose replica has been merged to that member's summary just before the merge. It prevents pointless
 	// repetition: the indexer merges from the member again only after one of the two replicas has changed.
-	merged map[peer.ID]storeapi.ChainSummary
+	merged map[peer.ID]store.ChainSummary
 	status MergeStatus
 	// obstacle is the reason why the replicas still differ after the last merge. It is empty if the merge has reported no such reason.
 	obstacle string
@@ -57,7 +57,7 @@ type stall struct {
 
 // MergeStatus describes why merges cannot bring this indexer's replica of a chain any further. The indexer reports it to the assigner.
 type MergeStatus struct {
-	// Stranded is true if a merge has failed with the obstacle storeapi.OtherRange, NoRoom or HasBorrowed. The assigner may then tell the
+	// Stranded is true if a merge has failed with the obstacle store.OtherRange, NoRoom or HasBorrowed. The assigner may then tell the
 	// indexer to skip ahead; see admin.PublisherRole.Stranded.
 	Stranded bool
 	// Exhausted is true if the last round of merges has not changed the replica; see admin.Layout.Merged.
@@ -68,7 +68,7 @@ type MergeStatus struct {
 	mark  cid.Cid
 	above uint64
 	// tried has the summaries of the other members at the time of the failed merges. It is set only with Stranded.
-	tried map[peer.ID]storeapi.ChainSummary
+	tried map[peer.ID]store.ChainSummary
 }
 
 // reportsSame reports whether both statuses result in the same report to the assigner. It ignores the field tried, which is not reported.
@@ -145,11 +145,11 @@ func (c *Copier) untilNewBackfill(ctx context.Context) (_ context.Context, stop 
 // same order.
 func (c *Copier) askSummaries(
 	ctx context.Context, find map[peer.ID]string, publishers []peer.ID,
-) (members []peer.ID, answers [][]storeapi.ChainSummary, errs []error) {
+) (members []peer.ID, answers [][]store.ChainSummary, errs []error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	members = slices.Sorted(maps.Keys(find))
-	answers, errs = fetch.All(members, len(members), func(id peer.ID) ([]storeapi.ChainSummary, error) {
+	answers, errs = fetch.All(members, len(members), func(id peer.ID) ([]store.ChainSummary, error) {
 		return c.client.Summaries(ctx, find[id], publishers)
 	})
 	return members, answers, errs
@@ -185,7 +185,7 @@ func (c *Copier) publishStatuses() {
 	for _, statuses := range []map[peer.ID]MergeStatus{before, current} {
 		for publisher := range statuses {
 			if !before[publisher].reportsSame(current[publisher]) {
-				storeapi.Of(c.cfg.Store).Changes.Note(publisher)
+				c.cfg.Store.ChangeLog.Note(publisher)
 			}
 		}
 	}
@@ -197,14 +197,14 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
 	// Attempt no merge while the store is full. Even the merge of a chain without content needs space, because it records every
 	// advertisement in the ledger.
-	if storeapi.Of(c.cfg.Store).Inventory.Quota().Full() {
+	if c.cfg.Store.Inventory.Quota().Full() {
 		return nil, next
 	}
 	for _, id := range c.foundUnavailable() {
 		if !view.MayHave(id) || !c.cfg.Policy.Replicates(id) {
 			continue
 		}
-		summary, keeps, err := storeapi.Of(c.cfg.Store).Merger.Summary(id)
+		summary, keeps, err := c.cfg.Store.Merger.Summary(id)
 		if err != nil || !keeps { // the error is ignored, because health reports an unreadable store
 			continue
 		}
@@ -233,7 +233,7 @@ func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 }
 
 // mayAdd reports whether the replica with the summary theirs may have content or removals that the replica with the summary ours lacks.
-func mayAdd(theirs, ours storeapi.ChainSummary) bool {
+func mayAdd(theirs, ours store.ChainSummary) bool {
 	hasTail := theirs.Above+theirs.Pending > 0
 	mayHaveRemovals := theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows)
 	mayHaveContent := ours.Takes && theirs.Stand.Defined() && theirs.Stand != ours.Stand
@@ -241,9 +241,9 @@ func mayAdd(theirs, ours storeapi.ChainSummary) bool {
 }
 
 // mergeFrom merges the chains of one member, and reports whether that has changed any replica.
-func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summaries []storeapi.ChainSummary) (changed bool, err error) {
-	var own []storeapi.ChainSummary
-	theirs := make(map[peer.ID]storeapi.ChainSummary)
+func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summaries []store.ChainSummary) (changed bool, err error) {
+	var own []store.ChainSummary
+	theirs := make(map[peer.ID]store.ChainSummary)
 	for _, summary := range summaries {
 		s := c.merger.stalls[summary.Publisher]
 		if s == nil || s.merged[member] == summary || !mayAdd(summary, s.summary) {
@@ -287,10 +287,10 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		}
 		s := c.merger.stalls[r.Publisher]
 		if s.merged == nil {
-			s.merged = make(map[peer.ID]storeapi.ChainSummary)
+			s.merged = make(map[peer.ID]store.ChainSummary)
 		}
 		s.merged[member] = theirs[r.Publisher]
-		if now, _, _ := storeapi.Of(c.cfg.Store).Merger.Summary(r.Publisher); now != s.summary || r.Ads > 0 {
+		if now, _, _ := c.cfg.Store.Merger.Summary(r.Publisher); now != s.summary || r.Ads > 0 {
 			changed = true
 			c.cfg.Repaired.Add(float64(r.Ads))
 			log.Info("merged another replica", "ads", r.Ads)
@@ -304,9 +304,9 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		// of 0), the owner waits instead, because that condition is temporary. The indexer will either get room again, or freeze and hand
 		// the publisher off.
 		switch {
-		case r.Obstacle == storeapi.NoRoom && budget == 0:
+		case r.Obstacle == store.NoRoom && budget == 0:
 			s.awaitsRoom = true
-		case r.Obstacle == storeapi.NoRoom, r.Obstacle == storeapi.OtherRange, r.Obstacle == storeapi.HasBorrowed:
+		case r.Obstacle == store.NoRoom, r.Obstacle == store.OtherRange, r.Obstacle == store.HasBorrowed:
 			s.status.Stranded = true
 		}
 		if r.Obstacle != "" {

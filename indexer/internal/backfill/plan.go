@@ -13,7 +13,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -193,7 +192,7 @@ func (c *Copier) perform(a action, p copies.Part) (err error) {
 	case endEmpty:
 		err = c.bulk().CancelFill(p.Publisher, p.Top)
 	case narrow:
-		err = c.bulk().RequestFill(p.Publisher, storeapi.FillRequest{Top: p.Top})
+		err = c.bulk().RequestFill(p.Publisher, store.FillRequest{Top: p.Top})
 		c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
 	case decline:
 		err = c.declineWhileReprocessing(p)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -37,7 +36,7 @@ func (c *Copier) RequestBackfills(publishers []peer.ID) map[peer.ID]error {
 	return errs
 }
 
-func (c *Copier) bulk() storeapi.Bulk { return storeapi.Of(c.cfg.Store).Bulk }
+func (c *Copier) bulk() store.Bulk { return c.cfg.Store.Bulk }
 
 // PendingTransfers returns the transfers that need a plan, in the form in which other members are asked for them. It omits those that
 // the ingester is fetching without errors.
@@ -59,7 +58,7 @@ func (c *Copier) PendingTransfers() (all []copies.Part) {
 		own, _ := st.Assignment(id)
 		all = append(all, copies.Part{
 			Publisher: id, Top: t.Top, Pos: t.Pos, Since: st.ProgressSummary(id).Mark, Opened: own.Time,
-			OnlyLeft: t.Extent == storeapi.OffChainParts, OneRange: t.Extent == storeapi.OneRange, Stops: t.Stops, KeepsRoom: t.KeepsRoom,
+			OnlyLeft: t.Extent == store.OffChainParts, OneRange: t.Extent == store.OneRange, Stops: t.Stops, KeepsRoom: t.KeepsRoom,
 		})
 	}
 	return all
@@ -67,8 +66,8 @@ func (c *Copier) PendingTransfers() (all []copies.Part) {
 
 // walkGap returns the ad at which the reprocessing walk of a chain is stuck, because the publisher does not serve that ad. Transfers that
 // are fetched from the publisher use the same walk, so such a gap blocks them too.
-func (c *Copier) walkGap(publisher peer.ID) storeapi.ReprocessingGap {
-	return storeapi.Of(c.cfg.Store).Reprocessing.Gap(publisher)
+func (c *Copier) walkGap(publisher peer.ID) store.ReprocessingGap {
+	return c.cfg.Store.Reprocessing.Gap(publisher)
 }
 
 // requestEnded reports whether the store no longer wants a copy of the chain section p.

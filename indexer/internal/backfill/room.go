@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file keeps copies within the indexer's free space. A copy arrives in the order of its hashes, not of its advertisements, so an
@@ -93,7 +93,7 @@ func (c *Copier) noteUnfilled(publisher peer.ID, u unfilledRange) {
 	}
 	c.unfilled.byPublisher[publisher] = u
 	c.unfilled.mu.Unlock()
-	storeapi.Of(c.cfg.Store).Changes.Note(publisher)
+	c.cfg.Store.ChangeLog.Note(publisher)
 }
 
 // expireUnfilled forgets the declined ranges that the indexer may be able to store now, so that the assigner can request them again.
@@ -111,7 +111,7 @@ func (c *Copier) expireUnfilled() {
 	}
 	c.unfilled.mu.Unlock()
 	if len(expired) > 0 {
-		storeapi.Of(c.cfg.Store).Changes.Note(expired...)
+		c.cfg.Store.ChangeLog.Note(expired...)
 	}
 }
 
@@ -189,7 +189,7 @@ func isMostlyEmpty(space diskwatch.Space) bool { return space.Room >= space.Capa
 // abandonForRoom declines the parts of a copy that has filled the indexer, and deletes what the copy has loaded. The argument parts must
 // be the original value of cp.Parts, including the entries whose transfers have ended since the copy was planned.
 func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []copies.Part) error {
-	var loaded []storeapi.UnfinishedCopy
+	var loaded []store.UnfinishedCopy
 	for _, p := range parts {
 		// Decline the part with the room that the indexer had before the copy (cp.Room). A declined range is tried again once the room has
 		// grown beyond the recorded value. With the current room, the deletion below would trigger that, and the same copy would start
@@ -203,7 +203,7 @@ func (c *Copier) abandonForRoom(ctx context.Context, cp *copies.Copy, parts []co
 		// Delete the content only if the copy has stored no ledger entries yet. Otherwise, the ledger would list ads whose content is
 		// gone.
 		if hasOwnPosition && !cp.HasLedger {
-			loaded = append(loaded, storeapi.UnfinishedCopy{Publisher: p.Publisher, Top: p.Top, Pos: p.Pos})
+			loaded = append(loaded, store.UnfinishedCopy{Publisher: p.Publisher, Top: p.Top, Pos: p.Pos})
 		}
 	}
 	return c.bulk().DropUnfinished(ctx, loaded)

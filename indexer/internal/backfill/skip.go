@@ -13,7 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file merges the other replicas of a chain before an operator skips a gap in it. The skip moves the checkpoint past all unread
@@ -28,7 +28,7 @@ const skipWaitsFor = 15 * time.Second
 type skipMerge struct {
 	publisher peer.ID
 	gap       cid.Cid
-	sources   map[peer.ID]storeapi.ChainSummary // the members whose replicas differ from this one
+	sources   map[peer.ID]store.ChainSummary // the members whose replicas differ from this one
 
 	done     chan struct{} // closed when err is final
 	err      error         // why some replica was not merged
@@ -109,15 +109,15 @@ func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.C
 	if len(c.cfg.IndexSecret) == 0 || !view.MayHave(publisher) {
 		return nil, nil
 	}
-	ours, keeps, err := storeapi.Of(c.cfg.Store).Merger.Summary(publisher)
+	ours, keeps, err := c.cfg.Store.Merger.Summary(publisher)
 	if err != nil || !keeps {
 		return nil, err
 	}
-	differs := func(theirs storeapi.ChainSummary) bool {
+	differs := func(theirs store.ChainSummary) bool {
 		level := theirs.Mark == ours.Mark && theirs.Above+theirs.Pending == ours.Above+ours.Pending
 		return theirs.Publisher == publisher && !level && mayAdd(theirs, ours)
 	}
-	m := &skipMerge{publisher: publisher, gap: gap, sources: make(map[peer.ID]storeapi.ChainSummary), done: make(chan struct{})}
+	m := &skipMerge{publisher: publisher, gap: gap, sources: make(map[peer.ID]store.ChainSummary), done: make(chan struct{})}
 	members, answers, errs := c.askSummaries(ctx, view.Members(), []peer.ID{publisher})
 	for i, member := range members {
 		if errs[i] != nil {
@@ -149,14 +149,14 @@ func (c *Copier) mergeForSkips(ctx context.Context) {
 }
 
 // mergeNow merges one member's replica of a chain, without waiting for the chain to stall.
-func (c *Copier) mergeNow(ctx context.Context, member peer.ID, theirs storeapi.ChainSummary) error {
-	ours, keeps, err := storeapi.Of(c.cfg.Store).Merger.Summary(theirs.Publisher)
+func (c *Copier) mergeNow(ctx context.Context, member peer.ID, theirs store.ChainSummary) error {
+	ours, keeps, err := c.cfg.Store.Merger.Summary(theirs.Publisher)
 	if err != nil || !keeps || !mayAdd(theirs, ours) {
 		return err
 	}
 	s := &stall{summary: ours, since: time.Now()}
 	c.merger.stalls[theirs.Publisher] = s
-	if _, err := c.mergeFrom(ctx, member, c.cfg.PoolMap.Members()[member], []storeapi.ChainSummary{theirs}); err != nil {
+	if _, err := c.mergeFrom(ctx, member, c.cfg.PoolMap.Members()[member], []store.ChainSummary{theirs}); err != nil {
 		return err
 	}
 	if _, merged := s.merged[member]; !merged {

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // A range is unobtainable if no member has it, and its publisher responds but has lost an advertisement that a fetch needs. The transfer
@@ -123,7 +123,7 @@ func (c *Copier) changeUnobtainable(publisher peer.ID, change func([]unobtainabl
 	u.mu.Lock()
 	u.byPublisher = all
 	u.mu.Unlock()
-	storeapi.Of(c.cfg.Store).Changes.Note(publisher)
+	c.cfg.Store.ChangeLog.Note(publisher)
 	if err := saveUnobtainable(u.path, all); err != nil {
 		c.cfg.Log.Warn("cannot record which ranges are unobtainable; they will be tried again after a restart", "err", err)
 	}
@@ -140,16 +140,16 @@ func (c *Copier) Unobtainable(publisher peer.ID) (tops []string) {
 
 // Gap returns an advertisement that keeps the indexer from reprocessing or filling a chain. The field Ad of the result is undefined if
 // there is no such advertisement.
-func (c *Copier) Gap(publisher peer.ID) storeapi.ReprocessingGap {
+func (c *Copier) Gap(publisher peer.ID) store.ReprocessingGap {
 	if gap := c.walkGap(publisher); gap.Ad.Defined() {
 		return gap
 	}
 	for _, r := range c.unobtainable.all()[publisher] {
 		if !r.Skipped {
-			return storeapi.ReprocessingGap{Ad: r.Lost, Reason: r.Reason}
+			return store.ReprocessingGap{Ad: r.Lost, Reason: r.Reason}
 		}
 	}
-	return storeapi.ReprocessingGap{}
+	return store.ReprocessingGap{}
 }
 
 // SkipUnobtainable stops reporting a lost advertisement as a gap, and reports whether any range is unobtainable because of that
@@ -240,7 +240,7 @@ func (c *Copier) retry(ctx context.Context, r unobtainableRange) (next time.Time
 		return time.Time{}, false
 	}
 	err := c.RequestFills(ctx, []fill.Request{r.Request})[r.Request.Publisher]
-	if errors.Is(err, storeapi.ErrChainBusy) {
+	if errors.Is(err, store.ErrChainBusy) {
 		return time.Now().Add(minUnobtainableBackoff), true
 	}
 	return time.Time{}, err == nil

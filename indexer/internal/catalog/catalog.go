@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -72,7 +71,7 @@ func (v *View) ProviderInfo(p store.Provider) find.ProviderInfo {
 		}
 		if info.Lag > 0 || progress.AppliedCount > 0 {
 			newest, ok, err := v.cfg.Store.Newest(p.Publisher)
-			if err == nil && ok && newest.Ad != info.LastAdvertisement && !storeapi.IsPlaceholder(newest.Ad) {
+			if err == nil && ok && newest.Ad != info.LastAdvertisement && !store.IsPlaceholder(newest.Ad) {
 				info.Heads = []cid.Cid{newest.Ad}
 			}
 		}
@@ -88,7 +87,7 @@ func (v *View) ProviderInfo(p store.Provider) find.ProviderInfo {
 	// Hide placeholder CIDs, which stand for an unknown position in a chain. Other implementations would try to fetch
 	// them from the publisher.
 	for _, ad := range []*cid.Cid{&info.LastAdvertisement, &info.FrozenAt} {
-		if storeapi.IsPlaceholder(*ad) {
+		if store.IsPlaceholder(*ad) {
 			*ad = cid.Undef
 		}
 	}

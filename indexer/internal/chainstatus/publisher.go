@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -65,13 +64,13 @@ func (s *Source) facts(id peer.ID) (readings []judge.Reading, a judge.Admission,
 	if err != nil {
 		return nil, a, err
 	}
-	publisher = cmp.Or(publisher, storeapi.Of(s.cfg.Store).Rejections.PublisherFor(id))
+	publisher = cmp.Or(publisher, s.cfg.Store.Rejections.PublisherFor(id))
 	if publisher != "" {
 		readings, err = s.cfg.Reader.Of(publisher, id)
 	}
 	if err == nil && registered && len(readings) == 0 && (publisher == "" || s.cfg.Policy.Responsible(publisher)) {
 		a.NoPublisher = true
-		a.Stored, err = storeapi.Of(s.cfg.Store).Inventory.HasContent(id)
+		a.Stored, err = s.cfg.Store.Inventory.HasContent(id)
 		a.Stored = a.Stored && s.cfg.Policy.Allowed(id)
 	}
 	return readings, a, err

@@ -25,7 +25,6 @@ import (
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/features/follow"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -79,12 +78,12 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
-			isBorrowed := st.Durable && storeapi.OutcomeOf(st.Verdict, st.Reason) == storeapi.OutcomeBorrowed
+			isBorrowed := st.Durable && store.OutcomeOf(st.Verdict, st.Reason) == store.OutcomeBorrowed
 			out[n].Early = (out[n].Indexed || isBorrowed) && mark.isEarly(st.Pos)
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}
-		} else if storeapi.Of(s.cfg.Store).Skimmed.Has(c) {
+		} else if s.cfg.Store.Skimmed.Has(c) {
 			describe(&out[n], store.AdState{Verdict: store.SkippedFrozen, Durable: true})
 		}
 		if stages, ok := s.cfg.Ingester.Stages(c); ok {
@@ -182,7 +181,7 @@ func describe(a *adstatus.Ad, st store.AdState) {
 		a.State, a.Frozen = adstatus.Indexed, true
 	default:
 		a.State, a.Indexed, a.IndexedTime = adstatus.Indexed, true, at
-		a.Imported = st.Reason == storeapi.ImportedReason
+		a.Imported = st.Reason == store.ImportedReason
 	}
 }
 

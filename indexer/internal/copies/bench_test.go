@@ -24,9 +24,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 const benchPublisher = peer.ID("\x00\x09publisher")
@@ -105,18 +103,18 @@ func benchMultihashes() int {
 // fill loads count multihashes of benchPublisher into a store.
 func fill(s *store.Store, count int) error {
 	err := errors.Join(s.Open([]peer.ID{benchPublisher}, time.Now())[0], s.SetMark(benchPublisher, benchTop))
-	l, loadErr := storeapi.Of(s).Bulk.Loader("bench")
+	l, loadErr := s.Bulk.Loader("bench")
 	if err = errors.Join(err, loadErr); err != nil {
 		return err
 	}
-	records := make([]storeapi.LoadRecord, max(count/1000, 1))
+	records := make([]store.LoadRecord, max(count/1000, 1))
 	for i := range records {
-		records[i] = storeapi.LoadRecord{Publisher: benchPublisher, Provider: benchPublisher, ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}, Multihashes: 1000}
+		records[i] = store.LoadRecord{Publisher: benchPublisher, Provider: benchPublisher, ContextID: strconv.AppendInt(nil, int64(i), 10), Metadata: []byte{0x80, 0x12}, Multihashes: 1000}
 	}
 	ids, err := l.Add(records)
-	var ps []postings.Posting
+	var ps []store.Posting
 	for i := 0; i < count && err == nil; i++ {
-		if ps = append(ps, postings.Posting{Hash: l.Hash(multihashOf(uint64(i))), ID: ids[i/1000%len(ids)]}); len(ps) == 1<<16 || i == count-1 {
+		if ps = append(ps, store.Posting{Hash: l.Hash(multihashOf(uint64(i))), ID: ids[i/1000%len(ids)]}); len(ps) == 1<<16 || i == count-1 {
 			err = l.Put(ps, nil)
 			ps = ps[:0]
 		}
@@ -198,7 +196,7 @@ func BenchmarkCopy(b *testing.B) {
 	c := &Client{Self: benchPublisher, Store: n.store, HTTP: &http.Client{}, Token: "t", MayPublish: func(_, _ peer.ID) bool { return true }, Save: func(*Copy) error { return nil }}
 	for b.Loop() {
 		taken := store.Takeover{Publisher: benchPublisher, From: "source", Time: time.Now(), Mark: benchTop, Height: 1}
-		if err := errors.Join(n.store.TakeOver([]store.Takeover{taken})[0], n.store.Backfill(benchPublisher), storeapi.Of(n.store).Bulk.FillByCopy(benchPublisher, benchTop.Ad, true)); err != nil {
+		if err := errors.Join(n.store.TakeOver([]store.Takeover{taken})[0], n.store.Backfill(benchPublisher), n.store.Bulk.FillByCopy(benchPublisher, benchTop.Ad, true)); err != nil {
 			b.Fatal(err)
 		}
 		usages()

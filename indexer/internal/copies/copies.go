@@ -27,9 +27,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // Path is the URL path on the find listener at which an indexer serves copies.
@@ -62,8 +60,8 @@ type Part struct {
 	// Failing is set by a target that was restored from a snapshot. It lists the ads that the target had failed to fetch when the snapshot
 	// was taken. The source may lack those ads too, and still count as up to date; see CurrentFor.
 	Failing []cid.Cid
-	// OneRange is true if the target wants one range of the chain (storeapi.OneRange), and not all ads up to Top. Stops and KeepsRoom then
-	// have the same meaning as in storeapi.FillRequest.
+	// OneRange is true if the target wants one range of the chain (store.OneRange), and not all ads up to Top. Stops and KeepsRoom then
+	// have the same meaning as in store.FillRequest.
 	OneRange  bool
 	Stops     []cid.Cid
 	KeepsRoom bool
@@ -81,7 +79,7 @@ type Part struct {
 	// chain, or has advertisements left to apply. It is set together with Offer.
 	CurrentFor time.Duration
 
-	storeapi.ChainPart
+	store.ChainPart
 	Multihashes uint64
 	Read        uint64 // the number of the chain's ads that the source has read
 	// CatchingUp is true if the source has missed removals that the target has applied (ChainPart.Behind), but is still reading the chain,
@@ -122,8 +120,8 @@ type Request struct {
 // Place is the point at which an interrupted copy resumes. A copy consists of one or more passes over the source's
 // index, each for a range of record IDs. A Place holds the range of the current pass, and the hash that it has reached.
 type Place struct {
-	Record, Until uint64        // the pass covers IDs [Record, Until); if Until is 0, the source chooses it
-	Hash          postings.Hash // the hash at which the postings resume
+	Record, Until uint64     // the pass covers IDs [Record, Until); if Until is 0, the source chooses it
+	Hash          store.Hash // the hash at which the postings resume
 }
 
 // Answer tells the target indexer which of the requested content the source indexer stores.
@@ -149,21 +147,21 @@ type ReadPoint struct {
 	Publisher peer.ID
 	Addrs     []string
 	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
-	storeapi.ReadPoint
-	Order storeapi.Order // which of Part.Since and Part.Landmarks are older or newer than Part.Top
+	store.ReadPoint
+	Order store.Order // which of Part.Since and Part.Landmarks are older or newer than Part.Top
 	// Fork is the newest ad in Part.Walked that is older than the target's checkpoint (Part.Since). The chain has forked at that ad. Fork
 	// is zero if the source knows no such ad.
-	Fork storeapi.ReadPoint
+	Fork store.ReadPoint
 }
 
 // frame is one message in the response stream.
 type frame struct {
 	Has       *Answer // available content; sent first, and again after the postings
 	End       bool    // set in the last frame
-	Ledger    []storeapi.LedgerRow
-	Hashes    []storeapi.RecordHashes // only in response to Request.Lost
-	Merge     *mergeFrame             // only in response to Request.Merge
-	Records   []storeapi.StoredRecord
+	Ledger    []store.LedgerRow
+	Hashes    []store.RecordHashes // only in response to Request.Lost
+	Merge     *mergeFrame          // only in response to Request.Merge
+	Records   []store.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records
 	EndID     uint64           // an upper bound of the source's record IDs; set with Until, except by older releases

@@ -19,9 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // Copy is the state of a copy in progress. The caller persists it through Client.Save.
@@ -157,7 +155,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 			return err
 		}
 	}
-	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
+	load, err := c.Store.Bulk.Loader(loadName)
 	if err != nil {
 		return err
 	}
@@ -177,7 +175,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 
 // End ends the bulk load and discards its resume point.
 func (c *Client) End() error {
-	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
+	load, err := c.Store.Bulk.Loader(loadName)
 	if err != nil {
 		return err
 	}
@@ -194,7 +192,7 @@ func (cp *Copy) cursor(at Place) []byte {
 // it returns the starting point.
 func (cp *Copy) resumePoint(cursor []byte) (at Place) {
 	if len(cursor) == 24+len(at.Hash) && binary.BigEndian.Uint64(cursor) == cp.Number {
-		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), postings.Hash(cursor[24:])}
+		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), store.Hash(cursor[24:])}
 	}
 	return at
 }
@@ -203,7 +201,7 @@ func (cp *Copy) resumePoint(cursor []byte) (at Place) {
 type incoming struct {
 	c               *Client
 	cp              *Copy
-	load            storeapi.Loader
+	load            *store.Loader
 	at              Place
 	p               *Progress
 	tops            map[peer.ID]cid.Cid // the newest ad to copy, by publisher; nil before the first frame
@@ -212,7 +210,7 @@ type incoming struct {
 	// hasAllRecords is true once the first postings have arrived, because the source sends all records before any postings.
 	hasAllRecords bool
 	ids           idMap
-	ps            []postings.Posting
+	ps            []store.Posting
 }
 
 func (in *incoming) take(f frame) (last bool, err error) {
@@ -234,7 +232,7 @@ func (in *incoming) take(f frame) (last bool, err error) {
 		}
 	}
 	if f.End || in.postingsFlushed {
-		return f.End, storeapi.Of(in.c.Store).Bulk.AddLedger(f.Ledger)
+		return f.End, in.c.Store.Bulk.AddLedger(f.Ledger)
 	}
 	if f.Until != 0 {
 		in.at.Until = f.Until
@@ -351,8 +349,8 @@ func (in *incoming) records(f frame) error {
 			return err
 		}
 	}
-	f.Records = slices.DeleteFunc(f.Records, func(r storeapi.StoredRecord) bool { return !in.tops[r.Publisher].Defined() })
-	taken := make([]storeapi.LoadRecord, len(f.Records))
+	f.Records = slices.DeleteFunc(f.Records, func(r store.StoredRecord) bool { return !in.tops[r.Publisher].Defined() })
+	taken := make([]store.LoadRecord, len(f.Records))
 	for n, r := range f.Records {
 		taken[n] = r.LoadRecord
 		taken[n].Top = in.tops[r.Publisher]
@@ -367,17 +365,17 @@ func (in *incoming) records(f frame) error {
 	return err
 }
 
-const postingBytes = len(postings.Hash{}) + 8
+const postingBytes = len(store.Hash{}) + 8
 
 // appendPostings appends the frame's postings to dst, and replaces the source's record IDs with local ones. It omits the postings whose
 // record has no local ID in ids.
-func (f frame) appendPostings(dst []postings.Posting, ids *idMap) ([]postings.Posting, error) {
-	if len(f.Next) != len(postings.Hash{}) || len(f.Postings)%postingBytes != 0 {
+func (f frame) appendPostings(dst []store.Posting, ids *idMap) ([]store.Posting, error) {
+	if len(f.Next) != len(store.Hash{}) || len(f.Postings)%postingBytes != 0 {
 		return nil, errFrame
 	}
 	for b := f.Postings; len(b) > 0; b = b[postingBytes:] {
 		if id := ids.local(binary.BigEndian.Uint64(b[len(f.Next):])); id != 0 {
-			dst = append(dst, postings.Posting{Hash: postings.Hash(b[:len(f.Next)]), ID: id})
+			dst = append(dst, store.Posting{Hash: store.Hash(b[:len(f.Next)]), ID: id})
 		}
 	}
 	return dst, nil
@@ -388,11 +386,11 @@ func (in *incoming) postings(f frame) (err error) {
 	if in.ps, err = f.appendPostings(in.ps[:0], &in.ids); err != nil {
 		return err
 	}
-	next := postings.Hash(f.Next)
+	next := store.Hash(f.Next)
 	// The source sends the zero hash to signal the end of the postings. As a resume point, however, the zero hash means the start. Store
 	// the maximum hash instead, so that a pass that is interrupted now does not repeat all postings.
-	if in.at.Hash = next; next == (postings.Hash{}) {
-		in.at.Hash = postings.Hash(bytes.Repeat([]byte{0xff}, len(next)))
+	if in.at.Hash = next; next == (store.Hash{}) {
+		in.at.Hash = store.Hash(bytes.Repeat([]byte{0xff}, len(next)))
 	}
 	in.p.add(len(in.ps), next)
 	return in.load.Put(in.ps, in.cp.cursor(in.at))

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file transfers the postings that a damaged store has lost. The response consists of frames with the field Hashes, followed by one
@@ -21,7 +21,7 @@ const maxSpans = 2048
 
 // Lost describes the postings that the target indexer needs.
 type Lost struct {
-	Spans      []storeapi.Span
+	Spans      []store.Span
 	Publishers []peer.ID
 }
 
@@ -32,7 +32,7 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 		return fmt.Errorf("the request has %d ranges of hashes, want at most %d", len(lost.Spans), maxSpans)
 	}
 	resumed := time.Now()
-	err := storeapi.Of(h.Store).Damage.HashesIn(ctx, lost.Spans, lost.Publishers, func(page []storeapi.RecordHashes) error {
+	err := h.Store.Damage.HashesIn(ctx, lost.Spans, lost.Publishers, func(page []store.RecordHashes) error {
 		wait.For(ctx, min(time.Since(resumed), time.Second))
 		err := send(frame{Hashes: page})
 		resumed = time.Now()
@@ -46,7 +46,7 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 
 // FetchLost fetches lost postings from another indexer, and passes them to the function restore in pages. base is the URL of that
 // indexer's find API.
-func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]storeapi.RecordHashes) error) error {
+func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]store.RecordHashes) error) error {
 	return c.open(ctx, base, Request{Lost: &lost}, func(f frame) (bool, error) {
 		// An older release does not know Request.Lost. Its gob decoder ignores the field, so it answers as if this were a request for a
 		// copy.

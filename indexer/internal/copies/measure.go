@@ -8,7 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file selects the content that fits into the target. The source assumes that a posting needs as much space in the target as the
@@ -30,12 +30,12 @@ func (c *Client) Fit(ctx context.Context, base string, parts []Part, bytes int64
 
 // fit moves the parts that exceed the target's room from has.Parts to has.TooLarge. It calls keepAlive regularly.
 func (h *Handler) fit(has *Answer, room int64, keepAlive func() error) error {
-	bulk := storeapi.Of(h.Store).Bulk
+	bulk := h.Store.Bulk
 	bytesPerPosting, err := h.bytesPerPosting()
 	if err != nil || has.Bytes <= room {
 		return err
 	}
-	selected := make(map[peer.ID]storeapi.ChainPart, len(has.Parts))
+	selected := make(map[peer.ID]store.ChainPart, len(has.Parts))
 	for _, p := range has.Parts {
 		selected[p.Publisher] = p.ChainPart
 	}
@@ -88,8 +88,8 @@ func (h *Handler) storeBytes() int64 {
 }
 
 // limitMerge omits the content of the largest chains from a merge, until the rest fits into maxBytes.
-func (c *Client) limitMerge(ctx context.Context, base string, merge storeapi.Merge, maxBytes int64) error {
-	selections := slices.DeleteFunc(merge.Selections(), func(s storeapi.Selection) bool { return s.Until == 0 && len(s.Ads) == 0 })
+func (c *Client) limitMerge(ctx context.Context, base string, merge *store.Merge, maxBytes int64) error {
+	selections := slices.DeleteFunc(merge.Selections(), func(s store.Selection) bool { return s.Until == 0 && len(s.Ads) == 0 })
 	if len(selections) == 0 {
 		return nil
 	}
@@ -111,14 +111,14 @@ func (c *Client) limitMerge(ctx context.Context, base string, merge storeapi.Mer
 // measureSelected estimates the size in bytes of the postings that a merge has selected, by publisher (mergeFrame.SelectedBytes). It scans
 // the records, and calls keepAlive regularly.
 func (h *Handler) measureSelected(
-	ctx context.Context, selections []storeapi.Selection, keepAlive func() error,
+	ctx context.Context, selections []store.Selection, keepAlive func() error,
 ) (map[peer.ID]int64, error) {
 	bytesPerPosting, err := h.bytesPerPosting()
 	if err != nil {
 		return nil, err
 	}
 	sizes := make(map[peer.ID]int64)
-	err = storeapi.Of(h.Store).Merger.Export(ctx, selections, func(records []storeapi.MergedRecord, _ []storeapi.MergedProvider) error {
+	err = h.Store.Merger.Export(ctx, selections, func(records []store.MergedRecord, _ []store.MergedProvider) error {
 		for _, r := range records {
 			for _, gen := range r.Generations {
 				sizes[r.Publisher] += int64(float64(gen.Postings) * bytesPerPosting)

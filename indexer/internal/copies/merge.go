@@ -12,11 +12,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
 )
 
-// This file transfers the data of a merge (storeapi.Merger). A merge needs up to four requests, each of which sets one field of
+// This file transfers the data of a merge (store.Merger). A merge needs up to four requests, each of which sets one field of
 // MergeRequest. Each response ends with a frame that has frame.End set.
 //
 //  1. Summarize: the source's summaries of some chains.
@@ -27,9 +26,9 @@ import (
 // MergeRequest asks the source for one step of a merge. Exactly one field is set; the list above describes the response to each.
 type MergeRequest struct {
 	Summarize  []peer.ID
-	Describe   []storeapi.ChainSummary
-	Measure    []storeapi.Selection
-	Selections []storeapi.Selection
+	Describe   []store.ChainSummary
+	Measure    []store.Selection
+	Selections []store.Selection
 }
 
 // mergeFrame is one message in the response to a MergeRequest.
@@ -37,7 +36,7 @@ type mergeFrame struct {
 	// Process identifies the source's process, so that the target detects a restart during the merge. The source can lose content in a
 	// restart, and its summaries would not show that loss.
 	Process   string
-	Summaries []storeapi.ChainSummary
+	Summaries []store.ChainSummary
 	// StoreBytes is the size of the source's store. It is 0 if the source runs a release that cannot measure selections.
 	StoreBytes int64
 	// SelectedBytes answers MergeRequest.Measure. It omits the publishers without selected postings.
@@ -47,11 +46,11 @@ type mergeFrame struct {
 	Withheld []peer.ID
 	// Chain starts the description of a chain. Its lists Tail, Passed and Applied can be long, so they are sent in later frames, in the
 	// fields of the same names.
-	Chain        *storeapi.Chain
-	Tail, Passed []storeapi.ChainAd
+	Chain        *store.Chain
+	Tail, Passed []store.ChainAd
 	Applied      []uint64
-	Records      []storeapi.MergedRecord
-	Providers    []storeapi.MergedProvider
+	Records      []store.MergedRecord
+	Providers    []store.MergedProvider
 }
 
 const (
@@ -129,7 +128,7 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 			last.Withheld = append(last.Withheld, publisher)
 			continue
 		}
-		summary, keeps, err := storeapi.Of(h.Store).Merger.Summary(publisher)
+		summary, keeps, err := h.Store.Merger.Summary(publisher)
 		if err != nil {
 			return err
 		}
@@ -146,9 +145,9 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 	return send(frame{Merge: last, End: true})
 }
 
-func (h *Handler) sendChains(ctx context.Context, theirs []storeapi.ChainSummary, send func(frame) error) error {
+func (h *Handler) sendChains(ctx context.Context, theirs []store.ChainSummary, send func(frame) error) error {
 	// Send empty frames during the scan, which can be long, so that the target does not time out.
-	chains, err := storeapi.Of(h.Store).Merger.Describe(ctx, theirs, func() error { return send(frame{}) })
+	chains, err := h.Store.Merger.Describe(ctx, theirs, func() error { return send(frame{}) })
 	if err != nil {
 		return err
 	}
@@ -177,12 +176,12 @@ func (h *Handler) sendChains(ctx context.Context, theirs []storeapi.ChainSummary
 // sendSelected sends the selected records and their postings. It returns the publishers for which any postings were selected. If the store
 // is damaged, sendSelected omits the records with selected postings, because some of those postings may be lost.
 func (h *Handler) sendSelected(
-	ctx context.Context, selections []storeapi.Selection, damaged bool, p *Progress, send func(frame) error,
+	ctx context.Context, selections []store.Selection, damaged bool, p *Progress, send func(frame) error,
 ) (withContent map[peer.ID]bool, err error) {
 	ids := &idSet{}
 	withContent = make(map[peer.ID]bool)
-	merger := storeapi.Of(h.Store).Merger
-	err = merger.Export(ctx, selections, func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+	merger := h.Store.Merger
+	err = merger.Export(ctx, selections, func(records []store.MergedRecord, providers []store.MergedProvider) error {
 		page := &mergeFrame{Providers: providers}
 		for _, r := range records {
 			if len(r.Generations) > 0 {
@@ -201,7 +200,7 @@ func (h *Handler) sendSelected(
 	if err != nil || ids.n == 0 {
 		return withContent, err
 	}
-	return withContent, h.sendPostings(postings.Hash{}, ids, 1, p, send)
+	return withContent, h.sendPostings(store.Hash{}, ids, 1, p, send)
 }
 
 // request sends a MergeRequest, and passes each frame but the last to handle, which may be nil. It returns the last frame.
@@ -225,7 +224,7 @@ func (c *Client) request(ctx context.Context, base string, q MergeRequest, handl
 
 // Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. If that indexer runs an
 // older release that cannot merge, the result is empty.
-func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]storeapi.ChainSummary, error) {
+func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]store.ChainSummary, error) {
 	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
 	if errors.Is(err, errOlderRelease) {
 		return nil, nil
@@ -237,9 +236,9 @@ func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.I
 // for each chain that it has attempted, and calls stopSync for each publisher before it records that chain's progress. It loads at most
 // about maxBytes, unless maxBytes is negative. Merge must not run concurrently with Run.
 func (c *Client) Merge(
-	ctx context.Context, base string, own []storeapi.ChainSummary, maxBytes int64, p *Progress, stopSync func(peer.ID),
-) ([]storeapi.MergeResult, error) {
-	described := describedChains{asked: make(map[peer.ID]*storeapi.ChainSummary)}
+	ctx context.Context, base string, own []store.ChainSummary, maxBytes int64, p *Progress, stopSync func(peer.ID),
+) ([]store.MergeResult, error) {
+	described := describedChains{asked: make(map[peer.ID]*store.ChainSummary)}
 	for _, summary := range own {
 		described.asked[summary.Publisher] = &summary
 	}
@@ -247,7 +246,7 @@ func (c *Client) Merge(
 	if err != nil {
 		return nil, err
 	}
-	merge, err := storeapi.Of(c.Store).Merger.Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
+	merge, err := c.Store.Merger.Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -286,8 +285,8 @@ func (c *Client) Merge(
 
 // describedChains collects the response to MergeRequest.Describe.
 type describedChains struct {
-	asked         map[peer.ID]*storeapi.ChainSummary
-	chains        []storeapi.Chain
+	asked         map[peer.ID]*store.ChainSummary
+	chains        []store.Chain
 	ads, compared int
 }
 
@@ -311,7 +310,7 @@ func (d *describedChains) add(f frame) error {
 	d.compared += len(part.Applied)
 	// The source chooses the chains by estimates of their sizes, so a valid response can exceed the limits. Reject the response only if it
 	// is more than four times as large as a limit.
-	if d.ads > 4*storeapi.MaxMergedAds || d.compared > 4*storeapi.MaxComparedAds {
+	if d.ads > 4*store.MaxMergedAds || d.compared > 4*store.MaxComparedAds {
 		return fmt.Errorf("%w: it describes too many advertisements", errFrame)
 	}
 	return nil
@@ -319,9 +318,9 @@ func (d *describedChains) add(f frame) error {
 
 // loadSelected loads the records and postings of a merge durably, and returns the last frame.
 func (c *Client) loadSelected(
-	ctx context.Context, base string, merge storeapi.Merge, selections []storeapi.Selection, p *Progress,
+	ctx context.Context, base string, merge *store.Merge, selections []store.Selection, p *Progress,
 ) (last mergeFrame, err error) {
-	load, err := storeapi.Of(c.Store).Bulk.Loader(loadName)
+	load, err := c.Store.Bulk.Loader(loadName)
 	if err != nil {
 		return last, err
 	}
@@ -329,7 +328,7 @@ func (c *Client) loadSelected(
 	// On an error path, the result of end is ignored. If the load stays unfinished, the next copy or merge ends it.
 	defer end()
 	ids := make(map[uint64]uint64)
-	var received []postings.Posting
+	var received []store.Posting
 	last, err = c.request(ctx, base, MergeRequest{Selections: selections}, func(f frame) (err error) {
 		if f.Merge != nil {
 			return errors.Join(merge.AddRecords(f.Merge.Records, ids), merge.AddProviders(f.Merge.Providers))
@@ -337,7 +336,7 @@ func (c *Client) loadSelected(
 		if received, err = f.appendPostings(received[:0], &idMap{sparse: ids}); err != nil {
 			return err
 		}
-		p.add(len(received), postings.Hash(f.Next))
+		p.add(len(received), store.Hash(f.Next))
 		return load.Put(received, nil)
 	})
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,7 +34,7 @@ func (h *Handler) isRestoring(publisher peer.ID) (bool, error) {
 		return false, err
 	}
 	for _, provider := range slices.Concat(byPublisher[publisher], []peer.ID{publisher}) {
-		if deleted, err := storeapi.Of(h.Store).Inventory.WasDeleted(publisher, provider); deleted || err != nil {
+		if deleted, err := h.Store.Inventory.WasDeleted(publisher, provider); deleted || err != nil {
 			return deleted, err
 		}
 	}
@@ -83,7 +82,7 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 			}
 			p.Top, _ = userinput.CID(p.Offer.Mark)
 		}
-		if err := storeapi.Of(h.Store).Bulk.NameOffChain(p.Publisher); err != nil {
+		if err := h.Store.Bulk.NameOffChain(p.Publisher); err != nil {
 			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
 		}
 		ok := false
@@ -116,15 +115,14 @@ func (h *Handler) availableParts(wanted []Part, keepAlive func() error) (a Answe
 
 // isReading reports whether the store has yet to read some advertisements of a chain, and no failure prevents that.
 func (h *Handler) isReading(role store.RoleState) bool {
-	handle := storeapi.Of(h.Store)
-	isWalking := role.Walks > role.Gaps && !handle.Skimmed.Progress(role.Publisher).Complete
-	isFollowing := role.Following && !handle.Reprocessing.Gap(role.Publisher).Ad.Defined()
+	isWalking := role.Walks > role.Gaps && !h.Store.Skimmed.Progress(role.Publisher).Complete
+	isFollowing := role.Following && !h.Store.Reprocessing.Gap(role.Publisher).Ad.Defined()
 	return (isWalking || isFollowing) && role.LastError == ""
 }
 
 // selectPart returns the content that the store has of a requested part.
-func (h *Handler) selectPart(p Part) (_ storeapi.ChainPart, ok bool, err error) {
-	bulk := storeapi.Of(h.Store).Bulk
+func (h *Handler) selectPart(p Part) (_ store.ChainPart, ok bool, err error) {
+	bulk := h.Store.Bulk
 	if !p.OneRange && len(p.Stops) == 0 {
 		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
 		// If p.Pos is 0, the target runs an older release, or has not stored a backfill request yet. In both cases, the target cannot
@@ -142,7 +140,7 @@ func (h *Handler) addReadPoint(a *Answer, p Part) error {
 	if _, keeps := h.Store.Assignment(p.Publisher); !keeps {
 		return nil
 	}
-	bulk := storeapi.Of(h.Store).Bulk
+	bulk := h.Store.Bulk
 	point, ok, err := bulk.ReadPoint(p.Publisher)
 	if !ok {
 		return err

@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
 )
 
 // stalledAfter is how long a copy may make no progress before Progress.Now stops estimating the remaining time.
@@ -45,9 +45,9 @@ func (p *Progress) setPass(first, until, end uint64) {
 
 // add records that some multihashes were transferred. nextHash is the hash at which the transfer continues, or the zero
 // hash at the end. Hashes are uniformly distributed and sent in order, so nextHash also gives the fraction done.
-func (p *Progress) add(multihashes int, nextHash postings.Hash) {
+func (p *Progress) add(multihashes int, nextHash store.Hash) {
 	done := float64(binary.BigEndian.Uint64(nextHash[:8])) / math.MaxUint64
-	if nextHash == (postings.Hash{}) {
+	if nextHash == (store.Hash{}) {
 		done = 1
 	}
 	p.mu.Lock()

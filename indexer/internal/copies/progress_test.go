@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
 )
 
 func TestProgressHasNoEstimateUnlessTheCopyAdvances(t *testing.T) {
@@ -19,13 +19,13 @@ func TestProgressHasNoEstimateUnlessTheCopyAdvances(t *testing.T) {
 		}
 		time.Sleep(25 * time.Second)
 		expect("before any postings", 0)
-		p.add(1, postings.Hash{0x40})
+		p.add(1, store.Hash{0x40})
 		time.Sleep(5 * time.Second)
-		p.add(1, postings.Hash{0x80})
+		p.add(1, store.Hash{0x80})
 		expect("after a quarter in 5 seconds", 10)
 		time.Sleep(time.Minute)
 		expect("during a stall", 0)
-		p.add(1, postings.Hash{0xc0})
+		p.add(1, store.Hash{0xc0})
 		expect("after the stall", 32.5)
 	})
 }

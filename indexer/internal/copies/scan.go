@@ -9,8 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file scans the source's postings. A large index is divided into equal ranges of hashes, which several workers take in rotation. The
@@ -31,11 +30,11 @@ const (
 )
 
 // sendPostings sends the postings of the records in ids, in hash order from the given hash onward. It uses up to maxWorkers CPUs.
-func (h *Handler) sendPostings(from postings.Hash, ids *idSet, maxWorkers int, p *Progress, send func(frame) error) error {
-	s := scanner{bulk: storeapi.Of(h.Store).Bulk, ids: ids}
+func (h *Handler) sendPostings(from store.Hash, ids *idSet, maxWorkers int, p *Progress, send func(frame) error) error {
+	s := scanner{bulk: h.Store.Bulk, ids: ids}
 	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash. A resumed scan starts
 	// elsewhere, so first make one call at the zero hash, and discard its result.
-	if _, _, err := s.read(nil, postings.Hash{}, 0); err != nil {
+	if _, _, err := s.read(nil, store.Hash{}, 0); err != nil {
 		return err
 	}
 	counts, err := h.Store.Counts()
@@ -43,7 +42,7 @@ func (h *Handler) sendPostings(from postings.Hash, ids *idSet, maxWorkers int, p
 		return err
 	}
 	emit := func(f frame) error {
-		p.add(len(f.Postings)/postingBytes, postings.Hash(f.Next))
+		p.add(len(f.Postings)/postingBytes, store.Hash(f.Next))
 		return send(f)
 	}
 	size := counts.Postings + counts.Garbage
@@ -56,20 +55,20 @@ func (h *Handler) sendPostings(from postings.Hash, ids *idSet, maxWorkers int, p
 
 // scanner reads the selected postings of a store. It is safe for concurrent use.
 type scanner struct {
-	bulk storeapi.Bulk
+	bulk store.Bulk
 	ids  *idSet
 }
 
-func (s scanner) read(dst []postings.Posting, from postings.Hash, limit int) ([]postings.Posting, postings.Hash, error) {
+func (s scanner) read(dst []store.Posting, from store.Hash, limit int) ([]store.Posting, store.Hash, error) {
 	// One call of PostingsFrom reads only one page and returns quickly, so it needs no cancelable context.
 	return s.bulk.PostingsFrom(context.Background(), dst, from, limit, s.ids.lowest, s.ids.has)
 }
 
 // scan passes the frames from the given hash onward to emit, which must not retain them.
-func (s scanner) scan(from postings.Hash, emit func(frame) error) (err error) {
-	var ps []postings.Posting
+func (s scanner) scan(from store.Hash, emit func(frame) error) (err error) {
+	var ps []store.Posting
 	var encoded []byte
-	for more := true; more && err == nil; more = from != (postings.Hash{}) {
+	for more := true; more && err == nil; more = from != (store.Hash{}) {
 		if ps, from, err = s.read(ps[:0], from, postingsAtOnce); err != nil {
 			return err
 		}
@@ -80,7 +79,7 @@ func (s scanner) scan(from postings.Hash, emit func(frame) error) (err error) {
 }
 
 // appendEncoded appends postings in the format of frame.Postings.
-func appendEncoded(dst []byte, ps []postings.Posting) []byte {
+func appendEncoded(dst []byte, ps []store.Posting) []byte {
 	dst = slices.Grow(dst, len(ps)*postingBytes)
 	for i := range ps {
 		dst = binary.BigEndian.AppendUint64(append(dst, ps[i].Hash[:]...), ps[i].ID)
@@ -90,7 +89,7 @@ func appendEncoded(dst []byte, ps []postings.Posting) []byte {
 
 // scanInParallel is like scan, but divides the hashes into ranges, which the workers read in rotation. Each range consists of the hashes
 // that have the same first rangeBits bits.
-func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit func(frame) error) error {
+func (s scanner) scanInParallel(from store.Hash, workers, rangeBits int, emit func(frame) error) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	ctx, cancel := context.WithCancelCause(context.Background())
@@ -98,7 +97,7 @@ func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit
 
 	first, ranges := from.Prefix()>>(64-rangeBits), uint64(1)<<rangeBits
 	// startOf returns the first hash to scan in range number n. If n is one past the last range, the result is the zero hash.
-	startOf := func(n uint64) (start postings.Hash) {
+	startOf := func(n uint64) (start store.Hash) {
 		if n == first {
 			return from
 		}
@@ -125,7 +124,7 @@ func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit
 			if err := emit(f); err != nil {
 				return err
 			}
-			if postings.Hash(f.Next) == startOf(n+1) {
+			if store.Hash(f.Next) == startOf(n+1) {
 				n++
 			}
 		}
@@ -135,16 +134,16 @@ func (s scanner) scanInParallel(from postings.Hash, workers, rangeBits int, emit
 
 // scanRange sends the frames of the hashes [from, end) to out. In the last frame, Next equals the argument end. If end is the zero hash,
 // the range extends to the end of the index.
-func (s scanner) scanRange(ctx context.Context, from, end postings.Hash, out chan<- frame) (err error) {
-	isBeyond := func(h postings.Hash) bool { return end != postings.Hash{} && bytes.Compare(h[:], end[:]) >= 0 }
-	var ps []postings.Posting
+func (s scanner) scanRange(ctx context.Context, from, end store.Hash, out chan<- frame) (err error) {
+	isBeyond := func(h store.Hash) bool { return end != store.Hash{} && bytes.Compare(h[:], end[:]) >= 0 }
+	var ps []store.Posting
 	for done := false; !done; {
 		if ps, from, err = s.read(ps, from, 0); err != nil {
 			return err
 		}
-		done = from == postings.Hash{} || isBeyond(from)
+		done = from == store.Hash{} || isBeyond(from)
 		if done {
-			ps, from = slices.DeleteFunc(ps, func(p postings.Posting) bool { return isBeyond(p.Hash) }), end
+			ps, from = slices.DeleteFunc(ps, func(p store.Posting) bool { return isBeyond(p.Hash) }), end
 		} else if len(ps) < postingsAtOnce {
 			continue
 		}

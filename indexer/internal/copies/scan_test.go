@@ -11,9 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 func openStore(t *testing.T) *store.Store {
@@ -31,12 +29,12 @@ func TestParallelScanEqualsASequentialOne(t *testing.T) {
 	if err := fill(source, 200_000); err != nil {
 		t.Fatal(err)
 	}
-	s := scanner{bulk: storeapi.Of(source).Bulk, ids: new(idSet)}
+	s := scanner{bulk: source.Bulk, ids: new(idSet)}
 	for id := range uint64(190) {
 		s.ids.add(id)
 	}
 	// The first case has several frames in a range, and the last has ranges that end within a prefix.
-	for rangeBits, from := range map[int]postings.Hash{1: {0x20}, 10: {0xf0, 1, 2}, 18: {0xff, 0x80}} {
+	for rangeBits, from := range map[int]store.Hash{1: {0x20}, 10: {0xf0, 1, 2}, 18: {0xff, 0x80}} {
 		var got, want []byte
 		collectIn := func(all *[]byte) func(frame) error {
 			return func(f frame) error {
@@ -51,31 +49,31 @@ func TestParallelScanEqualsASequentialOne(t *testing.T) {
 	}
 
 	broken := errors.New("broken connection")
-	if err := s.scanInParallel(postings.Hash{}, 3, 10, func(frame) error { return broken }); !errors.Is(err, broken) {
+	if err := s.scanInParallel(store.Hash{}, 3, 10, func(frame) error { return broken }); !errors.Is(err, broken) {
 		t.Errorf("got %v, want the error of the connection", err)
 	}
-	if err := s.scanInParallel(postings.Hash{}, 3, 10, func(frame) error { return source.Close() }); !errors.Is(err, store.ErrClosed) {
+	if err := s.scanInParallel(store.Hash{}, 3, 10, func(frame) error { return source.Close() }); !errors.Is(err, store.ErrClosed) {
 		t.Errorf("got %v, want the error of the store", err)
 	}
 }
 
 // addSmallRecords adds records that each have one multihash, starting with multihashOf(1).
 func addSmallRecords(s *store.Store, count int) error {
-	l, err := storeapi.Of(s).Bulk.Loader("small")
+	l, err := s.Bulk.Loader("small")
 	if err != nil {
 		return err
 	}
-	var records []storeapi.LoadRecord
+	var records []store.LoadRecord
 	for n := range count {
-		records = append(records, storeapi.LoadRecord{
+		records = append(records, store.LoadRecord{
 			Publisher: benchPublisher, Provider: benchPublisher,
 			ContextID: []byte("small " + strconv.Itoa(n)), Metadata: []byte{0x80, 0x12}, Multihashes: 1,
 		})
 	}
 	ids, err := l.Add(records)
-	var ps []postings.Posting
+	var ps []store.Posting
 	for n, id := range ids {
-		ps = append(ps, postings.Posting{Hash: l.Hash(multihashOf(uint64(n + 1))), ID: id})
+		ps = append(ps, store.Posting{Hash: l.Hash(multihashOf(uint64(n + 1))), ID: id})
 	}
 	return errors.Join(err, l.Put(ps, nil), l.End())
 }
@@ -103,7 +101,7 @@ func TestPassesOfACopy(t *testing.T) {
 		err := errors.Join(
 			target.TakeOver([]store.Takeover{{Publisher: benchPublisher, From: "source", Time: time.Now(), Mark: benchTop, Height: 1}})[0],
 			target.Backfill(benchPublisher),
-			storeapi.Of(target).Bulk.FillByCopy(benchPublisher, benchTop.Ad, true),
+			target.Bulk.FillByCopy(benchPublisher, benchTop.Ad, true),
 			c.Run(t.Context(), cp, progress),
 		)
 		server.Close()

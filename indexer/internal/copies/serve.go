@@ -17,7 +17,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -150,7 +149,7 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 		return h.sendMerge(ctx, q, abort, send)
 	}
 	for id, to := range q.Taken {
-		if err := storeapi.Of(h.Store).Bulk.OffChainCopied(id, to); err != nil {
+		if err := h.Store.Bulk.OffChainCopied(id, to); err != nil {
 			return err
 		}
 	}
@@ -226,7 +225,7 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	}
 	for key, more := []byte(nil), true; more && err == nil; more = key != nil {
 		var f frame
-		if f.Ledger, key, err = storeapi.Of(h.Store).Bulk.LedgerOf(nil, want, key, recordsAtOnce); err == nil {
+		if f.Ledger, key, err = h.Store.Bulk.LedgerOf(nil, want, key, recordsAtOnce); err == nil {
 			err = send(f)
 		}
 	}
@@ -244,7 +243,7 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, progress *Pro
 	told := make(map[peer.ID]store.ProviderView)
 	for next := q.Record; until == 0; {
 		var f frame
-		if f.Records, next, err = storeapi.Of(h.Store).Bulk.RecordsOf(nil, want, next, recordsAtOnce); err != nil {
+		if f.Records, next, err = h.Store.Bulk.RecordsOf(nil, want, next, recordsAtOnce); err != nil {
 			return 0, err
 		}
 		for _, r := range f.Records {
@@ -268,7 +267,7 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, progress *Pro
 			until = next
 		}
 		if until != 0 {
-			f.Until, f.EndID = until, storeapi.Of(h.Store).Bulk.NextID()
+			f.Until, f.EndID = until, h.Store.Bulk.NextID()
 			progress.setPass(q.Record, f.Until, f.EndID)
 		}
 		if err := send(f); err != nil {
@@ -290,7 +289,7 @@ func (q Request) isFilledBy(ids *idSet) bool {
 //   - The provider's addresses and chain-level extended providers. These are sent only once per provider, which
 //     sentProviders tracks.
 //   - The extended providers of the record's context.
-func (h *Handler) addProvider(f *frame, r storeapi.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
+func (h *Handler) addProvider(f *frame, r store.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
 	view, known := sentProviders[r.Provider]
 	p := store.Provider{ID: r.Provider, Publisher: r.Publisher}
 	if !known {

@@ -12,10 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -75,17 +71,6 @@ func TestCopyRetryReplacesAbandonedOne(t *testing.T) {
 	}
 }
 
-// closingStore closes the store right after PartTo has looked up a part of a chain, so that later reads fail.
-type closingStore struct {
-	storeapi.Bulk
-	close func() error
-}
-
-func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (storeapi.ChainPart, bool, error) {
-	part, ok, err := s.Bulk.PartTo(publisher, top, mark, left)
-	return part, ok, errors.Join(err, s.close())
-}
-
 // TestCopyReadErrorIsNotAMissingPart checks that the source reports a read error, instead of omitting the affected part of the chain
 // from its response. The receiver retries after an error, but gives up on a part that the source no longer lists.
 func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
@@ -97,10 +82,8 @@ func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
 	if err := fill(s, 1); err != nil {
 		t.Fatal(err)
 	}
-	handle := storeapi.Of(s)
-	handle.Bulk = closingStore{handle.Bulk, s.Close}
 	h := &Handler{Store: s}
-	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}}, func() error { return nil })
+	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}}, s.Close) // closes it between the reads
 	if !errors.Is(err, store.ErrClosed) {
 		t.Errorf("got %d parts and the error %v, want %v", len(answer.Parts), err, store.ErrClosed)
 	}

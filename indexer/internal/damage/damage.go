@@ -19,7 +19,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,7 +34,7 @@ const (
 type state struct {
 	// Scrubbed is when the last pass of the scrub started, and Cursor is where it continues. Cursor is zero between passes.
 	Scrubbed time.Time
-	Cursor   storeapi.ScrubCursor `json:",omitzero"`
+	Cursor   store.ScrubCursor `json:",omitzero"`
 	// Rows describes the damage of the rows database, if the last scrub or check has found any.
 	Rows string `json:",omitempty"`
 	// Replace is true if the next start must replace the store. Contained is true if other members have reported all of its
@@ -43,7 +42,7 @@ type state struct {
 	Replace   bool `json:",omitzero"`
 	Contained bool `json:",omitzero"`
 	// Accepted lists the lost ranges that the store has forgotten, because an operator has marked it as complete.
-	Accepted []storeapi.Span `json:",omitempty"`
+	Accepted []store.Span `json:",omitempty"`
 	// Repairs has the times of the latest repairs.
 	Repairs []time.Time `json:",omitempty"`
 }
@@ -117,7 +116,7 @@ func (r *Record) Dropped() { r.checked.Store(new("")) }
 // Accept must be called before an operator marks the store as complete. If restoreLater is true, the Restorer still fetches the
 // lost ranges, and the indexer is Incomplete until then. Without a further loss, a second such call gives them up.
 func (r *Record) Accept(restoreLater bool) error {
-	loss, err := storeapi.Of(r.store).Damage.Lost()
+	loss, err := r.store.Damage.Lost()
 	if err != nil {
 		return err
 	}
@@ -142,9 +141,9 @@ func (r *Record) Accept(restoreLater bool) error {
 }
 
 // union returns the ranges in either list, sorted and without overlaps.
-func union(a, b []storeapi.Span) (merged []storeapi.Span) {
+func union(a, b []store.Span) (merged []store.Span) {
 	all := slices.Concat(a, b)
-	slices.SortFunc(all, func(x, y storeapi.Span) int { return cmp.Compare(x[0], y[0]) })
+	slices.SortFunc(all, func(x, y store.Span) int { return cmp.Compare(x[0], y[0]) })
 	for _, span := range all {
 		if last := len(merged) - 1; last >= 0 && span[0] <= merged[last][1] {
 			merged[last][1] = max(merged[last][1], span[1])

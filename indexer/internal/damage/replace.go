@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -146,7 +145,7 @@ func (r *Record) Replace(ctx context.Context, cfg store.Config) (*store.Store, e
 		if q.Anew || s.Replace && len(q.Damages) == 0 {
 			s.noteRepair(time.Now())
 		}
-		s.Replace, s.Contained, s.Rows, s.Cursor = false, false, "", storeapi.ScrubCursor{}
+		s.Replace, s.Contained, s.Rows, s.Cursor = false, false, "", store.ScrubCursor{}
 		if q.Anew {
 			s.Accepted = nil
 		}

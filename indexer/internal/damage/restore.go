@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // An attempt to restore lost postings has these steps:
@@ -54,8 +54,8 @@ type Restorer struct {
 
 // repair is the progress of restoring one loss.
 type repair struct {
-	loss  storeapi.Loss
-	spans []storeapi.Span // those of the loss, and those that an operator has accepted
+	loss  store.Loss
+	spans []store.Span // those of the loss, and those that an operator has accepted
 	// remaining lists the publishers whose postings may still be missing. The value is true if no member has more to offer now.
 	remaining map[peer.ID]bool
 }
@@ -118,7 +118,7 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 
 // noteLoss starts a new repair if there is a further loss.
 func (r *Restorer) noteLoss(current *repair) error {
-	damage := storeapi.Of(r.store).Damage
+	damage := r.store.Damage
 	loss, err := damage.Lost()
 	if err != nil {
 		return err
@@ -165,10 +165,10 @@ func (r *Restorer) fetch(ctx context.Context, current *repair, bounds map[peer.I
 			}
 		}
 	}
-	damage := storeapi.Of(r.store).Damage
+	damage := r.store.Damage
 	for url, publishers := range wanted {
 		lost := copies.Lost{Spans: current.spans, Publishers: publishers}
-		err := r.Client.FetchLost(ctx, url, lost, func(page []storeapi.RecordHashes) error { return damage.Restore(page, bounds) })
+		err := r.Client.FetchLost(ctx, url, lost, func(page []store.RecordHashes) error { return damage.Restore(page, bounds) })
 		if err != nil {
 			return fmt.Errorf("fetch them from %s: %w", url, err)
 		}
@@ -196,7 +196,7 @@ func (r *Restorer) finish(current *repair, described bool, askErr error) error {
 	restored := false
 	if len(current.remaining) == 0 && described {
 		var err error
-		if restored, err = storeapi.Of(r.store).Damage.MarkRestored(current.loss); err != nil {
+		if restored, err = r.store.Damage.MarkRestored(current.loss); err != nil {
 			return err
 		}
 	}

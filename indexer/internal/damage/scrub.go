@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 const (
@@ -45,7 +44,7 @@ func (r *Record) scrubWhenDue(ctx context.Context, interval time.Duration) error
 	}
 	for saved := time.Now(); ; {
 		start := time.Now()
-		next, found, err := storeapi.Of(r.store).Damage.Scrub(ctx, at)
+		next, found, err := r.store.Damage.Scrub(ctx, at)
 		if err != nil {
 			return err
 		}

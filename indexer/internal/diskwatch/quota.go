@@ -12,7 +12,7 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file divides the quota of the data directory. The store gets what the other files leave, and enforces that limit itself. The
@@ -36,7 +36,7 @@ func cacheBytes(quota, room float64) int64 {
 
 // quotaMeter measures the usage of the quota. Only one measurement runs at a time.
 type quotaMeter struct {
-	store    storeapi.Quota
+	store    store.Quota
 	bytes    int64
 	dataDir  string
 	excluded []string // directories that the walk leaves out
@@ -74,10 +74,10 @@ func (m *quotaMeter) measure(limit, kept float64) *disk.UsageStat {
 	return &disk.UsageStat{Total: uint64(m.bytes), Used: uint64(used), Free: uint64(max(m.bytes-used, 0))}
 }
 
-func (m *quotaMeter) storeLimits(limit, kept float64) storeapi.QuotaLimits {
+func (m *quotaMeter) storeLimits(limit, kept float64) store.QuotaLimits {
 	const unlimited = math.MaxInt64 / 4
 	if limit < 0 || m.bytes > unlimited {
-		return storeapi.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
+		return store.QuotaLimits{Content: unlimited, Chains: unlimited, Total: unlimited}
 	}
 	needed, _ := m.store.Usage()
 	total := m.bytes - m.otherBytes
@@ -87,7 +87,7 @@ func (m *quotaMeter) storeLimits(limit, kept float64) storeapi.QuotaLimits {
 	if kept > 0 {
 		chains = content + int64(float64(m.bytes)*chainsPercent/100)
 	}
-	return storeapi.QuotaLimits{Content: content, Chains: chains, Total: total - caches}
+	return store.QuotaLimits{Content: content, Chains: chains, Total: total - caches}
 }
 
 // directoryBytes returns the disk space of a directory without the excluded subdirectories. It ignores what it cannot read, such as

@@ -2,7 +2,7 @@ package diskwatch
 
 import (
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // Space describes the store in bytes of data, without the reserve that a quota keeps for compactions. Those are comparable between
@@ -17,7 +17,7 @@ type Space struct {
 func (s Space) Capacity() int64 { return s.Room + s.Used }
 
 // Space returns the last measurement. storeBytes is the size of the store's files.
-func (w *Watch) Space(storeBytes int64, quota storeapi.Quota) Space {
+func (w *Watch) Space(storeBytes int64, quota store.Quota) Space {
 	s, r := Space{Room: -1, Used: storeBytes}, w.last.Load()
 	ownOnly := w.IsOwnOnly()
 	for i := 0; i < len(r.volumes) && r.limit >= 0; i++ {

@@ -25,7 +25,7 @@ type volume struct {
 
 	usage    disk.UsageStat // in bytes
 	reserved uint64         // the part of the usage of a quota that is reserved for compactions
-	ledger   uint64         // the part of the usage of a quota that is the ledger; see storeapi.Quota.LedgerBytes
+	ledger   uint64         // the part of the usage of a quota that is the ledger; see store.Quota.LedgerBytes
 	pinned   pinned
 	known    bool // usage was measured
 	growth   growth.Forecast

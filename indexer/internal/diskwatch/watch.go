@@ -23,7 +23,7 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // statTimeout is how long a check waits for a file system to report its usage. A healthy one answers within a
@@ -38,9 +38,9 @@ type Store interface {
 	Unfreeze() error
 }
 
-// Inventory is the part of storeapi.Inventory that a Watch needs.
+// Inventory is the part of store.Inventory that a Watch needs.
 type Inventory interface {
-	Quota() storeapi.Quota
+	Quota() store.Quota
 	SetFreezeReason(why string) error
 }
 

@@ -20,7 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 const gib = 1 << 30
@@ -67,15 +67,15 @@ func (f *fakeStore) Unfreeze() error {
 
 func (f *fakeStore) SetFreezeReason(why string) error { return f.FreezeFor(f.frozen, why) }
 
-func (f *fakeStore) Quota() storeapi.Quota { return fakeQuota{store: f} }
+func (f *fakeStore) Quota() store.Quota { return fakeQuota{store: f} }
 
 // fakeQuota reports the size of a fakeStore, and enforces nothing.
 type fakeQuota struct {
-	storeapi.Quota
+	store.Quota
 	store *fakeStore
 }
 
-func (fakeQuota) SetLimits(storeapi.QuotaLimits) {}
+func (fakeQuota) SetLimits(store.QuotaLimits) {}
 
 func (q fakeQuota) LedgerBytes() int64 { return q.store.ledger }
 

@@ -24,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/network/httpath"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -140,11 +139,11 @@ func (h *Handover) Follow(publisher peer.AddrInfo) {
 
 // SkipAhead is like TakeOver, but for a publisher that the indexer already owns. The indexer's open range ends at its old checkpoint, and
 // a new range starts at the checkpoint in t.
-func (h *Handover) SkipAhead(t store.Takeover, order storeapi.Order, contact Contact) error {
+func (h *Handover) SkipAhead(t store.Takeover, order store.Order, contact Contact) error {
 	h.cfg.Ingester.Forget(t.Publisher)
 	defer h.Follow(contact.AddrInfo)
-	point := storeapi.ReadPoint{Ad: t.Mark.Ad, Height: t.Height, Chain: t.Place.Chain, ChainHeight: t.Place.Height}
-	if err := storeapi.Of(h.cfg.Store).Bulk.SkipAhead(t.Publisher, point, order, t.Time); err != nil {
+	point := store.ReadPoint{Ad: t.Mark.Ad, Height: t.Height, Chain: t.Place.Chain, ChainHeight: t.Place.Height}
+	if err := h.cfg.Store.Bulk.SkipAhead(t.Publisher, point, order, t.Time); err != nil {
 		return err
 	}
 	h.cfg.Log.Info("continuing from the checkpoint of another replica", "publisher", t.Publisher, "height", t.Height)

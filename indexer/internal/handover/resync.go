@@ -7,7 +7,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,7 +34,7 @@ func (h *Handover) PrepareResync(ctx context.Context, publisher peer.ID, role st
 	case role == store.RoleOwner:
 		h.cfg.Ingester.Forget(publisher)
 		defer h.Follow(peer.AddrInfo{ID: publisher})
-		return false, storeapi.Of(h.cfg.Store).Bulk.RestartChain(publisher, time.Now())
+		return false, h.cfg.Store.Bulk.RestartChain(publisher, time.Now())
 	}
 	errs, err := h.ReleaseAll(ctx, []peer.ID{publisher})
 	if err != nil {
@@ -60,12 +59,12 @@ func (h *Handover) AbandonResync(publisher peer.ID, providers []peer.ID) error {
 
 func (h *Handover) disclaim(publisher peer.ID) error {
 	h.cfg.Log.Info("cannot restore deleted content after a handoff; leaving it to other indexers", "publisher", publisher)
-	return storeapi.Of(h.cfg.Store).Bulk.DisclaimRanges(publisher, time.Now())
+	return h.cfg.Store.Bulk.DisclaimRanges(publisher, time.Now())
 }
 
 // examineProviders reports whether an operator has deleted any provider of a publisher, and whether any of them has content.
 func (h *Handover) examineProviders(publisher peer.ID, providers []peer.ID) (anyDeleted, anyContent bool, err error) {
-	inventory := storeapi.Of(h.cfg.Store).Inventory
+	inventory := h.cfg.Store.Inventory
 	for _, provider := range slices.Concat(providers, []peer.ID{publisher}) {
 		deleted, err := inventory.WasDeleted(publisher, provider)
 		if err != nil {

@@ -24,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/advice"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -72,7 +71,7 @@ type Config struct {
 	Count        func() int // returns the length of Publishers
 	Progress     func(peer.ID) store.Progress
 	Awaited      func(peer.ID) bool // reports whether an announced ad has not reached the store yet
-	Reprocessing func(peer.ID) storeapi.ReprocessingGap
+	Reprocessing func(peer.ID) store.ReprocessingGap
 	Registerer   prometheus.Registerer
 }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -29,7 +28,7 @@ func (l lagBook) watch(now *time.Time) *Watch {
 		Publishers:   func() []peer.ID { return slices.Collect(maps.Keys(l)) },
 		Progress:     func(id peer.ID) store.Progress { return l[id] },
 		Awaited:      func(id peer.ID) bool { return id == "awaited" },
-		Reprocessing: func(peer.ID) storeapi.ReprocessingGap { return storeapi.ReprocessingGap{} },
+		Reprocessing: func(peer.ID) store.ReprocessingGap { return store.ReprocessingGap{} },
 	})
 	w.now = func() time.Time { return *now }
 	return w

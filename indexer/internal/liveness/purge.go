@@ -8,7 +8,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -45,7 +44,7 @@ func (t *Tracker) runPurges(ctx context.Context) {
 // purge deletes the rows and the entries of the publishers that the indexer neither stores nor polls any more. It returns those that the
 // store still needs. They are the argument of the next call, which then reads the store only if there are others.
 func (t *Tracker) purge(ctx context.Context, keptBefore []peer.ID) (kept []peer.ID) {
-	inventory := storeapi.Of(t.store).Inventory
+	inventory := t.store.Inventory
 	departed := slices.DeleteFunc(inventory.Departed(), func(id peer.ID) bool {
 		st := t.State(id)
 		isPolled := st.Phase == store.PhaseRemoved && len(st.Addrs) > 0 && t.cfg.withOverrides(st).Interval > 0

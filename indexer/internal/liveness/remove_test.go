@@ -8,7 +8,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -183,7 +182,7 @@ func TestDepartedPublisherIsPurgedAfterItsLastPoll(t *testing.T) {
 	w.publish(1)
 	isKnownAfter := func(d time.Duration) bool {
 		w.pass(d)
-		if err := errors.Join(storeapi.Of(w.store).Inventory.SweepReleased(t.Context(), false), w.store.Compact(t.Context())); err != nil {
+		if err := errors.Join(w.store.Inventory.SweepReleased(t.Context(), false), w.store.Compact(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		w.tracker.purge(t.Context(), nil)

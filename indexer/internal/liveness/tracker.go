@@ -27,7 +27,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -158,7 +157,7 @@ func Open(cfg Config) (*Tracker, error) { return open(cfg, time.Now) }
 func open(cfg Config, now func() time.Time) (*Tracker, error) {
 	t := &Tracker{
 		store:    cfg.Store,
-		changes:  storeapi.Of(cfg.Store).Changes,
+		changes:  cfg.Store.ChangeLog,
 		allow:    cfg.Admit,
 		pool:     cfg.Pool,
 		head:     cfg.Head,

@@ -24,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/base/memo"
 	"github.com/signpost-index/signpost/internal/content/selection"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -43,7 +42,6 @@ type Config struct {
 
 // Finder serves lookups from this indexer's store. It never writes.
 type Finder struct {
-	selection.Native
 	*shared
 	// forRelay restricts lookups to the records stored for a storetheindex daemon (relayed records). The indexer's
 	// policy does not apply to these records, because storetheindex has its own policy.
@@ -54,7 +52,7 @@ type Finder struct {
 type shared struct {
 	cfg Config
 	// records finds the records of multihashes in the store.
-	records storeapi.Lookups
+	records *store.Lookups
 	// seenProviders caches the registry entries that lookups have read recently.
 	seenProviders *lru.Cache[peer.ID, *seenProvider]
 	extendedPeers memo.Last[struct{}, extendedPeers]
@@ -62,7 +60,7 @@ type shared struct {
 
 // New returns a Finder with empty caches.
 func New(cfg Config) Finder {
-	s := &shared{cfg: cfg, records: storeapi.Of(cfg.Store).Lookups}
+	s := &shared{cfg: cfg, records: cfg.Store.Lookups}
 	s.seenProviders, _ = lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
 	s.extendedPeers.Age, s.extendedPeers.Rest = extendedFor, extendedRestFactor
 	return Finder{shared: s}

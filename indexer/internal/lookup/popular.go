@@ -12,7 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/content/selection"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // This file answers lookups of popular multihashes without reading all of their records.
@@ -77,7 +77,7 @@ func (f Finder) selectPopular(
 type popularLookup struct {
 	finder  Finder
 	query   *selection.Query
-	records storeapi.Popular
+	records store.Popular
 	omitted selection.Omitted
 
 	groups    []wantedGroup
@@ -88,10 +88,10 @@ type popularLookup struct {
 
 // wantedGroup is a visible group of records with at least one result that passes the query's filters.
 type wantedGroup struct {
-	*storeapi.Group
+	*store.Group
 	origin recordOrigin
-	refs   []storeapi.Ref // the records that may match the query, newest first
-	needed int            // how many of these records can yield results for the chosen providers
+	refs   []store.Ref // the records that may match the query, newest first
+	needed int         // how many of these records can yield results for the chosen providers
 }
 
 // wantedProvider is a provider or extended provider with at least one result that passes the query's filters.
@@ -180,7 +180,7 @@ func (l *popularLookup) addGroup(g wantedGroup, results []find.ProviderResult) {
 func contextFingerprints(q *selection.Query) map[uint32]bool {
 	set := make(map[uint32]bool, len(q.Contexts))
 	for _, id := range q.Contexts {
-		set[storeapi.Fingerprint(id)] = true
+		set[store.Fingerprint(id)] = true
 	}
 	return set
 }
@@ -197,11 +197,11 @@ func maxDepth(q *selection.Query) int {
 
 // wantedRefs applies q.Contexts and q.Distinct to the records of a group. It may stop once it has more than maxDepth(q)
 // records. It does not modify refs, but may return it.
-func wantedRefs(refs []storeapi.Ref, contexts map[uint32]bool, q *selection.Query) []storeapi.Ref {
+func wantedRefs(refs []store.Ref, contexts map[uint32]bool, q *selection.Query) []store.Ref {
 	if len(contexts) == 0 && (!q.Distinct || len(refs) == 1) {
 		return refs
 	}
-	var wanted []storeapi.Ref
+	var wanted []store.Ref
 	seen := make(map[uint32]bool)
 	limit := maxDepth(q)
 	for i := 0; i < len(refs) && len(wanted) <= limit; i++ {
@@ -279,7 +279,7 @@ func (l *popularLookup) depth() int {
 // read reads up to depth records of each group, newest first, and returns the results that match the query. complete is
 // false if any of these records has been modified since the store built the groups.
 func (l *popularLookup) read(depth int) (results []find.ProviderResult, complete bool, err error) {
-	var unread []storeapi.Ref
+	var unread []store.Ref
 	for i := range l.groups {
 		g := &l.groups[i]
 		if g.needed > depth {

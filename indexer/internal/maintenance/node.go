@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // Node implements admin.Node.
@@ -30,7 +29,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.AwaySeconds = o.cfg.AwayFor().Seconds()
 	s.Copies = o.cfg.Copier.Progress()
 	s.Following = o.cfg.Follower.Status()
-	s.Publishers, s.PendingAds = storeapi.Of(st).Inventory.Counts()
+	s.Publishers, s.PendingAds = st.Inventory.Counts()
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()
 	s.Damaged = o.cfg.Damage.Detail() != ""
 	s.Compares = o.cfg.Recent != nil

@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/features/metering"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -136,7 +135,7 @@ func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 // count computes the counts of a store.
 func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
 	start := time.Now()
-	counts, multihashes, err := storeapi.Of(st).Bulk.Metering(ctx)
+	counts, multihashes, err := st.Bulk.Metering(ctx)
 	if err != nil {
 		return nil, err
 	}

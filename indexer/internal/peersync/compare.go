@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -67,7 +66,7 @@ func (r *Repairer) HasCompared(id, publisher peer.ID) bool {
 		return theirs.Version > 0
 	}
 	digest := theirs.Publishers[i].GivenUp
-	return digest == "" || digest == storeapi.Of(r.cfg.Store).Rejections.Digest(publisher) ||
+	return digest == "" || digest == r.cfg.Store.Rejections.Digest(publisher) ||
 		slices.Contains(r.Compared()[publisher], digest)
 }
 
@@ -154,12 +153,12 @@ func (r *Repairer) setCompared(digests map[peer.ID][]string) {
 	r.digests.Store(&digests)
 	for publisher, list := range digests {
 		if !slices.Equal(before[publisher], list) {
-			storeapi.Of(r.cfg.Store).Changes.Note(publisher)
+			r.cfg.Store.ChangeLog.Note(publisher)
 		}
 	}
 	for publisher := range before {
 		if digests[publisher] == nil {
-			storeapi.Of(r.cfg.Store).Changes.Note(publisher)
+			r.cfg.Store.ChangeLog.Note(publisher)
 		}
 	}
 }
@@ -173,7 +172,7 @@ func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
 	at := st.ProgressSummary(publisher)
 	_, reprocessing, _ := st.Revisit(publisher) // examine reports an unreadable store
 	holds := role.Role == store.RoleHolder
-	givenUp := storeapi.Of(st).Rejections.Digest(publisher)
+	givenUp := st.Rejections.Digest(publisher)
 	return applied{at.Mark.Ad, at.AppliedCount, givenUp, role.Time, holds, reprocessing, st.Frozen()}, true
 }
 
@@ -184,7 +183,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 	if err != nil {
 		return previous, err
 	}
-	keys, err := storeapi.Of(r.cfg.Store).Bulk.Applied(publisher, list.Keys)
+	keys, err := r.cfg.Store.Bulk.Applied(publisher, list.Keys)
 	if err != nil {
 		return previous, err
 	}
@@ -196,7 +195,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 	// A copy of an off-chain part needs room for the whole chain. If the chain is divided, the member gets those ranges instead, unless it
 	// has given up. Until then, its failures do not count as examined.
 	if len(keys) > 0 && list.GivenUp == "" {
-		claimed, err := storeapi.Of(r.cfg.Store).Bulk.Claims(publisher, keys, theirs.Divided)
+		claimed, err := r.cfg.Store.Bulk.Claims(publisher, keys, theirs.Divided)
 		if err != nil {
 			return previous, err
 		}
@@ -212,7 +211,7 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 		e.keys, e.name = previous.keys, previous.name
 	}
 	if slices.ContainsFunc(keys, func(key []byte) bool { return !e.keys[string(key)] }) {
-		if e.name, err = storeapi.Of(r.cfg.Store).Bulk.NameUnserved(publisher, keys); err != nil {
+		if e.name, err = r.cfg.Store.Bulk.NameUnserved(publisher, keys); err != nil {
 			return previous, err
 		}
 		e.keys = make(map[string]bool, len(keys))

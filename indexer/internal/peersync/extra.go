@@ -11,7 +11,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -25,13 +24,13 @@ import (
 type extraList struct {
 	role   time.Time
 	digest string // empty if the advertisements cannot be listed
-	ads    storeapi.ExtraAds
+	ads    store.ExtraAds
 }
 
 // extraCheck is the result of looking up another member's extra advertisements.
 type extraCheck struct {
 	digest string
-	ads    storeapi.ExtraAds
+	ads    store.ExtraAds
 	ours   applied
 	has    bool
 }
@@ -92,7 +91,7 @@ func (r *Repairer) listExtraAds(ctx context.Context) error {
 	if len(roles) == 0 {
 		return nil
 	}
-	lists, err := storeapi.Of(r.cfg.Store).Merger.ListExtraAds(ctx, slices.Collect(maps.Keys(roles)), ctx.Err)
+	lists, err := r.cfg.Store.Merger.ListExtraAds(ctx, slices.Collect(maps.Keys(roles)), ctx.Err)
 	if err != nil {
 		return err
 	}
@@ -102,12 +101,12 @@ func (r *Repairer) listExtraAds(ctx context.Context) error {
 			list.ads, list.digest = ads, digestOfExtra(ads)
 		}
 		r.failed.setExtra(publisher, list)
-		storeapi.Of(r.cfg.Store).Changes.Note(publisher)
+		r.cfg.Store.ChangeLog.Note(publisher)
 	}
 	return nil
 }
 
-func digestOfExtra(ads storeapi.ExtraAds) string {
+func digestOfExtra(ads store.ExtraAds) string {
 	return digestOf(slices.Concat([][]byte{ads.After.Bytes()}, ads.Keys))
 }
 
@@ -152,8 +151,8 @@ func (r *Repairer) checkExtra(ctx context.Context, m *member, theirs failure, ou
 		if err != nil || list.Extra == nil {
 			return previous, err
 		}
-		if len(list.Extra.Keys) > storeapi.MaxExtraAds {
-			return previous, fmt.Errorf("indexer %s has listed more than %d ads", m.id, storeapi.MaxExtraAds)
+		if len(list.Extra.Keys) > store.MaxExtraAds {
+			return previous, fmt.Errorf("indexer %s has listed more than %d ads", m.id, store.MaxExtraAds)
 		}
 		check.ads, check.digest = *list.Extra, digestOfExtra(*list.Extra)
 	}
@@ -161,7 +160,7 @@ func (r *Repairer) checkExtra(ctx context.Context, m *member, theirs failure, ou
 		return previous, nil
 	}
 	var err error
-	if check.has, err = storeapi.Of(r.cfg.Store).Merger.HasExtraAds(theirs.Publisher, check.ads); err != nil {
+	if check.has, err = r.cfg.Store.Merger.HasExtraAds(theirs.Publisher, check.ads); err != nil {
 		return previous, err
 	}
 	return check, nil
@@ -179,7 +178,7 @@ func (r *Repairer) setMatches(matches map[peer.ID]extraMatches) {
 	for _, changed := range []map[peer.ID]extraMatches{before, matches} {
 		for publisher := range changed {
 			if a, b := before[publisher], matches[publisher]; !a.role.Equal(b.role) || !slices.Equal(a.digests, b.digests) {
-				storeapi.Of(r.cfg.Store).Changes.Note(publisher)
+				r.cfg.Store.ChangeLog.Note(publisher)
 			}
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,13 +40,12 @@ type failureFeed struct {
 }
 
 func newFailureFeed(st *store.Store, downSince func(peer.ID) time.Time) *failureFeed {
-	handle := storeapi.Of(st)
-	candidates := changetrack.NewSubset(handle.Changes, st.Publishers, func(id peer.ID) bool {
+	candidates := changetrack.NewSubset(st.ChangeLog, st.Publishers, func(id peer.ID) bool {
 		_, assigned := st.Assignment(id)
 		if !assigned {
 			return false
 		}
-		return handle.Rejections.Digest(id) != "" || handle.Inventory.Unfinished(id) || st.ProgressSummary(id).AppliedCount > 0
+		return st.Rejections.Digest(id) != "" || st.Inventory.Unfinished(id) || st.ProgressSummary(id).AppliedCount > 0
 	})
 	return &failureFeed{store: st, downSince: downSince, started: time.Now(), candidates: candidates, extra: make(map[peer.ID]extraList)}
 }
@@ -64,7 +62,7 @@ func (f *failureFeed) get() (failures, <-chan struct{}) {
 
 // update reads the failures from the store. After an error, the previous ones stay in effect.
 func (f *failureFeed) update() error {
-	tally := storeapi.Of(f.store).Rejections
+	tally := f.store.Rejections
 	if !tally.Complete() {
 		return nil
 	}
@@ -79,7 +77,7 @@ func (f *failureFeed) update() error {
 		role, _ := f.store.Assignment(id)
 		one := failure{Publisher: id, GivenUp: tally.Digest(id), Retried: digestOf(retried), Extra: f.extraOf(role).digest}
 		one.Stuck = role.Role == store.RoleOwner && (len(retried) > 0 || f.hasLastingGap(id))
-		one.Divided = len(retried) > 0 && storeapi.Of(f.store).Bulk.IsDivided(id)
+		one.Divided = len(retried) > 0 && f.store.Bulk.IsDivided(id)
 		if one != (failure{Publisher: id}) {
 			all = append(all, one)
 		}
@@ -111,7 +109,7 @@ func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	backlog, err := f.backlog(publisher)
 	for _, ad := range backlog {
 		if down || keepsFailing(ad.Trouble) {
-			keys = append(keys, storeapi.Of(f.store).Bulk.LedgerKey(ad.Ad))
+			keys = append(keys, f.store.Bulk.LedgerKey(ad.Ad))
 		}
 	}
 	return keys, err
@@ -179,7 +177,7 @@ func (f *failureFeed) backlog(publisher peer.ID) ([]store.PendingAd, error) {
 
 // list returns all of a publisher's advertisements that this indexer could not fetch, and its extra advertisements if they are listed.
 func (f *failureFeed) list(publisher peer.ID) (failedAds, error) {
-	keys, digest := storeapi.Of(f.store).Rejections.GivenUp(publisher)
+	keys, digest := f.store.Rejections.GivenUp(publisher)
 	retried, err := f.retriedAds(publisher)
 	list := failedAds{GivenUp: digest, Retried: digestOf(retried), Keys: append(keys, retried...)}
 	role, _ := f.store.Assignment(publisher)

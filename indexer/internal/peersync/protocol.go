@@ -41,7 +41,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/recent"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // Prefix is the common prefix of the paths that Repairer.Handler serves.
@@ -85,7 +85,7 @@ type failure struct {
 	Retried   string `json:",omitempty"` // a digest of those that it still retries
 	Stuck     bool   `json:",omitempty"` // its checkpoint has been waiting for an advertisement for at least failingFor
 	Extra     string `json:",omitempty"` // see admin.PublisherRole.ExtraAds
-	Divided   bool   `json:",omitempty"` // it retries advertisements, and cannot copy the whole chain; see storeapi.Spans.IsDivided
+	Divided   bool   `json:",omitempty"` // it retries advertisements, and cannot copy the whole chain; see store.Bulk.IsDivided
 }
 
 func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher) }
@@ -93,9 +93,9 @@ func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher
 // failedAds is the response of failedPath.
 type failedAds struct {
 	GivenUp string
-	Retried string             `json:",omitempty"`
-	Keys    [][]byte           // ledger keys of the advertisements that it has given up or still retries
-	Extra   *storeapi.ExtraAds `json:",omitempty"`
+	Retried string          `json:",omitempty"`
+	Keys    [][]byte        // ledger keys of the advertisements that it has given up or still retries
+	Extra   *store.ExtraAds `json:",omitempty"`
 }
 
 // change names a publisher that has new blocks, and the newest advertisement that the member knows.

@@ -20,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/recent"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -205,7 +204,7 @@ func (r *Repairer) compareAll() (due []result) {
 		r.next = 0
 		return nil
 	}
-	own := storeapi.Of(r.cfg.Store).Changes.Since(r.next)
+	own := r.cfg.Store.ChangeLog.Since(r.next)
 	r.next = own.Next
 	for p := range before {
 		own.Publishers = append(own.Publishers, p.publisher)
@@ -248,7 +247,7 @@ func (r *Repairer) stateOf(publisher peer.ID) state {
 		failedAt: failedAt,
 		failing:  lastError != "" || len(st.PublisherAddrs(publisher)) == 0,
 	}
-	for _, count := range storeapi.Of(st).Rejections.Counts(publisher) {
+	for _, count := range st.Rejections.Counts(publisher) {
 		if !count.Policy {
 			s.rejected += count.Ads
 		}

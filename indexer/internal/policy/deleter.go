@@ -11,7 +11,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,7 +32,7 @@ type Deleter struct {
 // Check makes the deletions that are due. It must not be called concurrently.
 func (d *Deleter) Check(ctx context.Context) {
 	current, last := d.Policy.Pool(), d.checked.Load()
-	providers := storeapi.Of(d.Store).Inventory.ProviderVersion()
+	providers := d.Store.Inventory.ProviderVersion()
 	if current == last && providers == d.providers {
 		return
 	}

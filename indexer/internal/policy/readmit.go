@@ -5,7 +5,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -37,7 +36,7 @@ type conditions struct {
 
 // Check makes the requests that are due. It must not be called concurrently.
 func (r *Readmitter) Check() {
-	tally, current := storeapi.Of(r.Store).Rejections, r.Policy.current.Load()
+	tally, current := r.Store.Rejections, r.Policy.current.Load()
 	if !tally.Complete() {
 		return
 	}

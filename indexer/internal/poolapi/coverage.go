@@ -12,7 +12,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -90,7 +89,7 @@ func (k *Keeper) updateCoverage() error {
 		r.frozen, r.replicated = c.Frozen, replicated
 		r.invalidate()
 	}
-	storeapi.Of(k.cfg.Store).Changes.Note(k.notice.expire()...)
+	k.cfg.Store.ChangeLog.Note(k.notice.expire()...)
 	changes := r.changes()
 	compared := k.cfg.Repairer.Compared()
 	states, ended, err := r.update(changes, func(st store.RoleState) *admin.CoveredPublisher {
@@ -137,7 +136,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable && !k.cfg.Policy.Pool().Denies(st.Publisher)
 	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
 	p.Reading = st.Walks > st.Gaps
-	skimmed := storeapi.Of(k.cfg.Store).Skimmed.Progress(st.Publisher)
+	skimmed := k.cfg.Store.Skimmed.Progress(st.Publisher)
 	p.Ahead += skimmed.Ads
 	p.Walking = p.Walking && !skimmed.Complete
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height

@@ -6,7 +6,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -16,7 +15,7 @@ func (k *Keeper) dividedLayout(st store.RoleState, layout *admin.Layout) *admin.
 	if (holdings.Part{Ranges: apiform.Ranges(st.Ranges), Layout: layout, OffChain: st.OffChainParts}).MayCrossFork() {
 		return layout
 	}
-	sections, err := storeapi.Of(k.cfg.Store).Bulk.Divide(st.Publisher, k.cfg.PoolMap.View().Boundaries()[st.Publisher])
+	sections, err := k.cfg.Store.Bulk.Divide(st.Publisher, k.cfg.PoolMap.View().Boundaries()[st.Publisher])
 	if err != nil || len(sections) == 0 {
 		return layout // it is also correct without them
 	}

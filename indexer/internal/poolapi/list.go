@@ -8,7 +8,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -107,7 +106,7 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 	if k.cfg.Repairer != nil {
-		role.GivenUp = storeapi.Of(k.cfg.Store).Rejections.Digest(st.Publisher)
+		role.GivenUp = k.cfg.Store.Rejections.Digest(st.Publisher)
 		// Retried also depends on the time. The publisher is then lagging, and so is noted at each measurement of the lag.
 		role.Retried = k.cfg.Repairer.Retried(st)
 		role.ExtraAds, role.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)

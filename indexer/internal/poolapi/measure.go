@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/measure"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // measureTime limits the scan for one request, so that the response arrives well within the timeouts of the admin API.
@@ -23,7 +23,7 @@ func (k *Keeper) Measure(ctx context.Context, request measure.Request) (measure.
 		return measure.Response{}, fmt.Errorf("%w: %d parts, want at most %d", admin.ErrBadRequest, len(request.Parts), measure.MaxParts)
 	}
 	response := measure.Response{Entries: make([]int64, len(request.Parts))}
-	var counters []storeapi.Counter
+	var counters []store.Counter
 	for i, p := range request.Parts {
 		has, err := k.selectContent(p)
 		if err != nil {
@@ -33,16 +33,16 @@ func (k *Keeper) Measure(ctx context.Context, request measure.Request) (measure.
 			response.Entries[i] = measure.Absent
 			continue
 		}
-		counters = append(counters, storeapi.Counter{Publisher: p.Publisher, Has: has, Entries: &response.Entries[i]})
+		counters = append(counters, store.Counter{Publisher: p.Publisher, Has: has, Entries: &response.Entries[i]})
 	}
 	ctx, cancel := context.WithTimeout(ctx, measureTime)
 	defer cancel()
 	var err error
-	response.Next, err = storeapi.Of(k.cfg.Store).Bulk.CountFrom(ctx, request.Cursor, counters)
+	response.Next, err = k.cfg.Store.Bulk.CountFrom(ctx, request.Cursor, counters)
 	return response, err
 }
 
-// selectContent returns the equivalent of storeapi.ChainPart.Has for a part, or nil if the store does not have all of it.
+// selectContent returns the equivalent of store.ChainPart.Has for a part, or nil if the store does not have all of it.
 func (k *Keeper) selectContent(p measure.Part) (func(first, last uint64) bool, error) {
 	from, fromErr := parseBound(p.From)
 	to, toErr := parseBound(p.To)
@@ -62,7 +62,7 @@ func (k *Keeper) selectContent(p measure.Part) (func(first, last uint64) bool, e
 		return func(first, _ uint64) bool { return first <= uint64(end.Pos) }, nil
 	}
 	if p.Reclaimable {
-		if !storeapi.Of(k.cfg.Store).Bulk.MayReclaim(p.Publisher, storeapi.Section{From: from, To: to}) {
+		if !k.cfg.Store.Bulk.MayReclaim(p.Publisher, store.Section{From: from, To: to}) {
 			return nil, nil
 		}
 		if ok, err := k.lacksOnlyRemovedContent(p.Publisher); !ok {
@@ -73,7 +73,7 @@ func (k *Keeper) selectContent(p measure.Part) (func(first, last uint64) bool, e
 	if from.Defined() {
 		stops = append(stops, from)
 	}
-	section, found, err := storeapi.Of(k.cfg.Store).Bulk.SectionTo(p.Publisher, to, to, stops)
+	section, found, err := k.cfg.Store.Bulk.SectionTo(p.Publisher, to, to, stops)
 	if !found || section.From != from {
 		return nil, err
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // releaseNotice warns frontends before the indexer deletes a replica. Otherwise they could query only this indexer, because its
@@ -138,7 +137,7 @@ func (k *Keeper) AnnounceRelease(_ context.Context, publishers []peer.ID) ([]adm
 		return nil, err
 	}
 	k.notice.give()
-	storeapi.Of(k.cfg.Store).Changes.Note(k.notice.name(publishers)...)
+	k.cfg.Store.ChangeLog.Note(k.notice.name(publishers)...)
 	return k.outcomes(publishers, nil), nil
 }
 
@@ -157,7 +156,7 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 	for _, id := range publishers {
 		k.notice.withdrawn.Store(id, true)
 	}
-	storeapi.Of(k.cfg.Store).Changes.Note(publishers...)
+	k.cfg.Store.ChangeLog.Note(publishers...)
 	err := k.notice.during(ctx, holdings.ReleaseNoticeDelay, release)
 	if ctx.Err() != nil {
 		k.notice.give() // an older assigner announces nothing, and its timeout is shorter than the wait, so let its retry succeed
@@ -165,6 +164,6 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 	for _, id := range publishers {
 		k.notice.withdrawn.Delete(id)
 	}
-	storeapi.Of(k.cfg.Store).Changes.Note(publishers...)
+	k.cfg.Store.ChangeLog.Note(publishers...)
 	return err
 }

@@ -30,7 +30,6 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -222,8 +221,8 @@ func (k *Keeper) errorText(id peer.ID, err error) string {
 	case errors.Is(err, store.ErrNotFound):
 		return "not owned or held here"
 	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid),
-		errors.Is(err, storeapi.ErrUnplaced), errors.Is(err, storeapi.ErrChainBusy), errors.Is(err, admin.ErrBusy),
-		errors.Is(err, storeapi.ErrNoSlot), errors.Is(err, liveness.ErrNotExpired):
+		errors.Is(err, store.ErrUnplaced), errors.Is(err, store.ErrChainBusy), errors.Is(err, admin.ErrBusy),
+		errors.Is(err, store.ErrNoSlot), errors.Is(err, liveness.ErrNotExpired):
 		return err.Error()
 	}
 	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)

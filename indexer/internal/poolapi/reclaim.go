@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/reclaim"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // Reclaim drops and extends empty ranges; see package reclaim.
@@ -34,7 +34,7 @@ func (k *Keeper) reclaim(r reclaim.Request) error {
 	if err := errors.Join(fromErr, toErr, newFromErr); err != nil {
 		return fmt.Errorf("%w: a range of %s: %w", admin.ErrBadRequest, r.Publisher, err)
 	}
-	bulk, section := storeapi.Of(k.cfg.Store).Bulk, storeapi.Section{From: from, To: to}
+	bulk, section := k.cfg.Store.Bulk, store.Section{From: from, To: to}
 	if r.Extend {
 		return bulk.ExtendRange(r.Publisher, section, newFrom)
 	}
@@ -48,7 +48,7 @@ func (k *Keeper) lacksOnlyRemovedContent(publisher peer.ID) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	deleted, err := storeapi.Of(k.cfg.Store).Inventory.WasDeleted(publisher, publisher)
+	deleted, err := k.cfg.Store.Inventory.WasDeleted(publisher, publisher)
 	if err != nil || deleted || k.cfg.Damage.Detail() != "" {
 		return false, err
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/changetrack"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -39,7 +38,7 @@ func newReport[T any](st *store.Store) *report[T] {
 func (r *report[T]) invalidate() { r.next = 0 }
 
 // changes returns the argument for update.
-func (r *report[T]) changes() changetrack.Changes { return storeapi.Of(r.store).Changes.Since(r.next) }
+func (r *report[T]) changes() changetrack.Changes { return r.store.ChangeLog.Since(r.next) }
 
 // update rebuilds the entries that have changed. entryOf may return nil to omit a role. The results are the roles that were read, and
 // the publishers that no longer have one. After an error, the report is unchanged.

@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // providerCache holds the providers of each publisher. The store can find them only by reading all providers.
@@ -31,7 +29,7 @@ const refreshPauseFactor = 20
 func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	r.noteDenylist()
 	c, start := &r.providers, time.Now()
-	last, version := c.last.Load(), storeapi.Of(r.Store).Inventory.ProviderVersion()
+	last, version := c.last.Load(), r.Store.Inventory.ProviderVersion()
 	if last != nil {
 		if last.version == version || start.Before(last.keepUntil) || !c.refreshing.TryLock() {
 			return last.byPublisher, nil
@@ -44,9 +42,9 @@ func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	}
 	replaced := c.last.Swap(&providerIndex{all, version, start.Add(refreshPauseFactor * time.Since(start))})
 	if replaced == nil {
-		storeapi.Of(r.Store).Changes.NoteAll()
+		r.Store.ChangeLog.NoteAll()
 	} else {
-		storeapi.Of(r.Store).Changes.Note(differing(replaced.byPublisher, all)...)
+		r.Store.ChangeLog.Note(differing(replaced.byPublisher, all)...)
 	}
 	return all, nil
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -41,7 +40,7 @@ type Reader struct {
 func (r *Reader) Of(publisher, provider peer.ID) ([]judge.Reading, error) {
 	_, assigned := r.Store.Assignment(publisher)
 	_, synced := r.Ingester.Status(publisher)
-	mark, _, _ := storeapi.Of(r.Store).Inventory.EstimatedHeight(publisher)
+	mark, _, _ := r.Store.Inventory.EstimatedHeight(publisher)
 	known := assigned || synced || mark.Defined() || len(r.Store.PublisherAddrs(publisher)) > 0 || r.Liveness.IsGone(publisher)
 	if !known || !r.Policy.Responsible(publisher) {
 		return nil, nil
@@ -75,7 +74,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 		Unreachable: role.NeverFetched || liveness.Unanswered(contact),
 		Inactive:    contact.Phase == store.PhaseInactive || contact.Phase == store.PhaseRemoved,
 		Walking:     st.Walks > 0,
-		Retrying:    storeapi.Of(r.Store).Inventory.Retrying(id),
+		Retrying:    r.Store.Inventory.Retrying(id),
 	}
 	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable && !o.Denied
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
@@ -92,7 +91,7 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 	if err != nil {
 		return err
 	}
-	counts := slices.DeleteFunc(storeapi.Of(r.Store).Rejections.Counts(st.Publisher), func(c rejected.Count) bool {
+	counts := slices.DeleteFunc(r.Store.Rejections.Counts(st.Publisher), func(c rejected.Count) bool {
 		return provider != "" && c.Provider != "" && c.Provider != provider
 	})
 	orphaned := len(providers) == 0 && st.Multihashes > 0 && st.Ad.Defined() && st.Continued == "" && !o.Inactive
@@ -144,7 +143,7 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 		has, finds := true, "" // beyond the limit, the provider may have content
 		if examined <= maxExamined {
 			var err error
-			if has, err = storeapi.Of(r.Store).Inventory.HasContent(id); err != nil {
+			if has, err = r.Store.Inventory.HasContent(id); err != nil {
 				return err
 			}
 			finds = judge.Some
@@ -162,8 +161,8 @@ func (r *Reader) examine(o *admin.Obstacles, providers []peer.ID) error {
 // record refers to the publisher.
 func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 	_, assigned := r.Store.Assignment(st.Publisher)
-	_, _, estimated := storeapi.Of(r.Store).Inventory.EstimatedHeight(st.Publisher)
-	gap := storeapi.Of(r.Store).Reprocessing.Gap(st.Publisher)
+	_, _, estimated := r.Store.Inventory.EstimatedHeight(st.Publisher)
+	gap := r.Store.Reprocessing.Gap(st.Publisher)
 	switch {
 	case gap.Ad.Defined():
 		return "an indexer cannot reprocess the chain, because the publisher does not serve advertisement " + gap.Ad.String()
@@ -173,7 +172,7 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 		return "the store of an indexer is damaged"
 	case estimated && !assigned:
 		return "its older advertisements were imported or skipped, instead of being fetched"
-	case !storeapi.Of(r.Store).Rejections.Complete():
+	case !r.Store.Rejections.Complete():
 		return "an indexer has restarted, and is still counting the advertisements that it had refused"
 	}
 	return ""
@@ -182,7 +181,7 @@ func (r *Reader) doubt(st store.RoleState, orphaned bool) string {
 // takedownDoubt returns a value for Obstacles.Doubt if the operator may have deleted or denied content of the providers.
 func (r *Reader) takedownDoubt(publisher peer.ID, providers []peer.ID) (string, error) {
 	for _, id := range providers[:min(len(providers), maxExamined)] {
-		deleted, err := storeapi.Of(r.Store).Inventory.WasDeleted(publisher, id)
+		deleted, err := r.Store.Inventory.WasDeleted(publisher, id)
 		if err != nil {
 			return "", err
 		}
@@ -200,7 +199,7 @@ func (r *Reader) noteDenylist() {
 	}
 	digest := r.Denylist.Digest()
 	if r.denylistDigest.Swap(digest) != digest {
-		storeapi.Of(r.Store).Changes.NoteAll()
+		r.Store.ChangeLog.NoteAll()
 	}
 }
 

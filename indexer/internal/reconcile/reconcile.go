@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,7 +34,7 @@ type Config struct {
 	Store        *store.Store
 	Allowed      func(peer.ID) bool // reports whether the policy allows a publisher
 	AssignedOnly bool               // the indexer is a member of a pool
-	AdoptRelayed bool               // see storeapi.Adoption.Relayed
+	AdoptRelayed bool               // see store.Adoption.Relayed
 	Log          *slog.Logger
 }
 
@@ -46,9 +45,9 @@ type Config struct {
 //
 // A standalone indexer needs only the sweep, for the publishers that it removes.
 type Reconciler struct {
-	store    storeapi.Inventory
+	store    store.Inventory
 	pooled   bool // the indexer is a member of a pool
-	adoption storeapi.Adoption
+	adoption store.Adoption
 	log      *slog.Logger
 
 	wake       chan struct{} // capacity 1
@@ -72,12 +71,12 @@ type cleanState struct {
 // has no owner. If the store cannot be written, the indexer still starts, and the Run method retries.
 func Open(cfg Config) *Reconciler {
 	r := &Reconciler{
-		store:    storeapi.Of(cfg.Store).Inventory,
+		store:    cfg.Store.Inventory,
 		pooled:   cfg.AssignedOnly,
-		adoption: storeapi.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		adoption: store.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
-		changes:  storeapi.Of(cfg.Store).Changes,
+		changes:  cfg.Store.ChangeLog,
 		assigned: func(id peer.ID) bool {
 			_, ok := cfg.Store.Assignment(id)
 			return ok

@@ -13,7 +13,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -184,7 +183,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	// frontends do not conclude from it that any ad is indexed.
 	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
 	if st.Role == store.RoleHolder || st.Role == store.RoleOwner && r.cfg.Store.Frozen() {
-		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead) + storeapi.Of(r.cfg.Store).Skimmed.Progress(st.Publisher).Ads
+		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead) + r.cfg.Store.Skimmed.Progress(st.Publisher).Ads
 		info.ReadAgeSeconds = ageOf(r.cfg.Store.DurableProgressSummary(st.Publisher).MarkTime, time.Now()).Seconds()
 	}
 	if err == nil && (!known || st.Role != store.RoleOwner) {
@@ -194,7 +193,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
 		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment) || r.mayBeWrittenOff(), OffChain: st.OffChain,
 	}
-	if !st.Ad.Defined() || storeapi.IsPlaceholder(st.Ad) {
+	if !st.Ad.Defined() || store.IsPlaceholder(st.Ad) {
 		return info
 	}
 	// Read the checkpoint's time after the role state. In the opposite order, the time could belong to an older
@@ -208,7 +207,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 		// Also list the advertisement before the checkpoint. If another replica is one advertisement behind, this entry
 		// shows that both replicas have applied that advertisement.
 		mark := progress.Mark
-		if mark.Ad == st.Ad && mark.Prev.Defined() && !storeapi.IsPlaceholder(mark.Prev) && st.Height > 1 {
+		if mark.Ad == st.Ad && mark.Prev.Defined() && !store.IsPlaceholder(mark.Prev) && st.Height > 1 {
 			previous := current
 			previous.Ad, previous.Height = mark.Prev, st.Height-1
 			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
@@ -244,7 +243,7 @@ func (h *checkpointHistory) record(changed []store.RoleState, ended []peer.ID, n
 		delete(h.byPublisher, id)
 	}
 	for _, st := range changed {
-		if st.Role != store.RoleOwner || !st.Ad.Defined() || storeapi.IsPlaceholder(st.Ad) {
+		if st.Role != store.RoleOwner || !st.Ad.Defined() || store.IsPlaceholder(st.Ad) {
 			delete(h.byPublisher, st.Publisher)
 			continue
 		}

@@ -17,7 +17,6 @@ const crowdedOut = "too-many-results"
 
 // finder removes blocked providers from the answers of another Finder.
 type finder struct {
-	selection.Native
 	find.Finder
 	source  selection.Source[find.ProviderResult, find.Batch]
 	tracker *Tracker

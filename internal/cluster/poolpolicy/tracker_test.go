@@ -60,7 +60,6 @@ func TestHandlerOmitsOtherIntents(t *testing.T) {
 
 // truncating returns one result of the provider, and reports that there are more.
 type truncating struct {
-	selection.Native
 	find.Finder
 }
 

@@ -13,8 +13,8 @@ import (
 // find.Finder converts it once, with find.SourceOf. R is find.ProviderResult and B is find.Batch, which this package
 // cannot import.
 //
-// A Finder need not implement all of Source. If it is native (see [IsNative]), find.SourceOf uses the methods that it
-// has, and supplies the others.
+// A Finder need not implement all of Source: find.SourceOf uses the methods that it has, and supplies the others. No type that other
+// modules can name has these methods, because a wrapper that embeds it and overrides Find would be bypassed.
 type Source[R, B any] interface {
 	Selector[R]
 	BatchSelector[B]
@@ -77,28 +77,6 @@ type CacheState struct {
 	// When any of them changes, all earlier answers are invalid.
 	Pool, Policy, Denylist any
 }
-
-// IsNative reports whether f is one of Signpost's own Finders, as opposed to another implementation or a wrapper. A
-// wrapper that embeds a native Finder and overrides Find still inherits Select, and calling that Select would bypass
-// the wrapper's Find.
-//
-// Other modules can embed only the exported types find.Client, fanout.Finder and fanout.Shared. Their Selects method
-// distinguishes the value itself from a wrapper. All other native Finders embed [Native].
-func IsNative(f any) bool {
-	switch v := f.(type) {
-	case interface{ native() }:
-		return true
-	case interface{ Selects(any) bool }:
-		return v.Selects(f)
-	}
-	return false
-}
-
-// Native marks the Finder that embeds it as native. Only types that other modules cannot name may embed it, because a
-// wrapper would inherit the mark.
-type Native struct{}
-
-func (Native) native() {}
 
 // All implements find.Finder.Find for a Selector. It selects with the zero Query, and does not report truncation.
 func All[R any](ctx context.Context, s Selector[R], mh multihash.Multihash) iter.Seq2[R, error] {

@@ -19,7 +19,6 @@ var errUnavailable = &find.PartialError{Missing: []string{selection.FallbackBack
 
 // finder answers lookups from the local index, and then from the other one.
 type finder struct {
-	selection.Native
 	find.Finder
 	fallback *Fallback
 	local    selection.Source[find.ProviderResult, find.Batch]
@@ -164,7 +163,6 @@ func (f *finder) SelectPeer(ctx context.Context, id peer.ID, q selection.Query) 
 
 // remoteFinder adapts the other index to deny.List.Finder. Only its Select method is used.
 type remoteFinder struct {
-	selection.Native
 	find.Finder
 	fallback *Fallback
 	isHit    bool // see demand

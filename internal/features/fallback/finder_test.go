@@ -249,7 +249,7 @@ func TestClientRecognizesResultsOfTheFallback(t *testing.T) {
 		}
 		for localOnly, want := range map[bool][]string{false: {"", fromOther, fromOther}, true: {""}} {
 			q := selection.Query{LocalOnly: localOnly}
-			b, err := client.SelectBatch(t.Context(), []multihash.Multihash{hash("ours"), hash("theirs")}, q)
+			b, err := find.SourceOf(client).SelectBatch(t.Context(), []multihash.Multihash{hash("ours"), hash("theirs")}, q)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -257,7 +257,7 @@ func TestClientRecognizesResultsOfTheFallback(t *testing.T) {
 			for _, r := range b.Results {
 				got = append(got, r.ProviderResults[0].Source)
 			}
-			_, err = client.Select(t.Context(), hash("theirs"), q, func(r find.ProviderResult) bool {
+			_, err = find.SourceOf(client).Select(t.Context(), hash("theirs"), q, func(r find.ProviderResult) bool {
 				got = append(got, r.Source)
 				return true
 			})

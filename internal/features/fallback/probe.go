@@ -215,7 +215,7 @@ func (p *prober) probe(ctx context.Context) *verdict {
 // a Signpost frontend.
 func lookUp(ctx context.Context, client *find.Client, mh multihash.Multihash) (hit bool, err error) {
 	q := selection.Query{LocalOnly: true, Seed: mathrand.Uint64() | 1}
-	_, err = client.Select(ctx, mh, q, func(find.ProviderResult) bool {
+	_, err = find.SourceOf(client).Select(ctx, mh, q, func(find.ProviderResult) bool {
 		hit = true
 		return false
 	})

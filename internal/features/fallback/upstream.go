@@ -239,7 +239,7 @@ func (u *upstream) awaitToken(client netip.Addr) bool {
 func (u *upstream) send(ctx context.Context, k key, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
 	client := u.prober.client.Load()
 	if !k.isPeer {
-		return client.Select(ctx, multihash.Multihash(k.id), selection.Query{LocalOnly: true}, yield)
+		return find.SourceOf(client).Select(ctx, multihash.Multihash(k.id), selection.Query{LocalOnly: true}, yield)
 	}
 	info, err := client.Provider(ctx, peer.ID(k.id))
 	if info != nil && info.AddrInfo.ID == peer.ID(k.id) {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"sync"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // putBuffer is scratch space for one call to Put. Buffers are pooled and shared by all writers.

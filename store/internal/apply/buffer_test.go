@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 func TestDedupeKeepsTheFirstOfEach(t *testing.T) {

@@ -46,16 +46,6 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	return nil
 }
 
-// Resume returns the cursor left by an earlier attempt at this ad, and counts that attempt's multihashes as if this
-// writer had put them. It returns nil if there is no cursor, or if a removal has deleted those multihashes. It must be
-// called before the first Put.
-//
-// Deprecated: use Plan, which returns the cursor together with all the work that remains.
-func (w *AdWriter) Resume() (cursor []byte, err error) {
-	p, err := w.Plan(records.EffectContent, true)
-	return p.Cursor, err
-}
-
 func resume(t *state.Tx, w *AdWriter) ([]byte, error) {
 	if t.Cursors() == 0 { // fast path: only large ads store a resume point, so usually there is none
 		return nil, nil

@@ -5,8 +5,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -85,7 +85,7 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, reprocessing bool)
 	}
 	if borrows, err := w.borrows(t, reprocessing); err != nil || borrows {
 		// The store may get older content of the same record later, so it keeps the metadata even without content.
-		verdict, reason := storeapi.OutcomeBorrowed.Verdict()
+		verdict, reason := exchange.OutcomeBorrowed.Verdict()
 		return Plan{Effect: records.Effect{Kind: records.EffectMetadata, Verdict: rows.Verdict(verdict), Reason: reason}}, err
 	}
 	if !takes {

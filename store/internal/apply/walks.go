@@ -7,21 +7,25 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// walks implements storeapi.Walks.
-type walks struct{ s *state.State }
+// Walks stores the progress of walks along advertisement chains.
+type Walks struct{ s *state.State }
 
 // WalksOn returns the interface through which walks write to a store.
-func WalksOn(s *state.State) storeapi.Walks { return walks{s} }
+func WalksOn(s *state.State) Walks { return Walks{s} }
 
-// Record implements storeapi.Walks.
-func (c walks) Record(batch storeapi.WalkBatch) ([]bool, error) {
+// Record is like Store.AddScanned, and applies the batch's removals in the same transaction. An indexer reports the recorded
+// advertisements as read, so a removal that a crash left pending would be missed until the backlog reached it.
+//
+// applied has an element for each advertisement, which reports whether Record has applied it. A removal is not applied if it is
+// invalid, or if the checkpoint has passed it.
+func (c Walks) Record(batch exchange.WalkBatch) ([]bool, error) {
 	refs := make([]rows.AdRef, len(batch.Ads))
 	for i, ad := range batch.Ads {
 		refs[i] = rows.AdRef{Ad: ad.Ad, Prev: ad.Prev, Pos: rows.Position(ad.Pos)}
@@ -55,8 +59,8 @@ func (c walks) Record(batch storeapi.WalkBatch) ([]bool, error) {
 	return applied, nil
 }
 
-// Superseded implements storeapi.Walks.
-func (c walks) Superseded(publisher peer.ID, ads []storeapi.ContentAd) ([]bool, error) {
+// Superseded reports for each of a publisher's content advertisements whether a newer removal has been applied to its context.
+func (c Walks) Superseded(publisher peer.ID, ads []exchange.ContentAd) ([]bool, error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
 	}
@@ -74,8 +78,9 @@ func (c walks) Superseded(publisher peer.ID, ads []storeapi.ContentAd) ([]bool, 
 	})
 }
 
-// AdmitsFork implements storeapi.Walks.
-func (c walks) AdmitsFork(publisher peer.ID, point cid.Cid) (admitted bool, err error) {
+// AdmitsFork reports whether Record accepts a single ad that follows point, even if the quota is full. That requires that the
+// publisher has ranges, and that the ad is known to abandon the checkpoint. point is undefined for the first ad of a chain.
+func (c Walks) AdmitsFork(publisher peer.ID, point cid.Cid) (admitted bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return false, err
 	}
@@ -89,7 +94,7 @@ func (c walks) AdmitsFork(publisher peer.ID, point cid.Cid) (admitted bool, err 
 
 // commitRemoval does the work of AdWriter.Plan and AdWriter.Commit for a removal, within a transaction. It reports whether it has
 // applied the removal.
-func commitRemoval(t *state.Tx, publisher peer.ID, ref rows.AdRef, r storeapi.Removal) (bool, error) {
+func commitRemoval(t *state.Tx, publisher peer.ID, ref rows.AdRef, r exchange.Removal) (bool, error) {
 	w := &AdWriter{s: t.State, ad: records.Ad{AdRef: ref, Publisher: publisher, Provider: r.Provider, ContextID: r.ContextID}}
 	plan, err := w.plan(t, records.EffectRemove, false)
 	if err != nil || plan.Passed {

@@ -29,7 +29,7 @@ func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	}
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
-	removed, err := records.On(s).RemovedAt("pub", "prov", old.ContextID, old.Pos)
+	removed, err := storetest.RemovedAt(s, "pub", "prov", old.ContextID, old.Pos)
 	if err != nil || !removed {
 		t.Fatalf("removal of the ad's context is known: %v, %v", removed, err)
 	}

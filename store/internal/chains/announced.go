@@ -23,7 +23,9 @@ const (
 	MaxAnnouncedAddrBytes = 1 << 10
 )
 
-// SetAnnounced implements store.Store.SetAnnounced.
+// SetAnnounced stores an announced head, replacing the publisher's previous one. The change is durable once
+// Durable reaches the returned Seq. SetAnnounced returns ErrFull if the publisher is unknown and heads are
+// already stored for MaxAnnounced unknown publishers.
 func (c *Store) SetAnnounced(a rows.Announced) (engine.Seq, error) {
 	err := cmp.Or(rows.CheckPeer("publisher", a.Publisher), rows.CheckCID("head", a.Head),
 		rows.CheckAddrsWithin(a.Addrs, MaxAnnouncedAddrs, MaxAnnouncedAddrBytes))
@@ -51,7 +53,7 @@ func isUnknown(t *state.Tx, pub peer.ID) bool {
 	return !p.Progress.Chain() && len(p.Info.Addrs) == 0
 }
 
-// Announced implements store.Store.Announced.
+// Announced returns all stored announced heads, ordered by publisher.
 func (c *Store) Announced() (all []rows.Announced, err error) {
 	err = c.s.ReadSnapshot("list announced heads", nil, func(r engine.Reader) error {
 		return engine.Each(r, func(pub peer.ID, a rows.Announced) error {
@@ -63,7 +65,8 @@ func (c *Store) Announced() (all []rows.Announced, err error) {
 	return all, err
 }
 
-// DropAnnounced implements store.Store.DropAnnounced.
+// DropAnnounced deletes a publisher's announced head if that head equals the given CID. If the CID is undefined,
+// DropAnnounced deletes the announced head unconditionally.
 func (c *Store) DropAnnounced(publisher peer.ID, head cid.Cid) error {
 	return c.s.Change("delete announced head of", publisher, func(t *state.Tx) error {
 		a, ok, err := engine.Get[rows.Announced](t.Batch, publisher)

@@ -148,13 +148,6 @@ func TestReapplyQueuesAdsAtAnyPosition(t *testing.T) {
 	if got := againBacklog(t, s, "pub"); !slices.Equal(positions(got), []rows.Position{1, 3, 5}) {
 		t.Errorf("left to be applied again: %v", positions(got))
 	}
-	storetest.Must(t, storetest.Sound(s), chains.On(s).DropAgain("pub"), chains.On(s).DropAgain("nobody"))
-	if got := againBacklog(t, s, "pub"); got != nil {
-		t.Errorf("to be applied again after all were forgotten: %v", positions(got))
-	}
-	if a, r := stateOf(t, s, ads[0]), stateOf(t, s, ads[3]); a.Verdict != rows.Applied || !a.Trouble.IsZero() || r.Verdict != rows.MarkedDone {
-		t.Errorf("after all were forgotten: %+v, %+v", a, r)
-	}
 	if p := chains.On(s).Progress("pub"); p.Mark.Pos != 3 || !slices.Equal(storetest.Positions(p.Applied), []rows.Position{5}) {
 		t.Errorf("progress %+v", p)
 	}
@@ -193,7 +186,7 @@ func TestLedgerKeepsEntryOfApplyingPublisher(t *testing.T) {
 	if p := chains.On(s).Progress("mirror"); p.Mark != mirrored {
 		t.Errorf("progress of the mirror: %+v", p)
 	}
-	if by, ok, err := chains.On(s).Stands(ref.Ad, "prov", []byte("c")); by != "first" || !ok || err != nil {
+	if by, ok, err := storetest.AppliedBy(s, ref.Ad, "prov", []byte("c")); by != "first" || !ok || err != nil {
 		t.Errorf("stands by %q, %v, %v", by, ok, err)
 	}
 	if s.CurrentCounts().Postings != 4 {
@@ -213,14 +206,14 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	a, b, gone, late := c.Next("a", "1"), c.Next("b", "2"), c.Next("a", "3"), c.Next("a", "4")
 	stands := func(ad records.Ad, want bool) {
 		t.Helper()
-		by, ok, err := chains.On(s).Stands(ad.Ad, ad.Provider, ad.ContextID)
+		by, ok, err := storetest.AppliedBy(s, ad.Ad, ad.Provider, ad.ContextID)
 		if ok != want || err != nil || (ok && by != "pub") {
 			t.Errorf("ad at %d stands: %v by %q, %v; want %v", ad.Pos, ok, by, err, want)
 		}
 	}
 	removed := func(pub peer.ID, ad records.Ad, want bool) {
 		t.Helper()
-		got, err := records.On(s).RemovedAt(pub, ad.Provider, ad.ContextID, ad.Pos)
+		got, err := storetest.RemovedAt(s, pub, ad.Provider, ad.ContextID, ad.Pos)
 		if got != want || err != nil {
 			t.Errorf("ad at %d of %s removed: %v, %v; want %v", ad.Pos, pub, got, err, want)
 		}
@@ -239,7 +232,7 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	removed("pub", a, false)
 	storetest.Write(t, s, late, storetest.Content, storetest.MH(1))
 	stands(late, true)
-	if by, ok, err := chains.On(s).Stands(late.Ad, "other", late.ContextID); ok || err != nil {
+	if by, ok, err := storetest.AppliedBy(s, late.Ad, "other", late.ContextID); ok || err != nil {
 		t.Errorf("stands for another provider: %q %v", by, err)
 	}
 	if _, err := records.On(s).RemoveProvider("prov"); err != nil {

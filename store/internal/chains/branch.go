@@ -39,7 +39,8 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// AdmitsFork implements storeapi.Walks.AdmitsFork.
+// AdmitsFork reports whether Record accepts a single ad that follows point, even if the quota is full. That requires that the
+// publisher has ranges, and that the ad is known to abandon the checkpoint. point is undefined for the first ad of a chain.
 func AdmitsFork(t *state.Tx, pub peer.ID, point cid.Cid) (bool, error) {
 	a, w := t.Publisher(pub).Assignment, t.Progress(pub)
 	if len(a.Ranges)+len(a.Spans) == 0 || !w.Mark.Ad.Defined() || !t.State.Quota.HasRoomForFork() {

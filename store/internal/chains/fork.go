@@ -7,8 +7,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -74,7 +74,7 @@ func isDivisible(p *state.Publisher, f fork) bool {
 	switch {
 	case a.Role != rows.RoleOwner && a.Role != rows.RoleHolder:
 		return false
-	case !f.mark.Ad.Defined(), storeapi.IsPlaceholder(f.mark.Ad):
+	case !f.mark.Ad.Defined(), exchange.IsPlaceholder(f.mark.Ad):
 		return false
 	}
 	return !isBackfilling && a.HasRoomForFork() && !a.HasPartsWithoutRange(p.Runs)

@@ -6,8 +6,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -53,7 +53,7 @@ func NoteImported(t *state.Tx, key []byte) error {
 		}
 	}
 	entry.Verdict = rows.Applied
-	entry.Reason = storeapi.ImportedReason
+	entry.Reason = exchange.ImportedReason
 	entry.Time = time.Time{}
 	return t.Set(key, rows.Encode(&entry))
 }
@@ -79,7 +79,11 @@ func LedgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 	return SetLedger(t, pub, ad, v, "", w)
 }
 
-// AdState implements store.Store.AdState.
+// AdState returns the processing status of an ad. ok is false if the store does not know the ad.
+//
+// If the ad is in the chains of several publishers, the status is normally that of the latest commit. The exception is
+// an ad that is Applied or Superseded in one publisher's chain. Commits for other publishers do not replace that status
+// while the ad remains done in that chain.
 func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	// Read from one snapshot, to avoid seeing only half of a concurrent commit, which changes the ledger entry and also
 	// deletes the pending row.
@@ -96,7 +100,9 @@ func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 	return st, ok && err == nil, err
 }
 
-// InChain implements store.Store.InChain.
+// InChain reports whether AdState would attribute an ad to the given publisher's chain. A chain walk calls InChain for
+// each ad, and then records the ad. InChain reads within a transaction, which loads the ad's row into the row cache, so
+// recording the ad needs no second database read.
 func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return false, err
@@ -152,17 +158,6 @@ func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, er
 		st.Verdict, st.Time = rows.MarkedDone, time.Time{}
 	}
 	return st, true, nil
-}
-
-// Stands implements store.Store.Stands.
-func (c *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.ID, ok bool, err error) {
-	err = c.s.ReadSnapshot("look for content of ad", ad, func(engine.Reader) error {
-		return c.s.Read(func(t *state.Tx) (err error) {
-			by, ok, err = AppliedBy(t, ad, provider, contextID)
-			return err
-		})
-	})
-	return by, ok, err
 }
 
 // AppliedBy returns the publisher in whose chain the store applied this exact ad. ok is true only if the ad's content

@@ -169,7 +169,11 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, oldCheckpoint rows.Position
 	return t.Batch.DeleteRange(start, rows.KeyEnd(rows.PeerPosKey(prefix, pub, w.Mark.Pos)), nil)
 }
 
-// SetMark implements store.Store.SetMark.
+// SetMark sets a publisher's progress mark to the given ad. This declares that the ad and all older ads are done,
+// whether or not they were applied. SetMark drops the pending ads and chain walks at or below the new mark, and then
+// advances the mark over any completed ads that follow. Ads queued by AddAgain remain queued.
+//
+// SetMark can also move the mark backward. If mark.Ad is undefined, SetMark clears the mark.
 func (c *Store) SetMark(publisher peer.ID, mark rows.AdRef) error {
 	if err := CheckMark(publisher, mark); err != nil {
 		return err

@@ -13,7 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddPending implements store.Store.AddPending.
+// AddPending records ads that are known but not applied yet. It ignores ads that are already done or are at or below
+// the progress mark, and is idempotent. An ad stops being pending when it is committed, or when SetMark moves the
+// progress mark past the ad.
 func (c *Store) AddPending(publisher peer.ID, ads []rows.AdRef) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -74,7 +76,12 @@ func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, rowExists bool) error {
 	return LedgerIfUnknown(t, pub, ad, rows.Pending)
 }
 
-// AddAgain implements store.Store.AddAgain.
+// AddAgain queues ads for reprocessing, regardless of their position and their existing outcome. It ignores ads that
+// are pending, and is idempotent. A queued ad is dequeued when an ad with the same position is committed. Advancing the
+// progress mark does not dequeue ads.
+//
+// If setPending is true, the outcome of each ad is reset to Pending. An outcome is kept if it is Applied, because the
+// content is still present, or if it was recorded for another publisher.
 func (c *Store) AddAgain(publisher peer.ID, ads []rows.AdRef, setPending bool) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
@@ -115,12 +122,14 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 	return nil
 }
 
-// Backlog implements store.Store.Backlog.
+// Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads that are above the
+// progress mark and whose position is greater than afterPos.
 func (c *Store) Backlog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixPending, publisher, after, limit)
 }
 
-// AgainBacklog implements store.Store.AgainBacklog.
+// AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns only
+// ads whose position is greater than afterPos.
 func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) ([]rows.PendingAd, error) {
 	return c.backlog(rows.PrefixAgain, publisher, after, limit)
 }
@@ -184,7 +193,8 @@ func decodeRef(k, v []byte) (rows.AdRef, error) {
 	return ad.AdRef, err
 }
 
-// SetTrouble implements store.Store.SetTrouble.
+// SetTrouble stores the retry state of an ad that is pending or queued for reprocessing. The zero Trouble
+// clears it. SetTrouble does nothing for any other ad.
 func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Trouble) error {
 	if err := rows.CheckRef(ad); err != nil {
 		return err
@@ -207,15 +217,6 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 			}
 		}
 		return nil
-	})
-}
-
-// DropAgain implements store.Store.DropAgain.
-func (c *Store) DropAgain(publisher peer.ID) error {
-	return c.s.Change("dequeue reprocessed ads of", publisher, func(t *state.Tx) error {
-		w := t.ChangeProgress(publisher)
-		w.Sub(rows.PrefixAgain, w.Again)
-		return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, publisher)), completeRequests(t, publisher))
 	})
 }
 

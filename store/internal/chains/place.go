@@ -126,7 +126,11 @@ func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	p.Runs = p.Runs.Before(pos, pos).With(pos, rows.Run{Pos: pos, Place: place})
 }
 
-// PlaceOf implements store.Store.PlaceOf.
+// PlaceOf returns the place (chain ID and height) of a publisher's ad, given a position such as Value.Pos. It returns
+// the zero Place if the position is above the progress mark, or if the place is unknown.
+//
+// Places are unknown for the ads that follow a mark set by SetMark. The store also keeps places only for the last 1,024
+// chain walks that covered several ads, so the places of older ads are unknown.
 func (c *Store) PlaceOf(publisher peer.ID, pos rows.Position) rows.Place {
 	p := c.s.Known(publisher)
 	if pos > p.Progress.Mark.Pos {

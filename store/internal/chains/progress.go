@@ -8,8 +8,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -36,17 +36,22 @@ type Progress struct {
 	Scans []rows.Scan
 }
 
-// Progress implements store.Store.Progress.
+// Progress returns a publisher's committed progress, which matches what Find sees. It returns the zero Progress
+// for an unknown publisher. If the rows cannot be read, it logs the error and also returns the zero Progress.
+//
+// Filling the lists Progress.Applied and Progress.Holes is expensive while the publisher has a backlog. Use
+// ProgressSummary if the lists are not needed.
 func (c *Store) Progress(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readCommitted, readProgress)
 }
 
-// DurableProgress implements store.Store.DurableProgress.
+// DurableProgress is like Progress, but returns the state that would survive a power loss. Use it to report
+// progress to other components of the pool.
 func (c *Store) DurableProgress(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readDurable, readProgress)
 }
 
-// ProgressSummary implements store.Store.ProgressSummary.
+// ProgressSummary is like Progress, but leaves Applied and Holes empty. Its cost does not depend on the backlog.
 func (c *Store) ProgressSummary(publisher peer.ID) Progress {
 	if w, ok := c.cachedProgress(publisher); ok && w.Scans == 0 {
 		return summaryOf(w)
@@ -54,7 +59,8 @@ func (c *Store) ProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readCommitted, readSummary)
 }
 
-// DurableProgressSummary implements store.Store.DurableProgressSummary.
+// DurableProgressSummary is like DurableProgress, but leaves Applied and Holes empty. Its cost does not depend on the
+// backlog.
 func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readDurable, readSummary)
 }
@@ -132,7 +138,7 @@ func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
 	return p, err
 }
 
-// Publishers implements store.Store.Publishers.
+// Publishers returns all publishers that the store knows, in unspecified order.
 func (c *Store) Publishers() (ids []peer.ID) {
 	c.s.View(func(v state.View) {
 		for id, p := range v.Publishers() {
@@ -144,7 +150,8 @@ func (c *Store) Publishers() (ids []peer.ID) {
 	return ids
 }
 
-// Newest implements store.Store.Newest.
+// Newest returns a publisher's known ad with the highest position. This is the progress mark, a completed ad
+// above it, or a pending ad. ok is false if no ad is known.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
 	if w, ok := c.cachedProgress(publisher); ok && w.Above == 0 && w.Pending == 0 {
 		return w.Mark, w.Mark.Ad.Defined(), nil
@@ -152,7 +159,7 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 	return c.NewestBelow(publisher, rows.MaxPosition+1)
 }
 
-// NewestBelow implements store.Store.NewestBelow.
+// NewestBelow is like Newest, but considers only the ads below a position.
 func (c *Store) NewestBelow(publisher peer.ID, below rows.Position) (newest rows.AdRef, ok bool, err error) {
 	err = c.s.ReadSnapshot("find newest ad of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
@@ -169,15 +176,6 @@ func (c *Store) NewestBelow(publisher peer.ID, below rows.Position) (newest rows
 		return err
 	})
 	return newest, newest.Ad.Defined(), err
-}
-
-// LastPending implements store.Store.LastPending.
-func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
-	err = c.s.ReadSnapshot("find last pending ad of", publisher, func(r engine.Reader) (err error) {
-		ref, err = NewestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos, rows.MaxPosition+1)
-		return err
-	})
-	return ref, ref.Ad.Defined(), err
 }
 
 // NewestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The lower bound avoids
@@ -231,7 +229,7 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 		if err != nil {
 			return err
 		}
-		if storeapi.OutcomeOf(st.Verdict, st.Reason).CountsAsApplied() {
+		if exchange.OutcomeOf(st.Verdict, st.Reason).CountsAsApplied() {
 			newest = ad.Ad
 		}
 		if searched++; newest.Defined() || searched == maxSearchedAds {
@@ -290,7 +288,8 @@ func countDoneBelow(r engine.Reader, pub peer.ID, w rows.Progress, pos rows.Posi
 	return w.Above - uint64(len(newer)), err
 }
 
-// Top implements store.Store.Top.
+// Top returns the highest position in use for a publisher, including positions from before a reset of its
+// progress.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	if w, ok := c.cachedProgress(publisher); ok && w.Above+w.Pending+w.Again+w.Scans == 0 {
 		return max(w.Mark.Pos, w.Epoch), nil

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PublisherStates implements store.Store.PublisherStates.
+// PublisherStates returns the stored polling state of each publisher.
 func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	states := make(map[peer.ID]rows.PublisherState)
 	return states, c.s.ReadSnapshot("list publisher states", nil, func(r engine.Reader) error {
@@ -18,7 +18,9 @@ func (c *Store) PublisherStates() (map[peer.ID]rows.PublisherState, error) {
 	})
 }
 
-// UpdatePublisherState implements store.Store.UpdatePublisherState.
+// UpdatePublisherState passes a publisher's polling state to updateFn, and then stores and returns the modified state.
+// If no state is stored yet, updateFn receives the zero state. Updates are serialized, and become durable with the next
+// sync.
 func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.PublisherState)) (st rows.PublisherState, err error) {
 	err = c.s.Change("update state of", publisher, func(t *state.Tx) error {
 		if st, _, err = engine.Get[rows.PublisherState](t.Batch, publisher); err != nil {
@@ -33,13 +35,14 @@ func (c *Store) UpdatePublisherState(publisher peer.ID, change func(*rows.Publis
 	return st, err
 }
 
-// PublisherError implements store.Store.PublisherError.
+// PublisherError returns the last error that SetError stored for a publisher.
 func (c *Store) PublisherError(publisher peer.ID) (text string, at time.Time) {
 	info := c.s.Known(publisher).Info
 	return info.LastError, info.LastErrorTime
 }
 
-// SetError implements store.Store.SetError.
+// SetError stores a publisher's last error, which is reported with each of the publisher's providers. An empty text
+// clears it.
 func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	if text == "" {
 		at = time.Time{}
@@ -49,12 +52,13 @@ func (c *Store) SetError(publisher peer.ID, text string, at time.Time) error {
 	})
 }
 
-// PublisherAddrs implements store.Store.PublisherAddrs.
+// PublisherAddrs returns the addresses at which a publisher was last reached, or nil if they are unknown. The
+// caller must not modify the slice.
 func (c *Store) PublisherAddrs(publisher peer.ID) []string {
 	return c.s.Known(publisher).Info.Addrs
 }
 
-// SetPublisherAddrs implements store.Store.SetPublisherAddrs.
+// SetPublisherAddrs stores the addresses at which a publisher can be reached.
 func (c *Store) SetPublisherAddrs(publisher peer.ID, addrs []string) error {
 	if err := rows.CheckAddrs(addrs); err != nil {
 		return err

@@ -16,7 +16,9 @@ import (
 
 // This file moves the reprocessing requests of a publisher through their phases; see rows.Requests.
 
-// AddRevisit implements store.Store.AddRevisit.
+// AddRevisit requests reprocessing of a publisher's ads. If the publisher already has a request, the two are merged.
+// The change becomes durable with the next sync. AddRevisit returns ErrFull if the merged request lists more than
+// MaxRevisitAds ads.
 func (c *Store) AddRevisit(publisher peer.ID, request rows.Revisit) error {
 	if err := rows.CheckRevisit(request); err != nil {
 		return err
@@ -60,7 +62,8 @@ func forgetOutcome(t *state.Tx, pub peer.ID, ad cid.Cid) error {
 	return SetLedger(t, pub, rows.AdRef{Ad: ad, Pos: entry.Pos}, rows.MarkedDone, "", entry)
 }
 
-// Revisit implements store.Store.Revisit.
+// Revisit returns a publisher's reprocessing request. ok is false if there is none. The caller must not modify
+// request.Ads.
 func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return request, false, err
@@ -70,7 +73,7 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 	return w.Revisit(), !w.IsEmpty(), nil
 }
 
-// Revisits implements store.Store.Revisits.
+// Revisits returns the publishers that have an unfinished reprocessing request, in ascending order.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
 	err = c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
 		if !p.Requests.IsEmpty() && !onlyLostAdsRemain(p) {
@@ -81,13 +84,15 @@ func (c *Store) Revisits() (ids []peer.ID, err error) {
 	return ids, err
 }
 
-// Reapplying implements store.Store.Reapplying.
+// Reapplying returns the number of publishers that are being reprocessed. Such a publisher has ads in the reprocessing
+// queue, or an unfinished request to reprocess all ads (Revisit.All).
 func (c *Store) Reapplying() (int, error) {
 	left, err := c.ReapplyingOf()
 	return len(left), err
 }
 
-// ReapplyingOf implements store.Store.ReapplyingOf.
+// ReapplyingOf returns the publishers that are being reprocessed, as defined by Reapplying. The map value is true if
+// reprocessing is stuck because the publisher no longer serves some ads. The postings of those ads remain lost.
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
 	return left, c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
@@ -119,12 +124,18 @@ func onlyLostAdsRemain(p *state.Publisher) bool {
 	return p.Requests.HasLostAds() && p.Requests.Phase == rows.Applying && p.Progress.Again == 0
 }
 
-// RevisitWalked implements store.Store.RevisitWalked.
+// RevisitWalked records that all ads of a reprocessing request have been found in the chain and queued with AddAgain.
+// requestNumber identifies the request (see Revisit.Number). The request remains stored until the queued ads are
+// applied.
 func (c *Store) RevisitWalked(publisher peer.ID, number uint64) error {
 	return c.endWalk(publisher, number, func(w *rows.Requests) { w.Ads, w.Phase = nil, rows.Applying })
 }
 
-// RevisitGivenUp implements store.Store.RevisitGivenUp.
+// RevisitGivenUp stops the search for further ads of the reprocessing request with the given number. Ads that are
+// already queued are still applied, including those for Revisit.Follow.
+//
+// The store then reports the publisher's progress mark as its progress, instead of Revisit.Floor. It does so even if
+// some skipped ads below the mark were never applied. The publisher's ranges do not change.
 func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return c.endWalk(publisher, number, func(w *rows.Requests) {
 		w.Ads, w.Skipped = nil, nil
@@ -141,11 +152,6 @@ func (c *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 			w.Phase = rows.Applying
 		}
 	})
-}
-
-// DropRevisit implements store.Store.DropRevisit.
-func (c *Store) DropRevisit(publisher peer.ID, number uint64) error {
-	return c.endWalk(publisher, number, func(w *rows.Requests) { *w = rows.Requests{} })
 }
 
 func (c *Store) endWalk(publisher peer.ID, number uint64, change func(*rows.Requests)) error {
@@ -300,19 +306,15 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, entriesGone bool) (bool,
 	return true, DropAgainAt(t, pub, ad.Pos)
 }
 
-// GiveUpAgain implements store.Store.GiveUpAgain.
+// GiveUpAgain removes an ad from the reprocessing queue. Call it when the publisher no longer serves the ad's entries.
+// The ad's existing content is kept. If the store does not have that content, GiveUpAgain changes nothing and returns
+// false.
 func (c *Store) GiveUpAgain(publisher peer.ID, ad rows.AdRef) (kept bool, err error) {
 	err = c.s.Change("abandon reprocessing an ad of", publisher, func(t *state.Tx) error {
 		kept, err = MissAgain(t, publisher, ad, true)
 		return err
 	})
 	return kept, err
-}
-
-// LeansOn implements store.Store.LeansOn.
-func (c *Store) LeansOn(publisher, other peer.ID) error {
-	return c.s.Change(
-		"record dependency on another publisher for", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
 }
 
 // NoteLeaning records that a publisher depends on the content of a second publisher. This happens when both chains

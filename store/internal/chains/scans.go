@@ -7,14 +7,19 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AddScanned implements store.Store.AddScanned.
+// AddScanned saves the state of a chain walk, which follows a publisher's chain backward from its head. It adds the
+// visited ads as pending, like AddPending, and stores the point at which the walk resumes. The ads must be ordered
+// newest first.
+//
+// resumePos is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil if
+// the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
 func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Position, next *rows.Scan) error {
 	return c.s.Change("add scanned ads of", publisher, func(t *state.Tx) error { return AddScanned(t, publisher, ads, from, next) })
 }
@@ -39,7 +44,7 @@ func AddScanned(t *state.Tx, pub peer.ID, ads []rows.AdRef, from rows.Position, 
 	return MoveScan(t, pub, from, next)
 }
 
-// checkQuota returns storeapi.ErrQuotaFull if the store has no room to record the ads.
+// checkQuota returns exchange.ErrQuotaFull if the store has no room to record the ads.
 func checkQuota(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	if len(ads) == 0 || !t.State.Quota.Full() {
 		return nil
@@ -49,7 +54,7 @@ func checkQuota(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 			return err
 		}
 	}
-	return storeapi.ErrQuotaFull
+	return exchange.ErrQuotaFull
 }
 
 // addVisited is like QueuePending for ads that are ordered newest first. Usually no rows exist at the positions of these
@@ -139,7 +144,7 @@ func recheckMove(t *state.Tx, pub peer.ID) {
 	}
 }
 
-// Scans implements store.Store.Scans.
+// Scans returns up to MaxListed unfinished chain walks of a publisher, newest first.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
 	if w, ok := c.cachedProgress(publisher); ok && w.Scans == 0 {
 		return nil, nil
@@ -180,7 +185,8 @@ func decodeScan(k, v []byte) (rows.Scan, error) {
 	return w, err
 }
 
-// SetScanTrouble implements store.Store.SetScanTrouble.
+// SetScanTrouble stores the retry state of the chain walk that resumes at pos. The zero Trouble clears it.
+// SetScanTrouble does nothing if there is no such walk.
 func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble rows.Trouble) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error {
 		w, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixScan, publisher, pos), rows.Decode[rows.Scan])
@@ -193,7 +199,9 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 	})
 }
 
-// DropScan implements store.Store.DropScan.
+// DropScan deletes the saved state of an unfinished chain walk, so that the walk is not resumed. pos is the position at
+// which it would resume. The ads that the walk has found so far still wait to be applied. DropScan does nothing if
+// there is no such walk.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
 	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return MoveScan(t, publisher, pos, nil) })
 }

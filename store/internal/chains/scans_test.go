@@ -82,7 +82,7 @@ func TestCheckpointDropsWalksItPasses(t *testing.T) {
 		"handoff": func(s *state.State) error {
 			mark := storetest.Link(12, 11)
 			storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{mark}))
-			return roles.On(s).AssignWithMark(roles.Assignment{Publisher: "pub"}, &mark, nil)
+			return roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", Mark: mark}})[0]
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -152,7 +152,6 @@ func TestWalkOutOfOrderIsRefused(t *testing.T) {
 		"trouble of no ad":     chains.On(s).SetTrouble("pub", rows.AdRef{}, rows.Trouble{}),
 		"again by nobody":      chains.On(s).AddAgain("", nil, true),
 		"again no ad":          chains.On(s).AddAgain("pub", []rows.AdRef{{}}, true),
-		"forget for nobody":    chains.On(s).DropAgain(""),
 		"drop a walk, nobody":  chains.On(s).DropScan("", 1),
 		"announced for nobody": chains.On(s).DropAnnounced("", storetest.CID(1)),
 	} {

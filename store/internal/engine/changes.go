@@ -8,7 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // This file lets caches find out exactly which records, providers and postings have changed. The counter DB.Changes is

@@ -9,7 +9,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Checkpoint implements store.Store.Checkpoint.
+// Checkpoint writes a consistent copy of the store to dir, which must not exist but whose parent must. The copy is
+// equivalent to the state after a crash during the call, and contains all commits made before the call. The copy does
+// not contain Config.Secret, and must be opened with the same secret as the original.
+//
+// The store remains usable during the call. Files are hard-linked if possible, so a copy on the same file
+// system needs little space until the originals are replaced. After an error, the caller must remove dir.
 func (c *Store) Checkpoint(dir string) error {
 	return c.s.Write("checkpoint store to "+dir, nil, func() error { return c.s.checkpoint(dir) })
 }

@@ -26,7 +26,7 @@ type Condition struct {
 	Unreadable error
 }
 
-// Condition implements store.Store.Condition.
+// Condition returns the store's current problems. For a closed store, it normally returns the zero Condition.
 func (c *Store) Condition() (now Condition) {
 	now.NoSpace = c.s.Space.err()
 	if corrupt := c.s.corrupt.Load(); corrupt != nil {

@@ -12,20 +12,39 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Config mirrors store.Config, which documents the fields.
+// Config specifies the location of a store and the resources that it may use. Only Dir is required.
 type Config struct {
-	Dir          string
-	FS           vfs.FS
-	Secret       []byte
-	MemoryBytes  int64
+	Dir string
+	FS  vfs.FS // nil means the operating system's file system
+	// Secret is the key for hashing multihashes, which prevents an attacker from constructing collisions. Open
+	// rejects a directory that was created with a different secret.
+	Secret []byte
+	// MemoryBytes is the memory budget for memtables, caches, flushes, compactions and the log. The default is
+	// DefaultMemoryBytes and the minimum is 16 MiB. Per-publisher state is not included in the budget.
+	MemoryBytes int64
+	// ReserveBytes is the space that must stay free on the file system of Dir. When less is free, Put returns
+	// ErrNoSpace and all other operations continue. The default is 4*MemoryBytes + 256 MiB, which is enough for the
+	// flushes and compactions that may follow the last accepted Put. A negative value disables the reserve. The reserve
+	// is also disabled if the file system does not report its free space.
 	ReserveBytes int64
-	SyncEvery    time.Duration
-	SyncBytes    int64
-	Processors   int
-	Logger       *slog.Logger
-	Registerer   prometheus.Registerer
-	Passed       func(publisher peer.ID, ad rows.AdRef)
-	Tuning
+	// SyncEvery is the longest time that a commit waits for the sync that makes it durable. The default is
+	// DefaultSyncEvery.
+	SyncEvery time.Duration
+	// SyncBytes is the number of written bytes that triggers a sync before SyncEvery has elapsed. The default
+	// is DefaultSyncBytes.
+	SyncBytes int64
+	// Processors is the number of CPUs available to the process. The default is GOMAXPROCS or the machine's CPU count,
+	// whichever is lower. While lookups are being served, workers that wait for permission to use a CPU (see
+	// Store.Turn) are limited to half of the CPUs.
+	Processors int
+	Logger     *slog.Logger          // nil discards log messages
+	Registerer prometheus.Registerer // nil disables metrics
+	// Passed is an optional callback. When a publisher's progress mark (its checkpoint in the chain) advances, the
+	// store calls Passed for each ad that the mark newly covers, in chain order. After a crash, some ads may be
+	// reported again. Passed must not block or call the store.
+	Passed func(publisher peer.ID, ad rows.AdRef)
+
+	Tuning // for tests
 }
 
 // Tuning contains settings for tests. A zero field selects the default.

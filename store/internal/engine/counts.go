@@ -12,7 +12,7 @@ type Counts struct {
 	Garbage uint64
 }
 
-// Counts implements store.Store.Counts.
+// Counts returns the exact numbers of postings, records and unreclaimed postings.
 func (c *Store) Counts() (Counts, error) {
 	if err := c.s.Enter(); err != nil {
 		return Counts{}, err

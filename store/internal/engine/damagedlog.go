@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 const (

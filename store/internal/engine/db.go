@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/internal/content/changetrack"
 	"github.com/signpost-index/signpost/internal/content/keyset"
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/postings"
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 // DB is the row database and the postings index, with their shared write-ahead log. It is safe for concurrent
@@ -382,7 +382,8 @@ func (s *DB) onFailure(err error) {
 		"write to disk failed: lookups continue, and writes resume when the disk recovers", "dir", s.Config.Dir, "err", err)
 }
 
-// DiskUsage implements store.Store.DiskUsage.
+// DiskUsage returns the size of the store on disk in bytes, including the write-ahead log. It returns 0 if the
+// store is closed.
 func (c *Store) DiskUsage() int64 {
 	if c.s.Enter() != nil {
 		return 0

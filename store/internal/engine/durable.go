@@ -244,14 +244,19 @@ func (y *syncer) Read(fn func(pebble.Reader) error) error {
 	return fn(y.snap)
 }
 
-// Durable implements store.Store.Durable.
+// Durable returns the latest commit that would survive a power loss. All earlier commits are also durable,
+// except those lost to a disk failure, for which WaitDurable returns ErrFailed.
 func (c *Store) Durable() Seq {
 	c.s.Syncer.mu.RLock()
 	defer c.s.Syncer.mu.RUnlock()
 	return c.s.Syncer.durable
 }
 
-// WaitDurable implements store.Store.WaitDurable.
+// WaitDurable waits until commit seq is durable. All earlier commits are then durable too, unless a disk
+// failure lost them. WaitDurable does not trigger a sync.
+//
+// It returns ErrFailed if the commit was lost or the disk failed before the commit became durable, ErrClosed if
+// the store was closed, and ctx.Err() if ctx is done.
 func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	y := c.s.Syncer
 	for {
@@ -279,17 +284,20 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	}
 }
 
-// SyncSoon implements store.Store.SyncSoon.
+// SyncSoon requests an immediate sync of all earlier commits, and returns without waiting for it. Callers can
+// then wait with WaitDurable. All commits made while one sync is running share the next sync.
 func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.syncNow) }
 
-// SyncShortly implements store.Store.SyncShortly.
+// SyncShortly is like SyncSoon, but is meant for callers that do not wait for the result. The sync starts
+// within 50 ms, and is shared by all calls in that interval.
 func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.syncShortly) }
 
-// Flush implements store.Store.Flush.
+// Flush writes all earlier commits to the operating system, so that they survive a crash of the process. It
+// does not sync, so they may not survive a power loss; see Durable.
 func (c *Store) Flush() error {
 	// A recovery replaces c.s.Log, so read it only inside Write, which keeps a recovery from running.
 	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() })
 }
 
-// Sync implements store.Store.Sync.
+// Sync makes all commits before the call durable.
 func (c *Store) Sync() error { return c.s.Write("sync store", nil, c.s.Syncer.Sync) }

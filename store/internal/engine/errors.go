@@ -3,7 +3,7 @@ package engine
 import (
 	"errors"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // These errors are documented in package store.

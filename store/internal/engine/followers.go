@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // ErrKeysGone means that the store has discarded index keys that a follower (a frontend that copies these keys) still
@@ -44,7 +44,9 @@ type Keys struct {
 	Entries uint64 // approximate number of keys in the index
 }
 
-// OpenKeys implements store.Store.OpenKeys.
+// OpenKeys registers a follower, which is a frontend that keeps a copy of the index keys. The follower gets the keys of
+// existing multihashes from ScanKeys, and the keys of multihashes put after this call from FollowKeys. If the follower
+// is already registered, it starts over.
 func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -60,7 +62,9 @@ func (c *Store) OpenKeys(ctx context.Context, follower string) (Keys, error) {
 	return Keys{Epoch: c.s.tail.epoch, From: from, Entries: c.s.Index.Entries()}, nil
 }
 
-// ResumeKeys implements store.Store.ResumeKeys.
+// ResumeKeys registers a follower (see OpenKeys) that already has a copy of the keys. The epoch and offset identify the
+// point in the stream of keys at which that copy ends, and FollowKeys continues from there. ResumeKeys returns
+// ErrKeysGone if the store no longer retains the later keys. The follower must then call OpenKeys.
 func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 	if err := c.s.Enter(); err != nil {
 		return Keys{}, err
@@ -78,7 +82,8 @@ func (c *Store) ResumeKeys(epoch, follower string, from uint64) (Keys, error) {
 // KeyRegions is the number of regions into which ScanKeys divides the keys. A key's region is its first byte.
 const KeyRegions = postings.Regions
 
-// ScanKeys implements store.Store.ScanKeys.
+// ScanKeys calls fn for the keys of a region in ascending order, possibly with duplicates. A key is the first
+// 64 bits of the keyed hash of a multihash. If ScanKeys returns an error, some keys may have been missed.
 func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	if region < 0 || region >= KeyRegions {
 		return fmt.Errorf("region %d of %d: %w", region, KeyRegions, rows.ErrInvalid)
@@ -86,7 +91,8 @@ func (c *Store) ScanKeys(region int, fn func(key uint64)) error {
 	return c.ScanKeysFrom(uint64(region)<<56, func(key uint64) bool { fn(key); return true })
 }
 
-// ScanKeysFrom implements store.Store.ScanKeysFrom.
+// ScanKeysFrom is like ScanKeys, but starts at the given key and covers the rest of that key's region. It stops early
+// if fn returns false.
 func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 	if err := c.s.Enter(); err != nil {
 		return err
@@ -99,7 +105,14 @@ func (c *Store) ScanKeysFrom(from uint64, fn func(key uint64) bool) error {
 // overwriting keys that a follower (a frontend that copies the keys) still needs.
 func (s *DB) AwaitFollowers() { s.tail.waitForRoom(s.Disk.failed) }
 
-// FollowKeys implements store.Store.FollowKeys.
+// FollowKeys returns the keys that were added at or after the given offset in the stream of keys. It waits up to half a
+// second for keys to arrive. The follower acknowledges a response by passing offset+len(keys) in its next call.
+//
+// lease is how long the follower may rely on its set of keys, measured from the start of the call. The lease is 0 if
+// more keys remain to be fetched, or if the follower did not acknowledge the previous response. The store does not
+// report an ad as durable until every follower with a valid lease has the ad's keys.
+//
+// If FollowKeys returns ErrKeysGone, the follower must start over with OpenKeys.
 func (c *Store) FollowKeys(ctx context.Context, epoch, follower string, from uint64) (keys []uint64, lease time.Duration, err error) {
 	if epoch != c.s.tail.epoch {
 		return nil, 0, fmt.Errorf("the store was reopened: %w", ErrKeysGone)

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // TestFollowersGetKeysBeforeCommitIsDurable covers followers, which are frontends that copy the index keys. A commit must wait until every

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/store/internal/database"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // PebbleOptions returns the options for the row database, which is tuned for random point reads and writes.

@@ -6,9 +6,9 @@ import (
 	"syscall"
 
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/postings"
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 // PartError identifies the component of the store that failed to open.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -57,12 +57,12 @@ func (f footprint) usage() int64 { return f.tables + f.reserve() }
 func (f footprint) budgetFor(room int64) int64 { return room/logExpansion - f.unflushed }
 
 // spare returns the part of the quota that neither the tables nor their compaction needs.
-func (f footprint) spare(limits *storeapi.QuotaLimits) int64 {
+func (f footprint) spare(limits *exchange.QuotaLimits) int64 {
 	return limits.Total - f.tables - compactionBytes(f.tables)
 }
 
 // budget returns the number of bytes that may be logged before the next measurement.
-func (f footprint) budget(limits *storeapi.QuotaLimits) int64 {
+func (f footprint) budget(limits *exchange.QuotaLimits) int64 {
 	room := f.spare(limits)
 	for _, limit := range []int64{limits.Content, limits.Chains} {
 		if f.usage() < limit {
@@ -72,10 +72,10 @@ func (f footprint) budget(limits *storeapi.QuotaLimits) int64 {
 	return f.budgetFor(room)
 }
 
-// quota implements storeapi.Quota.
+// quota implements exchange.Quota.
 type quota struct {
 	s      *DB
-	limits atomic.Pointer[storeapi.QuotaLimits] // nil if there is no quota
+	limits atomic.Pointer[exchange.QuotaLimits] // nil if there is no quota
 	last   atomic.Pointer[footprint]
 	ledger atomic.Int64 // see LedgerBytes
 
@@ -98,15 +98,15 @@ type quota struct {
 	compacted  int64 // the smallest size of the tables since the last compaction; guarded by measuring
 }
 
-// SetLimits implements storeapi.Quota.
-func (q *quota) SetLimits(limits storeapi.QuotaLimits) {
+// SetLimits implements exchange.Quota.
+func (q *quota) SetLimits(limits exchange.QuotaLimits) {
 	if q.limits.Swap(&limits) == nil && q.s.Enter() == nil {
 		defer q.s.Exit()
 		q.AwaitBudget()
 	}
 }
 
-// Usage implements storeapi.Quota.
+// Usage implements exchange.Quota.
 func (q *quota) Usage() (needed, reserved int64) {
 	f := q.last.Load()
 	if f == nil {
@@ -115,10 +115,10 @@ func (q *quota) Usage() (needed, reserved int64) {
 	return f.usage() + f.unflushed, f.reserve()
 }
 
-// LedgerBytes implements storeapi.Quota.
+// LedgerBytes implements exchange.Quota.
 func (q *quota) LedgerBytes() int64 { return q.ledger.Load() }
 
-// DataWithin implements storeapi.Quota.
+// DataWithin implements exchange.Quota.
 func (q *quota) DataWithin(usage int64) int64 {
 	low, high := int64(0), max(usage, 0)
 	for low < high {
@@ -141,7 +141,7 @@ func (q *quota) Headroom() float64 {
 	return max(1-float64(f.usage())/float64(max(limits.Content, 1)), 0)
 }
 
-// Full implements storeapi.Quota.
+// Full implements exchange.Quota.
 func (q *quota) Full() bool {
 	return q.full.Load() || q.compactionDue.Load() && q.written.Load() >= q.chainsUntil.Load()
 }
@@ -160,7 +160,7 @@ func (q *quota) HasRoomForFork() bool {
 // NoteWasFull makes the next measurement assume that Full was true before a restart. It then stays true until there is room for content.
 func (q *quota) NoteWasFull() { q.wasFull.Store(true) }
 
-// StepBytes implements storeapi.Quota.
+// StepBytes implements exchange.Quota.
 func (q *quota) StepBytes() int {
 	limits := q.limits.Load()
 	if limits == nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/inventory"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -21,7 +21,7 @@ import (
 
 // stallCompaction fills a store's quota, and returns once the compaction that precedes the freeze has stalled. The compaction
 // resumes when the test ends. prepare is called before the quota is filled.
-func stallCompaction(t *testing.T, limits storeapi.QuotaLimits, prepare func(*state.State)) *state.State {
+func stallCompaction(t *testing.T, limits store.QuotaLimits, prepare func(*state.State)) *state.State {
 	stalled, resume := make(chan struct{}), make(chan struct{})
 	stall := sync.OnceFunc(func() {
 		close(stalled)
@@ -70,7 +70,7 @@ func withoutWaiting(t *testing.T, what string, write func() error) {
 
 func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
 	small := storetest.NewChain("small", "a")
-	s := stallCompaction(t, storeapi.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10}, func(s *state.State) {
+	s := stallCompaction(t, store.QuotaLimits{Content: 200 << 10, Chains: 240 << 10, Total: 256 << 10}, func(s *state.State) {
 		storetest.Write(t, s, small.Next("removed", "m"), storetest.Content, storetest.MH(1))
 	})
 	withoutWaiting(t, "the removal", func() error {
@@ -87,7 +87,7 @@ func TestRemovalDuringACompactionForTheQuota(t *testing.T) {
 func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
 	const total, contexts = 4 << 20, 50
 	small := storetest.NewChain("small", "a")
-	limits := storeapi.QuotaLimits{Content: total * 95 / 100, Chains: total * 97 / 100, Total: total}
+	limits := store.QuotaLimits{Content: total * 95 / 100, Chains: total * 97 / 100, Total: total}
 	s := stallCompaction(t, limits, func(s *state.State) {
 		for n := range uint64(contexts) {
 			storetest.Write(t, s, small.Next(fmt.Sprint(n), "m"), storetest.Content, storetest.MH(n))
@@ -96,7 +96,7 @@ func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
 	withoutWaiting(t, "a walk", func() error {
 		for pos := rows.Position(1_000_000); ; pos-- {
 			err := chains.On(s).AddScanned("busy", []rows.AdRef{storetest.Link(pos, pos-1)}, 0, nil)
-			if errors.Is(err, storeapi.ErrQuotaFull) {
+			if errors.Is(err, store.ErrQuotaFull) {
 				return nil
 			}
 			if err != nil {
@@ -107,7 +107,7 @@ func TestNewAdsLeaveRoomForRemovalsDuringACompaction(t *testing.T) {
 	withoutWaiting(t, "a removal", func() (err error) {
 		for n := range contexts {
 			ad := small.Next(fmt.Sprint(n), "")
-			err = errors.Join(err, inventory.On(s).ApplyUnrecorded(storeapi.UnrecordedAd{
+			err = errors.Join(err, inventory.On(s).ApplyUnrecorded(store.UnrecordedAd{
 				Publisher: ad.Publisher, Provider: ad.Provider, Ad: ad.Ad, Pos: uint64(ad.Pos), ContextID: ad.ContextID, Remove: true,
 			}))
 		}

@@ -42,7 +42,9 @@ const (
 	ProbeFile  = "PROBE"
 )
 
-// Recovered implements store.Store.Recovered.
+// Recovered returns a channel that is closed the next time the store recovers from a disk failure (see
+// ErrFailed). As after a restart, commits that were not durable are then lost, so the caller must discard any
+// state that it read earlier.
 func (c *Store) Recovered() <-chan struct{} {
 	c.s.lifecycle.RLock()
 	defer c.s.lifecycle.RUnlock()

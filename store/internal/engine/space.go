@@ -127,5 +127,6 @@ func (w *space) note(free uint64) {
 	}
 }
 
-// MinFree implements store.Store.MinFree.
+// MinFree returns the number of bytes that must be free on the store's file system to guarantee that the store accepts
+// content. This is slightly more than Config.ReserveBytes, or 0 if that reserve is disabled.
 func (c *Store) MinFree() int64 { return int64(c.s.Space.resumeThreshold()) }

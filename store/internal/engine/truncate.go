@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 // The log is truncated when it reaches Config.LogBytes, and when the store is nearly idle.

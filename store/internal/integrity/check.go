@@ -7,9 +7,9 @@ import (
 	"fmt"
 
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/state"
-	"github.com/signpost-index/signpost/store/postings"
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 // Damage describes a corrupt part of the data directory.

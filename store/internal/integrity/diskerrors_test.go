@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/integrity"
@@ -65,7 +65,7 @@ func storePaths(t *testing.T) []string {
 
 // scrub runs a whole pass, and returns the damage of the rows.
 func scrub(t *testing.T, s *state.State) (damage string, err error) {
-	var at storeapi.ScrubCursor
+	var at store.ScrubCursor
 	for {
 		at, damage, err = integrity.On(s).Scrub(t.Context(), at)
 		if err != nil || at.IsZero() {

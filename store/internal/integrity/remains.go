@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/wal"
+	"github.com/signpost-index/signpost/store/internal/wal"
 )
 
 // salvagedRows is the set of rows salvaged from a damaged store, indexed by key. It covers publishers, their addresses

@@ -9,13 +9,13 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // This file restores lost postings from another store. The records survive such damage, so the other store sends only the hashes
@@ -28,8 +28,8 @@ const (
 	recordsPerRead = 256
 )
 
-// Lost implements storeapi.Damage.
-func (c Store) Lost() (loss storeapi.Loss, err error) {
+// Lost returns the ranges of hashes that may have lost postings. It waits for a running flush or compaction.
+func (c Store) Lost() (loss exchange.Loss, err error) {
 	if err := c.s.Enter(); err != nil {
 		return loss, err
 	}
@@ -39,8 +39,9 @@ func (c Store) Lost() (loss storeapi.Loss, err error) {
 	return loss, nil
 }
 
-// HashesIn implements storeapi.Damage.
-func (c Store) HashesIn(ctx context.Context, spans []storeapi.Span, publishers []peer.ID, send func([]storeapi.RecordHashes) error) error {
+// HashesIn passes the content of some publishers in the given ranges to send, in pages, which may be empty. It fails if this
+// store may have lost any of that content.
+func (c Store) HashesIn(ctx context.Context, spans []exchange.Span, publishers []peer.ID, send func([]exchange.RecordHashes) error) error {
 	wanted := make(map[peer.ID]bool, len(publishers))
 	for _, id := range publishers {
 		wanted[id] = true
@@ -77,13 +78,13 @@ func (c Store) postingsFrom(from postings.Hash) (found []postings.Posting, next 
 }
 
 // sendByRecord groups postings by record, and sends those of the wanted publishers.
-func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, send func([]storeapi.RecordHashes) error) error {
+func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, send func([]exchange.RecordHashes) error) error {
 	for batch := range slices.Chunk(found, pagePostings) {
 		hashes := make(map[uint64][]postings.Hash)
 		for _, p := range batch {
 			hashes[p.ID] = append(hashes[p.ID], p.Hash)
 		}
-		var page []storeapi.RecordHashes
+		var page []exchange.RecordHashes
 		err := c.s.ReadSnapshot("read records", nil, func(r engine.Reader) error {
 			for id, list := range hashes {
 				owner, live, err := records.OwnerOf(c.s, r, id)
@@ -107,8 +108,9 @@ func (c Store) sendByRecord(found []postings.Posting, wanted map[peer.ID]bool, s
 	return nil
 }
 
-// Restore implements storeapi.Damage.
-func (c Store) Restore(page []storeapi.RecordHashes, bounds map[peer.ID]uint64) error {
+// Restore adds postings to existing records. It skips a record unless the publisher added it at or below its position in
+// bounds, so it never brings back removed content. It works on a frozen store too.
+func (c Store) Restore(page []exchange.RecordHashes, bounds map[peer.ID]uint64) error {
 	if err := c.s.Condition().NoSpace; err != nil {
 		return err
 	}
@@ -137,8 +139,9 @@ func (c Store) Restore(page []storeapi.RecordHashes, bounds map[peer.ID]uint64) 
 	})
 }
 
-// Flush implements storeapi.Damage.
-func (c Store) Flush(ctx context.Context, loss storeapi.Loss) error {
+// Flush makes the restored postings durable. It fails if the store has recovered from a disk failure since the loss was
+// read, because that may have discarded them.
+func (c Store) Flush(ctx context.Context, loss exchange.Loss) error {
 	return c.s.Write("flush restored postings", nil, func() error {
 		if c.s.Incarnation != loss.Incarnation {
 			return fmt.Errorf("the store has recovered from a failure: %w", engine.ErrFailed)
@@ -147,8 +150,8 @@ func (c Store) Flush(ctx context.Context, loss storeapi.Loss) error {
 	})
 }
 
-// MarkRestored implements storeapi.Damage.
-func (c Store) MarkRestored(loss storeapi.Loss) (done bool, err error) {
+// MarkRestored clears the record of lost postings. It returns false if there was a further loss.
+func (c Store) MarkRestored(loss exchange.Loss) (done bool, err error) {
 	err = c.s.Write("mark store as complete", nil, func() (err error) {
 		if c.s.Incarnation == loss.Incarnation {
 			done, err = c.s.Index.MarkRestored(loss.Version)
@@ -158,7 +161,7 @@ func (c Store) MarkRestored(loss storeapi.Loss) (done bool, err error) {
 	return done && err == nil, err
 }
 
-// WithPartialAds implements storeapi.Damage.
+// WithPartialAds returns the publishers that have a large advertisement of which only a part is stored.
 func (c Store) WithPartialAds() (publishers []peer.ID, err error) {
 	err = c.s.ReadSnapshot("list partial ads", nil, func(r engine.Reader) error {
 		return engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(key, _ []byte) error {
@@ -172,7 +175,7 @@ func (c Store) WithPartialAds() (publishers []peer.ID, err error) {
 	return slices.Compact(publishers), err
 }
 
-// RestartPartialAds implements storeapi.Damage.
+// RestartPartialAds makes those advertisements of a publisher start over. Its sync must not be running.
 func (c Store) RestartPartialAds(publisher peer.ID) error {
 	return c.s.AdministerPeer("restart the partial ads of", publisher, func(t *state.Tx) error {
 		return chains.DropCursors(t, publisher, rows.MaxPosition)

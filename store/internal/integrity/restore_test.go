@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/integrity"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -29,8 +29,8 @@ func TestRestoreBringsBackNoRemovedContent(t *testing.T) {
 	storetest.Write(t, target, chain.Next("advertised again", ""), storetest.Removal)
 	storetest.Write(t, target, chain.Next("advertised again", "m"), storetest.Content, storetest.MH(100))
 
-	everything := []storeapi.Span{{0, math.MaxUint64}}
-	storetest.Must(t, integrity.On(source).HashesIn(t.Context(), everything, []peer.ID{chain.Publisher}, func(page []storeapi.RecordHashes) error {
+	everything := []store.Span{{0, math.MaxUint64}}
+	storetest.Must(t, integrity.On(source).HashesIn(t.Context(), everything, []peer.ID{chain.Publisher}, func(page []store.RecordHashes) error {
 		return integrity.On(target).Restore(page, bounds)
 	}))
 	for n := range uint64(2 * len(contexts)) {

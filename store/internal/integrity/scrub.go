@@ -6,14 +6,15 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements storeapi.Damage.
+// Store finds corruption in a running store, and restores lost postings from another store with the same index secret. It is
+// safe for concurrent use.
 type Store struct{ s *state.State }
 
 // On returns the Store for s.
@@ -25,9 +26,13 @@ const (
 	scrubRows = 1 << 16
 )
 
-// Scrub implements storeapi.Damage. A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
+// Scrub verifies the checksums of the part of the store that starts at the cursor. It returns the cursor of the next part,
+// which is zero after the last one. Damaged postings are recorded as lost shortly afterwards, and a damaged log is
+// truncated. Damaged rows cannot be dropped, so Scrub describes them in damagedRows.
+//
+// A pass reads the regions of the postings, then the rows, and then the log. Unlike Check, it holds
 // no snapshot between calls, so it cannot compare related rows.
-func (c Store) Scrub(ctx context.Context, at storeapi.ScrubCursor) (next storeapi.ScrubCursor, damagedRows string, err error) {
+func (c Store) Scrub(ctx context.Context, at exchange.ScrubCursor) (next exchange.ScrubCursor, damagedRows string, err error) {
 	err = c.s.UntilFailure(ctx, "scrub store", func(ctx context.Context) (err error) {
 		if at.Region < regions {
 			next.Region = max(at.Region, 0) + 1

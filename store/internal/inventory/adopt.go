@@ -8,9 +8,9 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -33,8 +33,10 @@ const (
 	placeholderStride = rows.Position(1) << 32
 )
 
-// Adopt implements storeapi.Inventory.
-func (c Store) Adopt(ctx context.Context, a storeapi.Adoption) (adopted []peer.ID, err error) {
+// Adopt makes the store the owner of every publisher whose content it has without an assignment, and returns those
+// publishers. It skips publishers that were deliberately given up with Store.Unassign or Store.Release. It also
+// works on a frozen store. The assignments are durable when Adopt returns.
+func (c Store) Adopt(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
 	err = c.s.Administer("adopt publishers", func() error {
 		if a.Relayed {
 			if adopted, err = c.adoptRelayed(ctx, a); err != nil {
@@ -85,7 +87,7 @@ func isReleased(p *state.Publisher) bool {
 	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
 }
 
-func adoptAll(t *state.Tx, publishers []peer.ID, a storeapi.Adoption) error {
+func adoptAll(t *state.Tx, publishers []peer.ID, a exchange.Adoption) error {
 	for _, id := range publishers {
 		p := t.Publisher(id)
 		hasNoPosition := !p.Progress.Chain() && p.Progress.Multihashes > 0
@@ -102,7 +104,7 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a storeapi.Adoption) error {
 }
 
 // becomeOwner makes the store the owner of a publisher for which it has no role yet.
-func becomeOwner(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
+func becomeOwner(t *state.Tx, id peer.ID, a exchange.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
 	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
 		// The store is frozen, and has ads that are newer than its progress at the freeze. Record one of them in
@@ -123,9 +125,9 @@ func becomeOwner(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
 // Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the chain,
 // markOffChain therefore sets the progress mark to a placeholder advertisement. When the publisher later serves its
 // chain, the store treats the chain as a new branch and keeps the older content.
-func markOffChain(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
+func markOffChain(t *state.Tx, id peer.ID, a exchange.Adoption) error {
 	if progress := t.Progress(id); !progress.Chain() {
-		mark := rows.AdRef{Ad: storeapi.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
+		mark := rows.AdRef{Ad: exchange.NewPlaceholder(), Pos: progress.Epoch + placeholderStride}
 		if err := chains.PlaceMark(t, id, mark); err != nil {
 			return err
 		}
@@ -148,7 +150,7 @@ func markOffChain(t *state.Tx, id peer.ID, a storeapi.Adoption) error {
 
 // adoptRelayed converts the relayed records (see store.Store.Relay) of all allowed providers into ordinary records, and
 // returns the publishers of those records.
-func (c Store) adoptRelayed(ctx context.Context, a storeapi.Adoption) (adopted []peer.ID, err error) {
+func (c Store) adoptRelayed(ctx context.Context, a exchange.Adoption) (adopted []peer.ID, err error) {
 	var providers []peer.ID
 	err = c.eachProvider(ctx, math.MaxInt, func(provider, _ peer.ID, relayed bool) {
 		if relayed && a.Allowed(provider) {
@@ -173,7 +175,7 @@ func (c Store) adoptRelayed(ctx context.Context, a storeapi.Adoption) (adopted [
 // convert turns the records that store.Store.Relay has stored for a provider into ordinary records of the provider's
 // publisher, and returns the publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was
 // unassigned. The assignment is written before the records, so the conversion can be interrupted and repeated.
-func (c Store) convert(ctx context.Context, provider peer.ID, a storeapi.Adoption) (publisher peer.ID, err error) {
+func (c Store) convert(ctx context.Context, provider peer.ID, a exchange.Adoption) (publisher peer.ID, err error) {
 	_, err = c.s.Update(func(t *state.Tx) error {
 		if publisher, err = records.RegisterRelayed(t, provider); err != nil {
 			return err

@@ -12,7 +12,8 @@ import (
 // maxEmptyRecords limits the records that HasContent reads, because it serves a public API.
 const maxEmptyRecords = 1000
 
-// HasContent implements storeapi.Inventory.
+// HasContent reports whether any record of a provider has both metadata and multihashes. It reads a bounded number of
+// records, and returns true if there are more.
 func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	err = c.s.ReadSnapshot("look for content of", provider, func(r engine.Reader) error {
 		var number uint32
@@ -41,7 +42,8 @@ func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	return found, err
 }
 
-// WasDeleted implements storeapi.Inventory.
+// WasDeleted reports whether Store.RemoveProvider has deleted content of a provider since the store last started the publisher's
+// chain from scratch.
 func (c Store) WasDeleted(publisher, provider peer.ID) (deleted bool, err error) {
 	progress := c.s.Known(publisher).Progress
 	err = c.s.ReadSnapshot("look for a deletion of", provider, func(r engine.Reader) error {
@@ -52,7 +54,7 @@ func (c Store) WasDeleted(publisher, provider peer.ID) (deleted bool, err error)
 	return deleted, err
 }
 
-// Counts implements storeapi.Inventory.
+// Counts returns the length of Store.Publishers, and the sum of their Progress.Pending.
 func (c Store) Counts() (publishers, pendingAds int) {
 	c.s.View(func(v state.View) {
 		publishers = v.NumKnown()
@@ -63,13 +65,15 @@ func (c Store) Counts() (publishers, pendingAds int) {
 	return publishers, pendingAds
 }
 
-// Unfinished implements storeapi.Inventory.
+// Unfinished reports whether a publisher has advertisements that are waiting to be applied or reprocessed.
 func (c Store) Unfinished(publisher peer.ID) bool { return c.s.Known(publisher).Unfinished() }
 
-// ProviderVersion implements storeapi.Inventory.
+// ProviderVersion returns a number that changes when a provider is added or removed, or gets another publisher.
 func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 
-// Retrying implements storeapi.Inventory. A request for single advertisements is deleted once they are queued, whereas other
+// Retrying reports whether single advertisements of a publisher, whose content is missing, are being reprocessed.
+//
+// A request for single advertisements is deleted once they are queued, whereas other
 // requests remain until the queue is empty.
 func (c Store) Retrying(publisher peer.ID) bool {
 	p := c.s.Known(publisher)

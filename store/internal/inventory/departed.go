@@ -25,7 +25,7 @@ func hasDeparted(p *state.Publisher) bool {
 	return isReleased(p) && p.Progress.Multihashes == 0 && !p.Unfinished()
 }
 
-// Departed implements storeapi.Inventory.
+// Departed lists, in order, the publishers that the store has released or removed, and of which it has no content left.
 func (c Store) Departed() []peer.ID { return c.publishers(hasDeparted) }
 
 // purge is one deletion of departed publishers.
@@ -37,7 +37,9 @@ type purge struct {
 	names map[uint32]peer.ID
 }
 
-// Purge implements storeapi.Inventory.
+// Purge deletes all remaining rows of the given departed publishers, and lists, in order, those that are then unknown. It keeps the
+// progress of a publisher to which the rows of a shared provider still refer. It reads all rows. It deletes nothing while a whole chain
+// awaits reprocessing.
 func (c Store) Purge(ctx context.Context, publishers []peer.ID) (purged []peer.ID, err error) {
 	// A chain that has the same ads as a released one is reprocessed, and that walk needs the released publisher's ledger.
 	if len(c.publishers(func(p *state.Publisher) bool { return p.Requests.All != nil && p.Requests.Phase == rows.Walking })) > 0 {

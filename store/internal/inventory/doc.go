@@ -1,4 +1,4 @@
-// Package inventory implements [storeapi.Inventory], which reconciles the records in a store with the publishers that are
+// Package inventory implements [Store], which reconciles the records in a store with the publishers that are
 // assigned to the store.
 //
 // The invariant is that the store has a role, owner or former owner, for the publisher of every record. Records and
@@ -15,12 +15,13 @@
 package inventory
 
 import (
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements storeapi.Inventory.
+// Store finds and fixes records whose publisher is not assigned to the store. The assigner knows only about
+// assigned publishers, so these records are never replicated and receive no removals. An Inventory is safe for
+// concurrent use.
 type Store struct{ s *state.State }
 
 // On returns the inventory of a store.
-func On(s *state.State) storeapi.Inventory { return Store{s} }
+func On(s *state.State) Store { return Store{s} }

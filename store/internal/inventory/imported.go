@@ -9,7 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// EstimatedHeight implements storeapi.Inventory.
+// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
+// or if the height is exact because it was counted from the first advertisement.
 func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool) {
 	p := c.s.Known(publisher)
 	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
@@ -22,7 +23,9 @@ func hasEstimatedHeight(p *state.Publisher) bool {
 	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
 }
 
-// CorrectHeight implements storeapi.Inventory.
+// CorrectHeight replaces the estimated height of a publisher's checkpoint with the height that another indexer
+// reports for the same advertisement. It does nothing if the given checkpoint is not the current one, or if the
+// store is a frozen owner or has no role.
 func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
 	return c.s.Change("correct the height of", publisher, func(t *state.Tx) error {
 		role := t.Publisher(publisher).Assignment.Role
@@ -36,7 +39,8 @@ func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) err
 	})
 }
 
-// AddImportedAds implements storeapi.Inventory.
+// AddImportedAds records that another implementation applied these advertisements, and that
+// their content was imported. It does not change the progress of any chain.
 func (c Store) AddImportedAds(ads []cid.Cid) error {
 	return c.s.Write("import advertisements", nil, func() error {
 		_, err := c.s.Update(func(t *state.Tx) error {

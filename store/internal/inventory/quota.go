@@ -5,17 +5,17 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Quota implements storeapi.Inventory.
-func (c Store) Quota() storeapi.Quota { return c.s.Quota }
+// Quota returns the store's disk quota.
+func (c Store) Quota() exchange.Quota { return c.s.Quota }
 
-// HasRecord implements storeapi.Inventory.
+// HasRecord reports whether the store has a record with metadata for a provider and context ID.
 func (c Store) HasRecord(provider peer.ID, contextID []byte) (found bool, err error) {
 	if err := c.s.Enter(); err != nil {
 		return false, err
@@ -29,8 +29,9 @@ func (c Store) HasRecord(provider peer.ID, contextID []byte) (found bool, err er
 	return found, err
 }
 
-// ApplyUnrecorded implements storeapi.Inventory.
-func (c Store) ApplyUnrecorded(u storeapi.UnrecordedAd) error {
+// ApplyUnrecorded removes or updates an existing record and provider. It does not change the publisher's progress. A store
+// that is not frozen also remembers the removal of a record that it does not have, because older content may still be pending.
+func (c Store) ApplyUnrecorded(u exchange.UnrecordedAd) error {
 	ad := records.Ad{
 		AdRef:     rows.AdRef{Ad: u.Ad, Pos: rows.Position(u.Pos)},
 		Publisher: u.Publisher, Provider: u.Provider, ContextID: u.ContextID, Metadata: u.Metadata,
@@ -74,7 +75,7 @@ func (c Store) ApplyUnrecorded(u storeapi.UnrecordedAd) error {
 	})
 }
 
-// SetFreezeReason implements storeapi.Inventory.
+// SetFreezeReason durably replaces the reason for which the store is frozen. It does nothing if the store is not frozen.
 func (c Store) SetFreezeReason(why string) error {
 	return c.s.Administer("change the reason of the freeze", func() error {
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {

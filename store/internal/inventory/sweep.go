@@ -33,7 +33,10 @@ type sweep struct {
 	suspects map[peer.ID]*state.Publisher
 }
 
-// SweepReleased implements storeapi.Inventory.
+// SweepReleased deletes the records that Store.Release leaves behind when it removes a publisher. Release keeps a
+// provider's records if another publisher also publishes for that provider. If leftover records may exist,
+// SweepReleased reads all records. Otherwise it returns immediately.
+// pooled is false for a standalone indexer, whose publishers normally have no role.
 func (c Store) SweepReleased(ctx context.Context, pooled bool) error {
 	pass := sweep{s: c.s, suspects: make(map[peer.ID]*state.Publisher)}
 	isSuspect := func(p *state.Publisher) bool { return mayBeUnassigned(p) && (pooled || isReleased(p)) }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -21,7 +21,8 @@ const maxExamined = 20_000
 // maxSampled is the number of a provider's records in which eachProvider looks for content. A provider can have millions of tombstones.
 const maxSampled = 16
 
-// Unassigned implements storeapi.Inventory.
+// Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed
+// rejects, because lookups do not return their content. It reads a few records of each provider.
 //
 // It looks for content whose publisher is not assigned to this store, either as owner or as former owner. The main
 // check lists the unassigned publishers that have a nonzero multihash count. It skips a publisher after Store.Release,
@@ -29,7 +30,7 @@ const maxSampled = 16
 //
 // In case the counts are wrong, Unassigned also checks the publisher of one record per provider. This sample can miss a
 // publisher, but it does detect a store that has content and no assignments at all.
-func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u storeapi.Unassigned, err error) {
+func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u exchange.Unassigned, err error) {
 	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
 	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
 	err = c.eachProvider(ctx, maxExamined, func(provider, publisher peer.ID, relayed bool) {

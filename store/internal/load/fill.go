@@ -9,9 +9,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -30,7 +30,9 @@ import (
 // target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
 // rows.FollowRequest).
 
-// NameOffChain implements storeapi.Bulk.
+// NameOffChain gives a unique name to each part of the publisher's off-chain content that has none. A store that copies
+// such a part also gets its name, so that the pool can count the replicas of the part. The names are durable when
+// NameOffChain returns.
 func (c Store) NameOffChain(publisher peer.ID) error {
 	if !slices.Contains(c.s.Known(publisher).Runs.LeftNames(), rows.ChainID{}) {
 		return nil
@@ -45,7 +47,8 @@ func (c Store) NameOffChain(publisher peer.ID) error {
 	})
 }
 
-// OffChainCopied implements storeapi.Bulk.
+// OffChainCopied records that another store has copied the content that the publisher no longer serves, up to the
+// given position. This store then stops reporting that content as off-chain.
 func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 	return c.s.AdministerPeer("record another replica of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Runs.LeftTo() == 0 {
@@ -57,8 +60,13 @@ func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 	})
 }
 
-// Filled implements storeapi.Bulk.
-func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, since cid.Cid, at uint64) error {
+// Filled tells the store that a section of a publisher's chain has been copied and is durable. The section is
+// described by p, and ends at lastAd. The last two arguments identify the checkpoint that this store had when it
+// requested the copy.
+//
+// If the section does not reach back to the start of the chain, the backfill request stays open for the older
+// advertisements. The call has no effect if the section is no longer requested.
+func (c Store) Filled(publisher peer.ID, top cid.Cid, p exchange.ChainPart, since cid.Cid, at uint64) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		a, w := t.Publisher(publisher).Assignment, t.Requests(publisher)
 		if a.Role != rows.RoleOwner && a.Fill == nil || !w.IsCopyingTo(top) {
@@ -102,7 +110,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p storeapi.ChainPart, sinc
 }
 
 // filledSpan implements Filled for a request that asks for one range. since is the checkpoint that the store had at the start of the copy.
-func filledSpan(t *state.Tx, pub peer.ID, p storeapi.ChainPart, since rows.AdRef) error {
+func filledSpan(t *state.Tx, pub peer.ID, p exchange.ChainPart, since rows.AdRef) error {
 	w, slot := t.Requests(pub), t.Publisher(pub).Assignment.Fill.Slot
 	top := w.Fill.Top
 	span := rows.Span{Range: rows.Range{From: p.From, To: top.Ad}, First: top.Pos, Last: top.Pos, Copied: true}
@@ -170,10 +178,10 @@ func borrowIfUnread(t *state.Tx, pub peer.ID, span rows.Span) error {
 	}
 	// Record no loan if either end of the span is a cut, which is an ad at which a source has shortened a range (see Store.Cut). Such an
 	// ad is known only by its ledger key and not by its CID, so a walk would not recognize it as an end of the loan.
-	_, startsAtCut := storeapi.KeyOfAd(span.From)
-	_, endsAtCut := storeapi.KeyOfAd(span.To)
+	_, startsAtCut := exchange.KeyOfAd(span.From)
+	_, endsAtCut := exchange.KeyOfAd(span.To)
 	overlaps := slices.ContainsFunc(a.Loans, func(l rows.Loan) bool { return l.To == span.To || l.From == span.From })
-	if startsAtCut || endsAtCut || overlaps || len(a.Loans) >= storeapi.MaxBorrowed {
+	if startsAtCut || endsAtCut || overlaps || len(a.Loans) >= exchange.MaxBorrowed {
 		return nil
 	}
 	a.Loans = append(slices.Clip(a.Loans), rows.Loan{Range: span.Range})
@@ -260,12 +268,15 @@ func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Requests, sourceCheckp
 	return err
 }
 
-// BackfillByCopy implements storeapi.Bulk.
+// BackfillByCopy requests a Transfer of OlderAds for each owned publisher, or of OffChainParts if the store has the whole chain.
+// It leaves an unfinished transfer unchanged. It syncs the log once, and returns an error or nil for each publisher.
 func (c Store) BackfillByCopy(publishers []peer.ID) []error {
 	return roles.On(c.s).BackfillByCopy(publishers)
 }
 
-// FillByCopy implements storeapi.Bulk.
+// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
+// caller must load the content with a Loader, and then call [Bulk.Filled]. Otherwise the ingester fetches the
+// content by walking the chain. FillByCopy does nothing if the request no longer exists.
 func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
 	return c.s.Change("choose backfill source for the chain of", publisher, func(t *state.Tx) error {
 		w := t.Requests(publisher)
@@ -280,8 +291,9 @@ func (c Store) FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error {
 	})
 }
 
-// AddLedger implements storeapi.Bulk.
-func (c Store) AddLedger(entries []storeapi.LedgerRow) error {
+// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps an existing entry if the store has that
+// advertisement's content, and otherwise only the entry's position.
+func (c Store) AddLedger(entries []exchange.LedgerRow) error {
 	if len(entries) == 0 {
 		return nil
 	}

@@ -12,19 +12,28 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
-// loader implements storeapi.Loader. Postings bypass the write-ahead log: they go directly to the index's memtable, and
+// Loader loads records and their postings into a store. Call Add for records and then Put for their postings, as often
+// as needed and in any order of records, and finally call End. A Loader is not safe for concurrent use.
+//
+// A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
+// the caller must restart the load.
+//
+// A load is not atomic. After a crash, a record can have the metadata that Add has written, and lack the postings. The
+// caller must therefore claim the content, for example with [Bulk.Filled], only after Flush or End has returned.
+//
+// Postings bypass the write-ahead log: they go directly to the index's memtable, and
 // reach the disk with its next flush. The cursor that is passed to Put is stored only after the postings of that call
 // are durable. After a crash, the load can therefore resume from the last stored cursor.
-type loader struct {
+type Loader struct {
 	s           *state.State
 	name        string
 	incarnation uint64        // value of DB.Incarnation when the loader was created
@@ -41,12 +50,21 @@ type pendingCursor struct {
 	cursor []byte // nil if there is none
 }
 
-// Loader implements storeapi.Bulk.
-func (c Store) Loader(name string) (storeapi.Loader, error) {
+// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
+// in use at a time.
+//
+// The store treats a publisher's loaded content as if it came from a single old advertisement. That is the newest
+// advertisement of the requested backfill (Revisit.Fill), or the publisher's checkpoint if no backfill was
+// requested. Removals and updates in newer advertisements therefore take precedence, whether they arrive before or
+// after the load. To load while the publisher's advertisements are being applied, request the backfill first, so
+// that the store remembers the removals in those advertisements.
+//
+// Loading is idempotent. Content that an operator has removed since the load started stays removed.
+func (c Store) Loader(name string) (*Loader, error) {
 	if name == "" || len(name) > rows.MaxLoadName {
 		return nil, fmt.Errorf("the name of the bulk load has %d bytes, want 1 to %d: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
 	}
-	l := &loader{s: c.s, name: name}
+	l := &Loader{s: c.s, name: name}
 	begin := func(t *state.Tx) error {
 		c.s.Dead.SetLoading(name, true)
 		l.incarnation = c.s.Incarnation
@@ -67,32 +85,32 @@ func (c Store) Loader(name string) (storeapi.Loader, error) {
 
 // key returns the key of a row that tracks this load. The row with id 0 holds the caller's cursor. Every other row
 // describes a range of new record IDs, starting at id, whose postings still have to be counted.
-func (l *loader) key(id uint64) []byte {
+func (l *Loader) key(id uint64) []byte {
 	return rows.PeerPosKey(rows.PrefixCursor, rows.Load(l.name), rows.Position(id))
 }
 
 // loadAd is a placeholder CID for the load's cursor rows, whose encoding requires an ad.
 var loadAd = cid.NewCidV1(cid.Raw, multihash.Multihash{multihash.IDENTITY, 0})
 
-func (l *loader) set(t *state.Tx, id uint64, row rows.Cursor) error {
+func (l *Loader) set(t *state.Tx, id uint64, row rows.Cursor) error {
 	row.Ad = loadAd
 	_, err := chains.SetCursor(t, rows.Load(l.name), rows.Position(id), row)
 	return err
 }
 
 // setCursor writes the row that holds the caller's cursor.
-func (l *loader) setCursor(t *state.Tx, cursor []byte) error {
+func (l *Loader) setCursor(t *state.Tx, cursor []byte) error {
 	return l.set(t, 0, rows.Cursor{ID: 1, Puts: uint64(l.peers), Cursor: cursor})
 }
 
-func (l *loader) drop(t *state.Tx, id uint64) error {
+func (l *Loader) drop(t *state.Tx, id uint64) error {
 	_, err := chains.DropCursor(t, rows.Load(l.name), rows.Position(id))
 	return err
 }
 
 // runWrite runs fn as a write operation. It returns ErrFailed if the store has recovered from a disk failure since
 // the loader was created, because loaded postings may have been lost.
-func (l *loader) runWrite(operation string, fn func() error) error {
+func (l *Loader) runWrite(operation string, fn func() error) error {
 	return l.s.Write(operation+" load "+l.name, nil, func() error {
 		if l.incarnation != l.s.Incarnation {
 			return fmt.Errorf("the store recovered from a failure during the bulk load; start the load again: %w", engine.ErrFailed)
@@ -104,11 +122,12 @@ func (l *loader) runWrite(operation string, fn func() error) error {
 	})
 }
 
-// Cursor implements storeapi.Loader.
-func (l *loader) Cursor() []byte { return l.cursor }
+// Cursor returns the point from which to resume the load. This is the cursor that was passed to the last durable
+// Put call; all earlier calls are durable too. It is nil if no call is durable yet.
+func (l *Loader) Cursor() []byte { return l.cursor }
 
-// Hash implements storeapi.Loader.
-func (l *loader) Hash(mh multihash.Multihash) postings.Hash { return l.s.Index.HashOf(mh) }
+// Hash returns the keyed hash of a multihash. It is the same in all stores that share an index secret.
+func (l *Loader) Hash(mh multihash.Multihash) postings.Hash { return l.s.Index.HashOf(mh) }
 
 // addRecords is the number of records created per transaction. putPostings is the number of postings added at a time,
 // before other writers can run.
@@ -118,8 +137,10 @@ const (
 	recordBytes = 100 // average size of a record, for the free space check
 )
 
-// Add implements storeapi.Loader.
-func (l *loader) Add(rs []storeapi.LoadRecord) (ids []uint64, err error) {
+// Add creates records, or finds the records that an earlier attempt created. For each record, it returns the ID to
+// use in that record's postings. An ID of 0 means that the record has been removed, and Put skips its postings. The
+// IDs are valid only for this Loader, so a resumed load must add its records again.
+func (l *Loader) Add(rs []exchange.LoadRecord) (ids []uint64, err error) {
 	err = l.runWrite("add records to", func() error {
 		for part := range slices.Chunk(rs, addRecords) {
 			err := l.s.Admit("", len(part)*recordBytes, func() error {
@@ -139,7 +160,7 @@ func (l *loader) Add(rs []storeapi.LoadRecord) (ids []uint64, err error) {
 	return ids, err
 }
 
-func (l *loader) add(t *state.Tx, rs []storeapi.LoadRecord) (ids []uint64, err error) {
+func (l *Loader) add(t *state.Tx, rs []exchange.LoadRecord) (ids []uint64, err error) {
 	var first, last uint64 // range of new IDs whose postings must be counted later
 	for _, r := range rs {
 		removed, err := l.wasRemoved(t, r.Provider)
@@ -161,8 +182,8 @@ func (l *loader) add(t *state.Tx, rs []storeapi.LoadRecord) (ids []uint64, err e
 	return ids, l.set(t, first, rows.Cursor{ID: first, Puts: last - first + 1})
 }
 
-// Removed implements storeapi.Loader.
-func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
+// Removed reports whether an operator has removed the provider since the load started.
+func (l *Loader) Removed(provider peer.ID) (removed bool, err error) {
 	err = l.runWrite("look for a removed provider of", func() error {
 		return l.s.Read(func(t *state.Tx) (err error) {
 			removed, err = l.wasRemoved(t, provider)
@@ -175,14 +196,16 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 // wasRemoved reports whether a provider has been removed since the load started. A removal gives the provider a new peer number, and
 // numbers are allocated in ascending order. The removal therefore happened during the load if the provider's current number differs from
 // its original one, and was not yet allocated when the load started (l.peers).
-func (l *loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
+func (l *Loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)
 	return now != first && now >= l.peers && l.peers > 0, errors.Join(err, nowErr)
 }
 
-// Put implements storeapi.Loader.
-func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
+// Put writes postings, which may be visible to lookups immediately. They can be in any order, but hash order is
+// cheaper. Put also stores cursor, which the Cursor method returns after a crash so that the caller can resume. A
+// cursor is limited to MaxCursorBytes. A nil cursor keeps the previous one.
+func (l *Loader) Put(ps []postings.Posting, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
 	}
@@ -214,7 +237,7 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 
 // storeCursor stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation, so that the
 // store's Checkpoint method cannot run concurrently and copy the cursor without its postings.
-func (l *loader) storeCursor() error {
+func (l *Loader) storeCursor() error {
 	if l.next.cursor == nil {
 		return nil
 	}
@@ -225,8 +248,8 @@ func (l *loader) storeCursor() error {
 	return err
 }
 
-// Flush implements storeapi.Loader.
-func (l *loader) Flush() error {
+// Flush returns when all preceding calls to Add and Put are durable.
+func (l *Loader) Flush() error {
 	return l.runWrite("flush", func() error {
 		if err := l.s.Index.Flush(context.Background()); err != nil {
 			return err
@@ -240,8 +263,9 @@ func (l *loader) Flush() error {
 	})
 }
 
-// End implements storeapi.Loader.
-func (l *loader) End() error {
+// End flushes the load, counts the postings of records that were added without a count, and deletes the load's name
+// and cursor.
+func (l *Loader) End() error {
 	if err := l.Flush(); err != nil {
 		return err
 	}
@@ -257,7 +281,7 @@ func (l *loader) End() error {
 
 // countPostings counts the postings of the records that were added without a multihash count. It scans the whole index
 // once, and uses four bytes of memory per record.
-func (l *loader) countPostings() error {
+func (l *Loader) countPostings() error {
 	var parts []rows.Cursor
 	err := engine.Scan(l.s.Rows, l.key(1), rows.KeyEnd(rows.PeerKey(rows.PrefixCursor, rows.Load(l.name))), func(_, v []byte) error {
 		row, err := rows.Decode[rows.Cursor](v)

@@ -8,9 +8,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -47,9 +47,10 @@ func (c Store) scanPage(from uint64, visit func(record uint64, publisher peer.ID
 	})
 }
 
-// CountFrom implements storeapi.Spans.
-func (c Store) CountFrom(ctx context.Context, cursor uint64, counters []storeapi.Counter) (next uint64, err error) {
-	byPublisher := make(map[peer.ID][]storeapi.Counter)
+// CountFrom scans the records from a cursor, which is initially 0, and adds their multihashes to the counters. If ctx ends first, it
+// returns the cursor at which to continue, and otherwise 0.
+func (c Store) CountFrom(ctx context.Context, cursor uint64, counters []exchange.Counter) (next uint64, err error) {
+	byPublisher := make(map[peer.ID][]exchange.Counter)
 	for _, counter := range counters {
 		byPublisher[counter.Publisher] = append(byPublisher[counter.Publisher], counter)
 	}
@@ -67,8 +68,9 @@ func (c Store) CountFrom(ctx context.Context, cursor uint64, counters []storeapi
 	}
 }
 
-// Count implements storeapi.Spans.
-func (c Store) Count(parts map[peer.ID]storeapi.ChainPart, pause func() error) (map[peer.ID]uint64, error) {
+// Count returns the number of multihashes in each of the parts, with one scan of the records. It calls pause regularly, and stops
+// if that returns an error.
+func (c Store) Count(parts map[peer.ID]exchange.ChainPart, pause func() error) (map[peer.ID]uint64, error) {
 	counts := make(map[peer.ID]uint64, len(parts))
 	err := c.scanGenerations(func(_ uint64, publisher peer.ID, gen rows.Generation) {
 		if p, ok := parts[publisher]; ok && p.Has(uint64(gen.First), uint64(gen.Last)) {
@@ -78,8 +80,9 @@ func (c Store) Count(parts map[peer.ID]storeapi.ChainPart, pause func() error) (
 	return counts, err
 }
 
-// Cut implements storeapi.Spans.
-func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pause func() error) (cid.Cid, error) {
+// Cut returns the advertisement that precedes the largest section of a part that ends with the part and has at most limit
+// multihashes. It returns cid.Undef if there is no such section. It scans the records and the ledger.
+func (c Store) Cut(publisher peer.ID, part exchange.ChainPart, limit uint64, pause func() error) (cid.Cid, error) {
 	if !part.Divisible {
 		return cid.Undef, nil
 	}
@@ -118,7 +121,7 @@ func (c Store) Cut(publisher peer.ID, part storeapi.ChainPart, limit uint64, pau
 // oldestAdBetween returns the oldest ad of a part whose position is in the interval [first, below). It returns cid.Undef if there is
 // no such ad, or if the oldest ad shares its position with another.
 func (c Store) oldestAdBetween(
-	publisher peer.ID, part storeapi.ChainPart, first, below rows.Position, pause func() error,
+	publisher peer.ID, part exchange.ChainPart, first, below rows.Position, pause func() error,
 ) (ad cid.Cid, err error) {
 	oldest, sharing := below, 0
 	// isOlder selects a ledger entry only if it is the oldest so far, so the last selected entry is the result.
@@ -135,13 +138,13 @@ func (c Store) oldestAdBetween(
 		return true
 	}
 	for key, more := []byte(nil), true; more; more = key != nil {
-		var page []storeapi.LedgerRow
+		var page []exchange.LedgerRow
 		if page, key, err = c.LedgerOf(nil, isOlder, key, readRows); err != nil {
 			return cid.Undef, err
 		}
 		for _, row := range page {
 			if row.Publisher == publisher {
-				ad = storeapi.AdOfKey(row.Key)
+				ad = exchange.AdOfKey(row.Key)
 			}
 		}
 		if err := pause(); err != nil {
@@ -154,9 +157,9 @@ func (c Store) oldestAdBetween(
 	return ad, nil
 }
 
-// DropUnfinished implements storeapi.Spans.
-func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedCopy) error {
-	of := make(map[peer.ID]storeapi.UnfinishedCopy, len(copies))
+// DropUnfinished deletes what an abandoned copy has loaded, and frees its space. It scans all records, and rewrites the index.
+func (c Store) DropUnfinished(ctx context.Context, copies []exchange.UnfinishedCopy) error {
+	of := make(map[peer.ID]exchange.UnfinishedCopy, len(copies))
 	for _, u := range copies {
 		of[u.Publisher] = u
 	}
@@ -193,7 +196,7 @@ func (c Store) DropUnfinished(ctx context.Context, copies []storeapi.UnfinishedC
 
 // dropLoaded deletes the content of an unfinished copy from some records. It deletes nothing if the store may have other content at the
 // position of the copy, or has completed or requested the range in the meantime.
-func dropLoaded(t *state.Tx, u storeapi.UnfinishedCopy, ids []uint64, loaded func(rows.Generation) bool) error {
+func dropLoaded(t *state.Tx, u exchange.UnfinishedCopy, ids []uint64, loaded func(rows.Generation) bool) error {
 	pub, pos := u.Publisher, rows.Position(u.Pos)
 	_, stored, err := sectionOf(t, pub, u.Top)
 	if err != nil || stored || t.Requests(pub).Fill != nil || t.Publisher(pub).Assignment.InSpan(pos) || pos <= t.Progress(pub).Epoch {

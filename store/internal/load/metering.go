@@ -9,11 +9,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/protocols"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // sampleLimits bounds the time and memory of Metering.
@@ -59,23 +59,30 @@ type providerCounts struct {
 // too high if a context has listed a multihash more than once. The number extrapolated from the sample has a standard error of about
 // sqrt(advertised/s.countedPart). It is used only if the advertised number exceeds it by more than three standard errors, because chance
 // is unlikely to explain such a difference.
-func (p *providerCounts) estimate(s *sample) storeapi.Count {
+func (p *providerCounts) estimate(s *sample) exchange.Count {
 	unique := float64(p.unique) / s.countedPart
 	slots := unique + float64(p.shared)/s.part
 	advertised := float64(p.advertised)
 	if s.countedPart == 1 || advertised-slots > 3*math.Sqrt(advertised/s.countedPart) {
-		return storeapi.Count{Multihashes: uint64(unique + float64(p.sharedHashes)/s.part), Slots: uint64(slots)}
+		return exchange.Count{Multihashes: uint64(unique + float64(p.sharedHashes)/s.part), Slots: uint64(slots)}
 	}
 	duplicates := min(p.advertised, uint64(float64(p.shared-p.sharedHashes)/s.part))
-	return storeapi.Count{Multihashes: max(p.largestGeneration, p.advertised-duplicates), Slots: p.advertised}
+	return exchange.Count{Multihashes: max(p.largestGeneration, p.advertised-duplicates), Slots: p.advertised}
 }
 
-// Metering implements storeapi.Bulk.
-func (c Store) Metering(ctx context.Context) (counts map[peer.ID]storeapi.Count, multihashes uint64, err error) {
+// Metering returns the counts for each provider, and the total number of multihashes.
+//
+// It reads all records, and a sample of up to 67 million postings. It keeps the postings with a repeated multihash
+// in memory, and ends the sample early if there are too many of them. From the sample, it estimates how many
+// multihashes appear in several contexts of a provider, or were advertised more than once for a context.
+//
+// The standard error of an estimated Count.Multihashes is a few percent for a million multihashes, and smaller for
+// more.
+func (c Store) Metering(ctx context.Context) (counts map[peer.ID]exchange.Count, multihashes uint64, err error) {
 	return c.meter(ctx, meteringLimits)
 }
 
-func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.ID]storeapi.Count, multihashes uint64, err error) {
+func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.ID]exchange.Count, multihashes uint64, err error) {
 	s, err := c.takeSample(ctx, limits)
 	if err != nil {
 		return nil, 0, err
@@ -122,7 +129,7 @@ func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.
 			liveShared++
 		}
 	}
-	counts = make(map[peer.ID]storeapi.Count, len(providers))
+	counts = make(map[peer.ID]exchange.Count, len(providers))
 	for id, p := range providers {
 		count := p.estimate(s)
 		count.Protocols = p.protocols

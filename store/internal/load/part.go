@@ -7,15 +7,17 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// PartTo implements storeapi.Bulk.
-func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
+// PartTo describes the contiguous section of a publisher's chain that this store has, ending at lastAd. ok is false
+// if no complete section ends there. If offChainOnly is true, the result covers only content that the publisher no
+// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
+func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p exchange.ChainPart, ok bool, err error) {
 	err = c.s.ReadSnapshot("find part of the chain of", publisher, func(engine.Reader) error {
 		return c.s.Read(func(t *state.Tx) (err error) {
 			p, ok, err = partTo(t, publisher, top, left)
@@ -35,7 +37,7 @@ func (c Store) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p storea
 	return p, ok && err == nil, err
 }
 
-func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainPart, ok bool, err error) {
+func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p exchange.ChainPart, ok bool, err error) {
 	a, known := t.Publisher(pub).Assignment, t.Publisher(pub)
 	life, keeps, err := Life(t.Batch, pub, known)
 	if err != nil || !keeps || len(a.Ranges) == 0 && !left {
@@ -46,7 +48,7 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 		p.Life = life
 		return p, p.Left > 0, nil
 	}
-	p = storeapi.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: life, Branched: isBranched(known)}
+	p = exchange.ChainPart{Left: uint64(known.Runs.LeftTo()), Life: life, Branched: isBranched(known)}
 	entry, inLedger, err := chains.LedgerEntry(t, pub, top)
 	if err != nil {
 		return p, false, err
@@ -97,8 +99,8 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p storeapi.ChainP
 }
 
 // allOffChainParts returns a part that selects all off-chain content.
-func allOffChainParts(runs rows.Runs) storeapi.ChainPart {
-	return storeapi.ChainPart{
+func allOffChainParts(runs rows.Runs) exchange.ChainPart {
+	return exchange.ChainPart{
 		Left: uint64(runs.LeftTo()), LeftNames: namesOf[[16]byte](runs.LeftNames()),
 		Has:   func(first, last uint64) bool { return runs.LeftAmong(rows.Position(first), rows.Position(last)) },
 		HasAd: func(uint64) bool { return false },

@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -40,7 +40,7 @@ func TestPartCountsWhenComplete(t *testing.T) {
 			t.Errorf("the first range begins after %s, filling %v", st.Ranges[0].From, st.Filling)
 		}
 	}
-	part := storeapi.ChainPart{From: ads[2].Ad}
+	part := store.ChainPart{From: ads[2].Ad}
 	storetest.Must(t, l.Filled("pub", ads[4].Ad, part, cid.Undef, 0))
 	first(ads[4].Ad, true) // no effect: the backfill uses a chain walk, not a copy
 	storetest.Must(t, l.FillByCopy("pub", ads[4].Ad, true))
@@ -54,12 +54,12 @@ func TestPartCountsWhenComplete(t *testing.T) {
 	if _, ok, err := l.PartTo("pub", ads[2].Ad, ads[4].Ad, false); err != nil || ok {
 		t.Errorf("it says that it has what is before its range: %v", err)
 	}
-	storetest.Must(t, l.Filled("pub", ads[2].Ad, storeapi.ChainPart{}, cid.Undef, 0))
+	storetest.Must(t, l.Filled("pub", ads[2].Ad, store.ChainPart{}, cid.Undef, 0))
 	first(cid.Undef, false)
 	storetest.Must(t, storetest.Sound(s))
 	_, err := r.Release("pub", nil, nil)
 	storetest.Must(t, err)
-	storetest.Must(t, l.Filled("pub", ads[2].Ad, storeapi.ChainPart{}, cid.Undef, 0))
+	storetest.Must(t, l.Filled("pub", ads[2].Ad, store.ChainPart{}, cid.Undef, 0))
 	if _, ok := r.Assignment("pub"); ok {
 		t.Error("a copy has brought a released publisher back")
 	}
@@ -83,9 +83,9 @@ func TestRemovalsAreReappliedFromOldestSourceCheckpoint(t *testing.T) {
 		storetest.Write(t, s, ad, storetest.Content, storetest.MH(uint64(n)))
 	}
 	storetest.Must(t, r.Backfill("pub"), l.FillByCopy("pub", ads[1].Ad, true))
-	newer := storeapi.ChainPart{From: ads[0].Ad, Behind: true, Mark: ads[3].Ad}
+	newer := store.ChainPart{From: ads[0].Ad, Behind: true, Mark: ads[3].Ad}
 	storetest.Must(t, l.Filled("pub", ads[1].Ad, newer, ads[4].Ad, uint64(ads[4].Pos)))
-	older := storeapi.ChainPart{Behind: true, Mark: ads[2].Ad}
+	older := store.ChainPart{Behind: true, Mark: ads[2].Ad}
 	storetest.Must(t, l.Filled("pub", ads[0].Ad, older, ads[4].Ad, uint64(ads[4].Pos)))
 	w, _, err := chains.On(s).Revisit("pub")
 	if err != nil || !w.Follow || !w.Until.Ad.Equals(older.Mark) {
@@ -136,7 +136,7 @@ func TestOffChainContentIsCopiedTransitively(t *testing.T) {
 	own, other := offChainParts(t, s), [16]byte{7}
 	for range 2 { // repeating the copy changes nothing
 		storetest.Must(t, l.BackfillByCopy([]peer.ID{"pub"})[0])
-		storetest.Must(t, l.Filled("pub", ads[2].Ad, storeapi.ChainPart{Left: 9, LeftNames: [][16]byte{other}}, cid.Undef, 0))
+		storetest.Must(t, l.Filled("pub", ads[2].Ad, store.ChainPart{Left: 9, LeftNames: [][16]byte{other}}, cid.Undef, 0))
 		p, ok, err := l.PartTo("pub", ads[2].Ad, ads[2].Ad, true)
 		if err != nil || !ok || !p.Has(2, 2) || !slices.Contains(p.LeftNames, other) || len(own) != 1 || len(p.LeftNames) != 2 {
 			t.Errorf("the next store gets what was copied: %v; names %x, own %q (%v)", p.Has(2, 2), p.LeftNames, own, err)

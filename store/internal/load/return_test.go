@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -47,7 +47,7 @@ func TestBackfillGetsEachRangeOfItsSourceOnce(t *testing.T) {
 		if err != nil || !ok {
 			t.Fatalf("the source offers no part up to ad %d: %v", top, err)
 		}
-		counts, err := load.On(source).Count(map[peer.ID]storeapi.ChainPart{"pub": part}, func() error { return nil })
+		counts, err := load.On(source).Count(map[peer.ID]store.ChainPart{"pub": part}, func() error { return nil })
 		if err != nil || counts["pub"] != want {
 			t.Errorf("the part up to ad %d has %d entries (%v), want %d", top, counts["pub"], err, want)
 		}
@@ -57,7 +57,7 @@ func TestBackfillGetsEachRangeOfItsSourceOnce(t *testing.T) {
 func TestFillOfStoredContentOnlyDividesIt(t *testing.T) {
 	c := newTestChain(10)
 	owner := returnedOwner(t, c, 6)
-	storetest.Must(t, load.On(owner).RequestFill("pub", storeapi.FillRequest{Top: c[2].Ad}))
+	storetest.Must(t, load.On(owner).RequestFill("pub", store.FillRequest{Top: c[2].Ad}))
 	role := roleOf(t, owner)
 	checkList(t, "ranges", role.Ranges, c.span(0, 2), c.span(2, 3), rows.Range{From: c[6].Ad})
 	if role.Filling {
@@ -65,7 +65,7 @@ func TestFillOfStoredContentOnlyDividesIt(t *testing.T) {
 	}
 
 	lender := frozenOwner(t, vfs.NewMem(), c)
-	storetest.Must(t, roles.On(lender).Unfreeze(), load.On(lender).RequestFill("pub", storeapi.FillRequest{Top: c[9].Ad}))
+	storetest.Must(t, roles.On(lender).Unfreeze(), load.On(lender).RequestFill("pub", store.FillRequest{Top: c[9].Ad}))
 	checkList(t, "spans", roleOf(t, lender).Spans, c.span(8, 9), c.span(9, 10), c.span(4, 6))
 }
 
@@ -74,7 +74,7 @@ func TestRangeIsNotFilledTwice(t *testing.T) {
 	source := completeOwner(t, c)
 	holder := newHolder(t, source)
 	fill(t, source, holder, c[4].Ad, c[2].Ad)
-	request := storeapi.FillRequest{Top: c[4].Ad, Stops: []cid.Cid{c[3].Ad}}
+	request := store.FillRequest{Top: c[4].Ad, Stops: []cid.Cid{c[3].Ad}}
 	if err := load.On(holder).RequestFill("pub", request); !errors.Is(err, rows.ErrInvalid) {
 		t.Errorf("got error %v, want %v", err, rows.ErrInvalid)
 	}
@@ -84,8 +84,8 @@ func TestRangeIsNotFilledTwice(t *testing.T) {
 func TestReturnedOwnerSkipsWhatItCannotFetch(t *testing.T) {
 	c := newTestChain(6)
 	s := returnedOwner(t, c, 4)
-	to := storeapi.ReadPoint{Ad: c[6].Ad, Height: 6}
-	storetest.Must(t, load.On(s).SkipAhead("pub", to, storeapi.Order{}, storetest.Time))
+	to := store.ReadPoint{Ad: c[6].Ad, Height: 6}
+	storetest.Must(t, load.On(s).SkipAhead("pub", to, store.Order{}, storetest.Time))
 	role := roleOf(t, s)
 	checkList(t, "ranges", role.Ranges, c.span(0, 3), rows.Range{From: c[6].Ad})
 	if role.Ad != c[6].Ad {
@@ -114,7 +114,7 @@ func TestOnlyOldRangesAreReclaimed(t *testing.T) {
 		{"the span in the lowest slot", holder, c.span(0, 2), false},
 		{"another filled span", holder, c.span(4, 6), true},
 	} {
-		if err := load.On(test.s).DropRange("pub", storeapi.Section(test.r)); (err == nil) != test.want {
+		if err := load.On(test.s).DropRange("pub", store.Section(test.r)); (err == nil) != test.want {
 			t.Errorf("%s: got error %v, want success to be %v", test.name, err, test.want)
 		}
 	}

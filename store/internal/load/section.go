@@ -7,9 +7,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -35,8 +35,9 @@ type section struct {
 	otherCopies []rows.Position
 }
 
-// SectionTo implements storeapi.Bulk.
-func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) (p storeapi.ChainPart, ok bool, err error) {
+// SectionTo is like PartTo, but also finds content beyond the store's ranges. The section starts after the nearest of the stops, if it
+// includes one. The result has no older content, and is off-chain only if the requested section is.
+func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) (p exchange.ChainPart, ok bool, err error) {
 	err = c.s.ReadSnapshot("find a range of the chain of", publisher, func(r engine.Reader) error {
 		run, err := c.runTo(r, publisher, top)
 		if err != nil {
@@ -77,10 +78,10 @@ func (c Store) SectionTo(publisher peer.ID, top, mark cid.Cid, stops []cid.Cid) 
 
 // namedPart returns the off-chain part that top names, if top is a result of offchain.End. The result can select more content than
 // the part has; see rows.Runs.Locating.
-func namedPart(known *state.Publisher, top cid.Cid) (_ storeapi.ChainPart, found bool) {
+func namedPart(known *state.Publisher, top cid.Cid) (_ exchange.ChainPart, found bool) {
 	name, isPart := offchain.NameOf(top)
 	if !isPart || name == (rows.ChainID{}) || offchain.IsUnserved(name) || !slices.Contains(known.Runs.LeftNames(), name) {
-		return storeapi.ChainPart{}, false
+		return exchange.ChainPart{}, false
 	}
 	p := allOffChainParts(known.Runs.Locating(name))
 	p.LeftNames = [][16]byte{name}
@@ -213,7 +214,7 @@ func sectionOfRanges(t *state.Tx, a rows.Assignment, run []rows.Range, preceding
 }
 
 // selection returns the part of the section that ends at top, and starts after the nearest stop.
-func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Cid) (p storeapi.ChainPart, err error) {
+func (s section) selection(t *state.Tx, pub peer.ID, top cid.Cid, stops []cid.Cid) (p exchange.ChainPart, err error) {
 	known := t.Publisher(pub)
 	// mayBeShared reports whether the ledger entries at a position can belong to a copy, whose ads are in an unknown order.
 	mayBeShared := func(pos rows.Position) bool {
@@ -335,7 +336,7 @@ func contentEnd(t *state.Tx, a rows.Assignment) (rows.Position, error) {
 	return end, nil
 }
 
-// IsDivided implements storeapi.Spans.
+// IsDivided reports whether the store shares its replica of a chain with others for lack of space, or is frozen and soon will.
 func (c Store) IsDivided(publisher peer.ID) bool {
 	return hasPieces(c.s.Known(publisher).Assignment) || c.s.Frozen.Load()
 }
@@ -345,7 +346,8 @@ func hasPieces(a rows.Assignment) bool {
 	return len(a.Spans)+len(a.Loans) > 0 || len(a.Run()) < len(a.Ranges)
 }
 
-// Claims implements storeapi.Spans.
+// Claims reports whether another store should get the advertisements with the given ledger keys as ranges. That is the case if the
+// chain is divided in either store, and this one reports ranges, spans or runs that include them all.
 func (c Store) Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (claims bool, err error) {
 	a := c.s.Known(publisher).Assignment
 	wasFull := a.Role == rows.RoleHolder && c.s.Frozen.Load()
@@ -366,7 +368,7 @@ func (c Store) Claims(publisher peer.ID, keys [][]byte, otherIsDivided bool) (cl
 	for batch := range slices.Chunk(keys, keysPerRead) {
 		err := c.s.Read(func(t *state.Tx) (err error) {
 			for i := 0; i < len(batch) && claims && err == nil; i++ {
-				_, claims, err = sectionOf(t, publisher, storeapi.AdOfKey(batch[i]))
+				_, claims, err = sectionOf(t, publisher, exchange.AdOfKey(batch[i]))
 			}
 			return err
 		})

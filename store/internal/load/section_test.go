@@ -9,16 +9,16 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // entriesPerAd is the number of multihashes in each ad of a testChain.
@@ -163,7 +163,7 @@ func TestSuccessorsStoreOnlyWhatIsMissing(t *testing.T) {
 }
 
 // loadPart copies the records and postings of a part, as the copy protocol does.
-func loadPart(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.ChainPart) {
+func loadPart(t *testing.T, from, to *state.State, top cid.Cid, part store.ChainPart) {
 	t.Helper()
 	stored, _, err := load.On(from).RecordsOf(nil, func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }, 0, 100)
 	storetest.Must(t, err)
@@ -172,7 +172,7 @@ func loadPart(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.Ch
 	ids := make(map[uint64]uint64)
 	for _, r := range stored {
 		r.Top = top
-		local, err := loader.Add([]storeapi.LoadRecord{r.LoadRecord})
+		local, err := loader.Add([]store.LoadRecord{r.LoadRecord})
 		storetest.Must(t, err)
 		ids[r.IDs[0]] = local[0]
 	}
@@ -190,7 +190,7 @@ func loadPart(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.Ch
 // fill copies the section of a store that ends at top into a holder, and returns the ad that precedes it.
 func fill(t *testing.T, from, to *state.State, top cid.Cid, stops ...cid.Cid) cid.Cid {
 	t.Helper()
-	storetest.Must(t, load.On(to).RequestFill("pub", storeapi.FillRequest{Top: top, Stops: stops}))
+	storetest.Must(t, load.On(to).RequestFill("pub", store.FillRequest{Top: top, Stops: stops}))
 	part, ok, err := load.On(from).SectionTo("pub", top, top, stops)
 	if err != nil || !ok {
 		t.Fatalf("the source has no section that ends at %s: %v", top, err)
@@ -200,7 +200,7 @@ func fill(t *testing.T, from, to *state.State, top cid.Cid, stops ...cid.Cid) ci
 }
 
 // finishCopy copies a part with its ledger, and ends the request for it.
-func finishCopy(t *testing.T, from, to *state.State, top cid.Cid, part storeapi.ChainPart) {
+func finishCopy(t *testing.T, from, to *state.State, top cid.Cid, part store.ChainPart) {
 	t.Helper()
 	loadPart(t, from, to, top, part)
 	ledger, _, err := load.On(from).LedgerOf(nil, func(_ peer.ID, pos uint64) bool { return part.HasAd(pos) }, nil, 100)
@@ -249,7 +249,7 @@ func TestRangeIsCutToFit(t *testing.T) {
 	source := completeOwner(t, c)
 	part, _, err := load.On(source).SectionTo("pub", c[9].Ad, c[9].Ad, nil)
 	storetest.Must(t, err)
-	counts, err := load.On(source).Count(map[peer.ID]storeapi.ChainPart{"pub": part}, proceed)
+	counts, err := load.On(source).Count(map[peer.ID]store.ChainPart{"pub": part}, proceed)
 	if err != nil || counts["pub"] != 9*entriesPerAd {
 		t.Errorf("got a count of %d and error %v, want %d", counts["pub"], err, 9*entriesPerAd)
 	}
@@ -270,16 +270,16 @@ func TestOnlyAnUnfinishedCopyIsDeleted(t *testing.T) {
 	source := completeOwner(t, c)
 	holder := newHolder(t, source)
 	fill(t, source, holder, c[8].Ad, c[6].Ad)
-	finished := storeapi.UnfinishedCopy{Publisher: "pub", Top: c[8].Ad, Pos: uint64(holder.Known("pub").Assignment.Spans[0].Last)}
+	finished := store.UnfinishedCopy{Publisher: "pub", Top: c[8].Ad, Pos: uint64(holder.Known("pub").Assignment.Spans[0].Last)}
 
-	storetest.Must(t, load.On(holder).RequestFill("pub", storeapi.FillRequest{Top: c[3].Ad}))
-	unfinished := storeapi.UnfinishedCopy{Publisher: "pub", Top: c[3].Ad, Pos: uint64(holder.Known("pub").Requests.Fill.Top.Pos)}
+	storetest.Must(t, load.On(holder).RequestFill("pub", store.FillRequest{Top: c[3].Ad}))
+	unfinished := store.UnfinishedCopy{Publisher: "pub", Top: c[3].Ad, Pos: uint64(holder.Known("pub").Requests.Fill.Top.Pos)}
 	part, _, err := load.On(source).SectionTo("pub", c[3].Ad, c[3].Ad, nil)
 	storetest.Must(t, err)
 	loadPart(t, source, holder, c[3].Ad, part)
 	storetest.Must(t, load.On(holder).CancelFill("pub", c[3].Ad))
-	for _, u := range []storeapi.UnfinishedCopy{finished, unfinished} {
-		storetest.Must(t, load.On(holder).DropUnfinished(t.Context(), []storeapi.UnfinishedCopy{u}))
+	for _, u := range []store.UnfinishedCopy{finished, unfinished} {
+		storetest.Must(t, load.On(holder).DropUnfinished(t.Context(), []store.UnfinishedCopy{u}))
 	}
 	checkList(t, "content", c.found(t, holder), 7, 8)
 

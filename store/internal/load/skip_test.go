@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -38,7 +38,7 @@ func TestSkipAheadIntoAGapKeepsTheNewerAds(t *testing.T) {
 		storetest.Must(t, err)
 		order, err := load.On(other).OrderOf("pub", c[height].Ad, landmarks)
 		storetest.Must(t, err)
-		to := storeapi.ReadPoint{Ad: c[height].Ad, Height: uint64(height)}
+		to := store.ReadPoint{Ad: c[height].Ad, Height: uint64(height)}
 		storetest.Must(t, load.On(s).SkipAhead("pub", to, order, storetest.Time), storetest.Sound(s))
 
 		if got := s.Known("pub").Progress; got.Epoch != 0 || got.Mark.Ad != c[wantMark].Ad {
@@ -50,9 +50,9 @@ func TestSkipAheadIntoAGapKeepsTheNewerAds(t *testing.T) {
 
 func TestSkipAheadNeedsTheOrderOfAnUnreadCheckpoint(t *testing.T) {
 	c := newTestChain(10)
-	to := storeapi.ReadPoint{Ad: c[2].Ad, Height: 2}
-	if err := load.On(ownerWithGap(t, c)).SkipAhead("pub", to, storeapi.Order{}, storetest.Time); !errors.Is(err, storeapi.ErrUnplaced) {
-		t.Errorf("got error %v, want %v", err, storeapi.ErrUnplaced)
+	to := store.ReadPoint{Ad: c[2].Ad, Height: 2}
+	if err := load.On(ownerWithGap(t, c)).SkipAhead("pub", to, store.Order{}, storetest.Time); !errors.Is(err, store.ErrUnplaced) {
+		t.Errorf("got error %v, want %v", err, store.ErrUnplaced)
 	}
 }
 
@@ -67,8 +67,8 @@ func TestSkippedAdIsNoForkPointForAnOlderCheckpoint(t *testing.T) {
 		head := rows.AdRef{Ad: c[newest].Ad, Prev: c[newest-1].Ad, Pos: 2 * rows.ResetStride}
 		storetest.Must(t, chains.On(s).AddScanned("pub", []rows.AdRef{head}, 0, &rows.Scan{Next: head.Prev, Pos: head.Pos - 1}))
 		bulk := load.On(s)
-		storetest.Must(t, bulk.SkipAhead("pub", storeapi.ReadPoint{Ad: head.Ad, Height: newest}, storeapi.Order{}, storetest.Time))
-		storetest.Must(t, bulk.AddForkPoint("pub", storeapi.ReadPoint{Ad: c[skipped].Ad}))
+		storetest.Must(t, bulk.SkipAhead("pub", store.ReadPoint{Ad: head.Ad, Height: newest}, store.Order{}, storetest.Time))
+		storetest.Must(t, bulk.AddForkPoint("pub", store.ReadPoint{Ad: c[skipped].Ad}))
 		if role == rows.RoleHolder {
 			_, err := roles.On(s).CloseRoles([]peer.ID{"pub"}, storetest.Time)
 			storetest.Must(t, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/inventory"
@@ -121,7 +121,7 @@ func TestHolderThatReprocessesARemovalKeepsNewerContent(t *testing.T) {
 			c, owner := newReusingChain(), ownerOfReusingChain(t, 10, 1, 2, 3, 4, 6, 7, 8, 9, 10)
 			holder, top := newHolder(t, owner), c[9].Ad
 			if tc.endsAtKey {
-				top = storeapi.AdOfKey(load.On(owner).LedgerKey(top))
+				top = store.AdOfKey(load.On(owner).LedgerKey(top))
 			}
 			fill(t, owner, holder, top, c[6].Ad)
 			c.takeOver(t, holder, tc.from, c.span(tc.from, tc.to))
@@ -136,7 +136,7 @@ func TestHolderThatSkimsARemovalKeepsNewerContent(t *testing.T) {
 	c, holder := restartedHolder(t, 2)
 	skim := func(height int, passed ...cid.Cid) {
 		ad := c[height]
-		storetest.Must(t, inventory.On(holder).ApplyUnrecorded(storeapi.UnrecordedAd{
+		storetest.Must(t, inventory.On(holder).ApplyUnrecorded(store.UnrecordedAd{
 			Publisher: "pub", Provider: ad.Provider, Ad: ad.Ad, Pos: uint64(ad.Pos), ContextID: ad.ContextID, Remove: true, Passed: passed,
 		}))
 	}
@@ -149,16 +149,16 @@ func TestHolderThatSkimsARemovalKeepsNewerContent(t *testing.T) {
 func mergeRows(t *testing.T, from, to *state.State) {
 	t.Helper()
 	ctx, noPause := t.Context(), func() error { return nil }
-	summaryOf := func(s *state.State) []storeapi.ChainSummary {
+	summaryOf := func(s *state.State) []store.ChainSummary {
 		summary, _, err := merge.On(s).Summary("pub")
 		storetest.Must(t, err)
-		return []storeapi.ChainSummary{summary}
+		return []store.ChainSummary{summary}
 	}
 	described, err := merge.On(from).Describe(ctx, summaryOf(to), noPause)
 	storetest.Must(t, err)
 	m, err := merge.On(to).Begin(ctx, described, func(_, _ peer.ID) bool { return true }, noPause)
 	storetest.Must(t, err)
-	err = merge.On(from).Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+	err = merge.On(from).Export(ctx, m.Selections(), func(records []store.MergedRecord, providers []store.MergedProvider) error {
 		return errors.Join(m.AddRecords(records, make(map[uint64]uint64)), m.AddProviders(providers))
 	})
 	storetest.Must(t, err)

@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/merge"
@@ -51,9 +51,9 @@ func TestUnreadRangesArePlacedInTheOrderOfTheChain(t *testing.T) {
 		lender := frozenOwner(t, vfs.NewMem(), c)
 		owner := handOff(t, lender)
 		for _, top := range tops {
-			request := storeapi.FillRequest{Top: c[top].Ad, Height: 10, Order: new(storeapi.Order)}
-			if err := load.On(owner).RequestFill("pub", request); !errors.Is(err, storeapi.ErrUnplaced) {
-				t.Fatalf("without the order of ad %d: got error %v, want %v", top, err, storeapi.ErrUnplaced)
+			request := store.FillRequest{Top: c[top].Ad, Height: 10, Order: new(store.Order)}
+			if err := load.On(owner).RequestFill("pub", request); !errors.Is(err, store.ErrUnplaced) {
+				t.Fatalf("without the order of ad %d: got error %v, want %v", top, err, store.ErrUnplaced)
 			}
 			landmarks, err := load.On(owner).Landmarks("pub")
 			storetest.Must(t, err)
@@ -109,8 +109,8 @@ func TestMergeKeepsAnUnreadRangeThatItsSourceLacks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			target := ownerWithGap(t, c)
-			order := &storeapi.Order{Newer: []cid.Cid{c[8].Ad}}
-			storetest.Must(t, load.On(target).RequestFill("pub", storeapi.FillRequest{Top: c[6].Ad, Height: 10, Order: order}))
+			order := &store.Order{Newer: []cid.Cid{c[8].Ad}}
+			storetest.Must(t, load.On(target).RequestFill("pub", store.FillRequest{Top: c[6].Ad, Height: 10, Order: order}))
 			fill(t, frozenOwner(t, vfs.NewMem(), c), target, c[6].Ad)
 			storetest.Must(t, roles.On(target).Freeze(storetest.Time))
 
@@ -132,17 +132,17 @@ func TestMergeKeepsAnUnreadRangeThatItsSourceLacks(t *testing.T) {
 }
 
 // mergeRemovals merges a chain into a store that accepts no content.
-func mergeRemovals(t *testing.T, source, target storeapi.Merger) {
+func mergeRemovals(t *testing.T, source, target store.Merger) {
 	t.Helper()
 	ctx, noPause := t.Context(), func() error { return nil }
 	summary, _, err := target.Summary("pub")
 	storetest.Must(t, err)
-	described, err := source.Describe(ctx, []storeapi.ChainSummary{summary}, noPause)
+	described, err := source.Describe(ctx, []store.ChainSummary{summary}, noPause)
 	storetest.Must(t, err)
 	m, err := target.Begin(ctx, described, func(_, _ peer.ID) bool { return true }, noPause)
 	storetest.Must(t, err)
-	storetest.Must(t, source.Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+	storetest.Must(t, source.Export(ctx, m.Selections(), func(records []store.MergedRecord, providers []store.MergedProvider) error {
 		return errors.Join(m.AddRecords(records, make(map[uint64]uint64)), m.AddProviders(providers))
 	}))
-	storetest.Must(t, m.Commit(ctx, []storeapi.ChainSummary{described[0].ChainSummary}))
+	storetest.Must(t, m.Commit(ctx, []store.ChainSummary{described[0].ChainSummary}))
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -20,13 +20,13 @@ import (
 // An advertisement that one store has applied and another cannot fetch is off-chain content, like an import. It gets a name, and
 // the pool then counts, copies and protects it like any other off-chain part.
 
-// LedgerKey implements storeapi.Bulk.
+// LedgerKey returns the LedgerRow.Key of an advertisement.
 func (c Store) LedgerKey(ad cid.Cid) []byte { return c.s.KeySecret.LedgerKey(ad)[1:] }
 
 // keysPerRead limits how long Applied keeps other transactions waiting.
 const keysPerRead = 256
 
-// Applied implements storeapi.Bulk.
+// Applied returns those of the ledger keys whose advertisements the store has applied in a publisher's chain.
 func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -52,7 +52,9 @@ func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err 
 	return applied, nil
 }
 
-// NameUnserved implements storeapi.Bulk.
+// NameUnserved records that the store has the content of advertisements that another store could not fetch. They become an
+// off-chain part, whose name is derived from their ledger keys and is returned as in RoleState.OffChainParts. A copy of
+// that part includes all of the publisher's records. The name is durable when NameUnserved returns.
 func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	sum := sha256.Sum256(bytes.Join(slices.SortedFunc(slices.Values(keys), bytes.Compare), nil))
 	var name rows.ChainID
@@ -71,5 +73,5 @@ func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	if err == nil && !named {
 		err = errors.New("the chain has no room for another off-chain part")
 	}
-	return storeapi.FormatNames([]rows.ChainID{name})[0], err
+	return exchange.FormatNames([]rows.ChainID{name})[0], err
 }

@@ -9,15 +9,16 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Commit implements storeapi.Merge.
-func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error {
-	current := make(map[peer.ID]storeapi.ChainSummary, len(after))
+// Commit finishes the merge durably. The postings must be durable, and no sync of the publishers should be running. after
+// has the source's summaries from after it has sent the postings.
+func (m *Merge) Commit(ctx context.Context, after []exchange.ChainSummary) error {
+	current := make(map[peer.ID]exchange.ChainSummary, len(after))
 	for _, summary := range after {
 		current[summary.Publisher] = summary
 	}
@@ -44,7 +45,7 @@ func (m *merge) Commit(ctx context.Context, after []storeapi.ChainSummary) error
 	return m.s.ChangeNow("finish the merge", func(*state.Tx) error { return nil })
 }
 
-func (m *merge) commit(ctx context.Context, p *plan) error {
+func (m *Merge) commit(ctx context.Context, p *plan) error {
 	if len(p.moved) > 0 {
 		return m.makeRoom(ctx, p)
 	}
@@ -166,7 +167,7 @@ func closeGap(t *state.Tx, publisher peer.ID, gaps map[string]rows.Position, s s
 
 // recordPassed records the outcomes of the ads in p.passed, except for the rejected ones, which catchUp has recorded. The content of these
 // ads is already durable, so a crash during this step loses only their ledger entries.
-func (m *merge) recordPassed(p *plan) error {
+func (m *Merge) recordPassed(p *plan) error {
 	if m.active[p.source.Publisher] == nil {
 		return nil
 	}
@@ -245,7 +246,7 @@ func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
 
 // walkTail adds the ads of the source's tail that the target has not read to the target's pending ads, newest first. Like a walk of the
 // chain, each transaction records a gap at the next older ad, so that a real walk can resume there if the merge is interrupted.
-func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
+func (m *Merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 	publisher := p.source.Publisher
 	var unknown []step // newest first
 	for _, s := range slices.Backward(p.tail) {
@@ -286,7 +287,7 @@ func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
 // addLoans records the ranges that the target starts to borrow (p.loans). It must run before finishTail, which records the ads of those
 // ranges as processed. In the opposite order, a crash between the two steps would leave a target that claims to have the content of those
 // ads.
-func (m *merge) addLoans(p *plan) error {
+func (m *Merge) addLoans(p *plan) error {
 	if len(p.loans) == 0 || len(p.tail) == 0 {
 		return nil
 	}
@@ -299,7 +300,7 @@ func (m *merge) addLoans(p *plan) error {
 
 // finishTail records the outcomes of the ads in p.tail. It starts with the newest ad, because the target's checkpoint cannot advance until
 // the oldest ad has an outcome. A checkpoint that advanced before the last transaction would make m.update abandon the plan.
-func (m *merge) finishTail(p *plan) error {
+func (m *Merge) finishTail(p *plan) error {
 	publisher := p.source.Publisher
 	finished := slices.DeleteFunc(slices.Clone(p.tail), func(s step) bool { return !p.finishes(s) })
 	slices.Reverse(finished)
@@ -313,7 +314,7 @@ func (m *merge) finishTail(p *plan) error {
 			return err
 		}
 		if s.borrowed {
-			s.Verdict, s.Reason = storeapi.OutcomeBorrowed.Verdict()
+			s.Verdict, s.Reason = exchange.OutcomeBorrowed.Verdict()
 		}
 		_, err = chains.DropCursor(t, publisher, s.pos)
 		return errors.Join(err, chains.DropAgainAt(t, publisher, s.pos), p.setOutcome(t, s, rows.Verdict(s.Verdict)))
@@ -322,7 +323,7 @@ func (m *merge) finishTail(p *plan) error {
 
 // endSkipped ends the target's request to reprocess the ads whose content it has skipped during a freeze or after a handoff. It does so
 // only if the merge has supplied all of those ads.
-func (m *merge) endSkipped(p *plan) error {
+func (m *Merge) endSkipped(p *plan) error {
 	if !p.expected.Takes || p.before.Requests.Skipped == nil {
 		return nil
 	}
@@ -333,7 +334,7 @@ func (m *merge) endSkipped(p *plan) error {
 		// Some skipped ads are at or before the target's checkpoint. Without a catch-up, the merge has not supplied those.
 		return nil
 	}
-	var done []storeapi.ChainAd
+	var done []exchange.ChainAd
 	for _, row := range p.layout.above(complete) {
 		if row.done {
 			done = append(done, m.chainAd(row))

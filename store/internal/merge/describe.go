@@ -10,21 +10,21 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// These constants are the obstacles to a merge (storeapi.MergeResult.Obstacle). Each says why the source offers no checkpoint, or why the
+// These constants are the obstacles to a merge (exchange.MergeResult.Obstacle). Each says why the source offers no checkpoint, or why the
 // target cannot merge everything that the source has.
 const (
 	tooLarge       = "the replicas differ by too many advertisements"
 	sharedAds      = "the chain shares advertisements with that of another publisher"
 	reprocessing   = "a replica is reprocessing older advertisements"
-	otherRange     = storeapi.OtherRange
+	otherRange     = exchange.OtherRange
 	skippedContent = "the other replica has skipped the content of its newest advertisements"
 	otherOffChain  = "the other replica does not have this one's off-chain content yet"
 	unknownOrder   = "each replica has advertisements that the other has not read, as after a fork"
@@ -32,8 +32,8 @@ const (
 	differentRules = "the policy does not allow some content of the other replica"
 )
 
-// Summary implements storeapi.Merger.
-func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok bool, err error) {
+// Summary returns the state of a chain. ok is false if the store does not keep the publisher.
+func (c Store) Summary(publisher peer.ID) (summary exchange.ChainSummary, ok bool, err error) {
 	err = c.s.ReadSnapshot("summarize the chain of", publisher, func(r engine.Reader) (err error) {
 		summary, ok, err = c.summarize(r, publisher, c.s.Known(publisher))
 		return err
@@ -42,16 +42,16 @@ func (c Store) Summary(publisher peer.ID) (summary storeapi.ChainSummary, ok boo
 }
 
 // summarize returns the summary of a chain. keeps is false if the store has no role, or has removed the publisher's content.
-func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ storeapi.ChainSummary, keeps bool, err error) {
+func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ exchange.ChainSummary, keeps bool, err error) {
 	life, keeps, err := load.Life(r, publisher, p)
 	if err != nil || !keeps {
-		return storeapi.ChainSummary{}, false, err
+		return exchange.ChainSummary{}, false, err
 	}
 	role, request := p.Assignment.Role, p.Requests
 	other := fnv.New64a()
 	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, p.Progress.Again)
 	fmt.Fprint(other, request.All != nil, request.Fill != nil, request.Skipped != nil)
-	return storeapi.ChainSummary{
+	return exchange.ChainSummary{
 		Publisher: publisher,
 		Stand:     c.contentEndOf(p).Ad,
 		Mark:      p.Progress.Mark.Ad,
@@ -79,14 +79,15 @@ func (c Store) contentEndOf(p *state.Publisher) rows.Stand {
 	return stand
 }
 
-// description is a storeapi.Chain that is being built.
+// description is a exchange.Chain that is being built.
 type description struct {
-	storeapi.Chain
+	exchange.Chain
 	epoch rows.Position
 }
 
-// Describe implements storeapi.Merger.
-func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pause func() error) ([]storeapi.Chain, error) {
+// Describe returns what this store has beyond the summaries of another. It omits the chains that exceed the limits when
+// added to the earlier ones. It calls pause between pages of a scan, and returns its error.
+func (c Store) Describe(ctx context.Context, theirs []exchange.ChainSummary, pause func() error) ([]exchange.Chain, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pau
 		if d.Checkpoint != nil {
 			compared += d.Checkpoint.Height
 		}
-		exceedsLimits := ads > storeapi.MaxMergedAds || compared > storeapi.MaxComparedAds
+		exceedsLimits := ads > exchange.MaxMergedAds || compared > exchange.MaxComparedAds
 		if exceedsLimits && len(all) > 0 {
 			break
 		}
@@ -120,7 +121,7 @@ func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pau
 			return nil, err
 		}
 	}
-	described := make([]storeapi.Chain, len(all))
+	described := make([]exchange.Chain, len(all))
 	for i, d := range all {
 		described[i] = d.Chain
 	}
@@ -129,7 +130,7 @@ func (c Store) Describe(ctx context.Context, theirs []storeapi.ChainSummary, pau
 
 // describe builds the portion of a chain's description that needs no scan of the ledger, and estimates the number of ads in the complete
 // description. It returns nil if the store does not keep the publisher.
-func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
+func (c Store) describe(target exchange.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, 0, err
 	}
@@ -142,13 +143,13 @@ func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *descri
 		if err != nil || !keeps {
 			return err
 		}
-		d = &description{Chain: storeapi.Chain{ChainSummary: summary, Target: target, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
+		d = &description{Chain: exchange.Chain{ChainSummary: summary, Target: target, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
 		tail = summary.Above + summary.Pending + p.Progress.Scans
 		switch {
 		case sharesAds:
 			d.Obstacle = sharedAds
 			return nil
-		case tail >= storeapi.MaxMergedAds:
+		case tail >= exchange.MaxMergedAds:
 			d.Obstacle = tooLarge
 			return nil
 		}
@@ -168,13 +169,13 @@ func (c Store) describe(target storeapi.ChainSummary, sharesAds bool) (d *descri
 	return d, ads + tail, cmp.Or(err, c.addTail(snapshot, d))
 }
 
-func (c Store) chainAd(row tailRow) storeapi.ChainAd {
-	return storeapi.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
+func (c Store) chainAd(row tailRow) exchange.ChainAd {
+	return exchange.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
 }
 
 // offerCheckpoint sets d.Checkpoint if the target can catch up with this store. It returns an estimate of the number of ads by which the
 // target is behind.
-func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.ChainSummary) (ads uint64, err error) {
+func (c Store) offerCheckpoint(t *state.Tx, d *description, target exchange.ChainSummary) (ads uint64, err error) {
 	p := t.Publisher(d.Publisher)
 	mark := p.Progress.Mark
 	stand, floorAd := c.contentEndOf(p), target.Stand
@@ -231,7 +232,7 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target storeapi.Chai
 		ref = mark
 	}
 	place := p.Runs.At(stand.Pos)
-	d.Checkpoint = &storeapi.Checkpoint{
+	d.Checkpoint = &exchange.Checkpoint{
 		ChainAd: c.chainAd(tailRow{AdRef: ref}), Height: stand.Height, Chain: place.Chain, ChainHeight: place.Height,
 	}
 	d.From = p.Assignment.Run()[0].From
@@ -284,7 +285,7 @@ func lacksContentBefore(a rows.Assignment, stand rows.Stand) bool {
 // Inheriting has a cost: until the request is complete, the target cannot merge content from this source. A target that currently accepts
 // no content may need such a merge once it accepts content again. It therefore inherits the request only if that merge is impossible
 // anyway, because it has already skipped content (its Stand differs from its Mark).
-func mayInherit(target storeapi.ChainSummary, request rows.FollowRequest) bool {
+func mayInherit(target exchange.ChainSummary, request rows.FollowRequest) bool {
 	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
 		return false
 	}
@@ -305,7 +306,7 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 		d.Tail = append(d.Tail, c.chainAd(row))
 		return nil
 	})
-	slices.SortFunc(d.Tail, func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
+	slices.SortFunc(d.Tail, func(a, b exchange.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
 	d.Tail = withoutUnreadCopies(d.Tail, c.s.Known(d.Publisher))
 	for i := 0; i < len(d.Tail) && err == nil; i++ {
 		err = c.addOutcome(r, &d.Tail[i])
@@ -318,7 +319,7 @@ func (c Store) addTail(r engine.Reader, d *description) error {
 
 // withoutUnreadCopies returns tail without the gaps that a target could not place in the chain. Such a gap only marks the end of a range
 // that the store has copied without reading it, and the store has not read the ad that follows it either.
-func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []storeapi.ChainAd) {
+func withoutUnreadCopies(tail []exchange.ChainAd, p *state.Publisher) (kept []exchange.ChainAd) {
 	for i, ad := range tail {
 		isFollowed := i+1 < len(tail) && !tail[i+1].Gap
 		if !ad.Gap || isFollowed || !p.CopyEndsAt(rows.Position(ad.Pos)) {
@@ -328,7 +329,7 @@ func withoutUnreadCopies(tail []storeapi.ChainAd, p *state.Publisher) (kept []st
 	return kept
 }
 
-func (c Store) addOutcome(r engine.Reader, ad *storeapi.ChainAd) error {
+func (c Store) addOutcome(r engine.Reader, ad *exchange.ChainAd) error {
 	entry, known, err := engine.GetRow(r, c.s.KeySecret.LedgerKey(ad.Ad), rows.Decode[rows.Ledger])
 	if !known || ad.Gap {
 		entry = rows.Ledger{Verdict: rows.Pending}
@@ -354,10 +355,10 @@ func (c Store) addLedgers(ctx context.Context, ahead map[peer.ID]*description, p
 		// Include the ads at the position d.Floor itself, which is that of the target's checkpoint. All ads of a copied range share one
 		// position, so some of the ads at d.Floor may be newer than the target's checkpoint.
 		if d.Floor <= pos && pos <= d.Checkpoint.Pos {
-			ad := storeapi.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
+			ad := exchange.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
 			d.Passed = append(d.Passed, ad)
 		}
-		if len(d.Passed) > storeapi.MaxMergedAds || len(d.Applied) > storeapi.MaxComparedAds {
+		if len(d.Passed) > exchange.MaxMergedAds || len(d.Applied) > exchange.MaxComparedAds {
 			d.Checkpoint, d.Passed, d.Applied, d.Obstacle = nil, nil, nil, tooLarge
 			delete(ahead, publisher)
 		}

@@ -1,4 +1,4 @@
-// Package merge implements [storeapi.Merger]. It gives a store (the target) what another store (the source) has of a publisher's
+// Package merge implements [Store]. It gives a store (the target) what another store (the source) has of a publisher's
 // chain, without the publisher and without any of its blocks.
 //
 //	target   ✓ ✓ ✓ ? ? ? ? ? · ✓            ✓ processed   · pending   ? not read
@@ -56,12 +56,12 @@
 package merge
 
 import (
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Store implements storeapi.Merger.
+// Store gives a store what another store with the same index secret has of a chain. Package store/internal/merge describes the
+// steps. All positions in these types are those of the source. The types are sent with gob, so field names must not change.
 type Store struct{ s *state.State }
 
 // On returns the Merger of a store.
-func On(s *state.State) storeapi.Merger { return Store{s} }
+func On(s *state.State) Store { return Store{s} }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -20,20 +20,20 @@ const pageBytes = 1 << 20
 // exporter holds the state of one call to Export.
 type exporter struct {
 	Store
-	selections map[peer.ID]*storeapi.Selection
-	send       func([]storeapi.MergedRecord, []storeapi.MergedProvider) error
+	selections map[peer.ID]*exchange.Selection
+	send       func([]exchange.MergedRecord, []exchange.MergedProvider) error
 
-	records   []storeapi.MergedRecord
-	providers []storeapi.MergedProvider
+	records   []exchange.MergedRecord
+	providers []exchange.MergedProvider
 	// publishersOf lists the selected publishers that have advertised for each provider.
 	publishersOf map[peer.ID][]peer.ID
 }
 
-// Export implements storeapi.Merger.
+// Export passes the selected records to send, and then their providers. Pages may be empty.
 func (c Store) Export(
-	ctx context.Context, selections []storeapi.Selection, send func([]storeapi.MergedRecord, []storeapi.MergedProvider) error,
+	ctx context.Context, selections []exchange.Selection, send func([]exchange.MergedRecord, []exchange.MergedProvider) error,
 ) error {
-	e := &exporter{Store: c, selections: make(map[peer.ID]*storeapi.Selection), send: send, publishersOf: make(map[peer.ID][]peer.ID)}
+	e := &exporter{Store: c, selections: make(map[peer.ID]*exchange.Selection), send: send, publishersOf: make(map[peer.ID][]peer.ID)}
 	for i := range selections {
 		e.selections[selections[i].Publisher] = &selections[i]
 	}
@@ -65,12 +65,12 @@ func (e *exporter) endPage() error {
 // addRecord adds a record to the current page. Several publishers can contribute to one record, so addRecord adds a separate MergedRecord
 // for each selected publisher, with only that publisher's content.
 func (e *exporter) addRecord(r engine.Reader, id uint64, rec rows.Record) error {
-	var parts []*storeapi.MergedRecord
-	partOf := func(publisher peer.ID) *storeapi.MergedRecord {
-		if i := slices.IndexFunc(parts, func(p *storeapi.MergedRecord) bool { return p.Publisher == publisher }); i >= 0 {
+	var parts []*exchange.MergedRecord
+	partOf := func(publisher peer.ID) *exchange.MergedRecord {
+		if i := slices.IndexFunc(parts, func(p *exchange.MergedRecord) bool { return p.Publisher == publisher }); i >= 0 {
 			return parts[i]
 		}
-		parts = append(parts, &storeapi.MergedRecord{Publisher: publisher})
+		parts = append(parts, &exchange.MergedRecord{Publisher: publisher})
 		return parts[len(parts)-1]
 	}
 	err := records.Generations(r, id, rec, func(gen rows.Generation) error {
@@ -112,7 +112,7 @@ func (e *exporter) addRecord(r engine.Reader, id uint64, rec rows.Record) error 
 	return nil
 }
 
-func addGeneration(part *storeapi.MergedRecord, selection *storeapi.Selection, gen rows.Generation) {
+func addGeneration(part *exchange.MergedRecord, selection *exchange.Selection, gen rows.Generation) {
 	first, last := uint64(gen.First), uint64(gen.Last)
 	if part.First == 0 || first < part.First {
 		part.First = first
@@ -120,7 +120,7 @@ func addGeneration(part *storeapi.MergedRecord, selection *storeapi.Selection, g
 	part.Last = max(part.Last, last)
 	overlapsBody := last > selection.Since && first <= selection.Until
 	if overlapsBody || includesAny(selection.Ads, first, last) {
-		part.Generations = append(part.Generations, storeapi.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
+		part.Generations = append(part.Generations, exchange.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
 	}
 }
 
@@ -149,13 +149,13 @@ func (e *exporter) addProvider(r engine.Reader, key, value []byte) error {
 		e.notePublisher(provider, row.Last.Publisher)
 	}
 	for _, publisher := range e.publishersOf[provider] {
-		e.providers = append(e.providers, storeapi.MergedProvider{Publisher: publisher, Provider: provider, Row: bytes.Clone(value)})
+		e.providers = append(e.providers, exchange.MergedProvider{Publisher: publisher, Provider: provider, Row: bytes.Clone(value)})
 		hasSet, err := engine.Has(r, rows.ContextKey(rows.PrefixExtended, provider, nil))
 		if err != nil {
 			return err
 		}
 		if !hasSet {
-			e.providers = append(e.providers, storeapi.MergedProvider{Publisher: publisher, Provider: provider, Extended: true})
+			e.providers = append(e.providers, exchange.MergedProvider{Publisher: publisher, Provider: provider, Extended: true})
 		}
 	}
 	return nil
@@ -164,7 +164,7 @@ func (e *exporter) addProvider(r engine.Reader, key, value []byte) error {
 func (e *exporter) addExtended(_ engine.Reader, key, value []byte) error {
 	provider, contextID, err := rows.ParseContextKey(rows.PrefixExtended, key)
 	for _, publisher := range e.publishersOf[provider] {
-		e.providers = append(e.providers, storeapi.MergedProvider{
+		e.providers = append(e.providers, exchange.MergedProvider{
 			Publisher: publisher, Provider: provider, Extended: true, ContextID: bytes.Clone(contextID), Row: bytes.Clone(value),
 		})
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -17,7 +17,7 @@ import (
 // extraSearch collects the ads of one publisher that a holder has applied beyond its ranges. It looks for them at the positions p with
 // after < p <= last.
 type extraSearch struct {
-	storeapi.ExtraAds
+	exchange.ExtraAds
 	after, last rows.Position
 	// filled has the closed ranges that the holder has copied or fetched to restore a replica (rows.Span.Filled). Their ads are collected
 	// too, even if their positions are not between the fields after and last.
@@ -29,13 +29,14 @@ func (s *extraSearch) includes(pos rows.Position) bool {
 	return isInTail || slices.ContainsFunc(s.filled, func(span rows.Span) bool { return span.Has(pos) })
 }
 
-// ListExtraAds implements storeapi.Merger.
-func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]storeapi.ExtraAds, error) {
+// ListExtraAds scans the ledger for the advertisements that this store has applied beyond its ranges, as a holder of the given
+// publishers. It omits the chains that have more than MaxExtraAds, or that share advertisements with another.
+func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]exchange.ExtraAds, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
 	}
-	lists := make(map[peer.ID]storeapi.ExtraAds)
+	lists := make(map[peer.ID]exchange.ExtraAds)
 	searches := make(map[peer.ID]*extraSearch)
 	for _, publisher := range publishers {
 		a := c.s.Known(publisher).Assignment
@@ -72,7 +73,7 @@ func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause fun
 			return
 		}
 		s.Keys = append(s.Keys, bytes.Clone(key))
-		if len(s.Keys) > storeapi.MaxExtraAds {
+		if len(s.Keys) > exchange.MaxExtraAds {
 			delete(searches, publisher)
 		}
 	}, pause)
@@ -103,8 +104,8 @@ func (c Store) lastExtraPosition(publisher peer.ID, a rows.Assignment) (last row
 	return last, err
 }
 
-// HasExtraAds implements storeapi.Merger.
-func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has bool, err error) {
+// HasExtraAds reports whether this store's checkpoint has reached theirs.After, and it has applied all of theirs.Keys.
+func (c Store) HasExtraAds(publisher peer.ID, theirs exchange.ExtraAds) (has bool, err error) {
 	stand := c.contentEndOf(c.s.Known(publisher))
 	err = c.s.ReadSnapshot("compare the ledger of", publisher, func(r engine.Reader) error {
 		if theirs.After.Defined() {
@@ -117,7 +118,7 @@ func (c Store) HasExtraAds(publisher peer.ID, theirs storeapi.ExtraAds) (has boo
 			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
 			// A borrowed ad counts as applied, although this store lacks its content. That is safe, because the comparison of replicas
 			// checks separately that other stores have each borrowed range.
-			isDone := tookEffect(entry.Verdict) || entry.Outcome() == storeapi.OutcomeBorrowed
+			isDone := tookEffect(entry.Verdict) || entry.Outcome() == exchange.OutcomeBorrowed
 			if err != nil || !known || !isDone {
 				return err
 			}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 )
 
 // TestExtraAdsOfRandomReplicas closes a store that has applied random parts of a chain, and lets it read the rest. Another store may
@@ -62,15 +62,15 @@ func TestExtraAdsOfRandomReplicas(t *testing.T) {
 	}
 }
 
-func (r *replica) extraAds() (storeapi.ExtraAds, bool) {
-	lists, err := storeapi.Of(r.Store).Merger.ListExtraAds(r.t.Context(), []peer.ID{publisher}, func() error { return nil })
+func (r *replica) extraAds() (store.ExtraAds, bool) {
+	lists, err := r.Store.Merger.ListExtraAds(r.t.Context(), []peer.ID{publisher}, func() error { return nil })
 	r.must(err)
 	list, ok := lists[publisher]
 	return list, ok
 }
 
-func (r *replica) hasExtraAds(list storeapi.ExtraAds) bool {
-	has, err := storeapi.Of(r.Store).Merger.HasExtraAds(publisher, list)
+func (r *replica) hasExtraAds(list store.ExtraAds) bool {
+	has, err := r.Store.Merger.HasExtraAds(publisher, list)
 	r.must(err)
 	return has
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -35,7 +35,7 @@ func (p *plan) valuePosition(pos uint64) rows.Position {
 
 // contentPosition returns the position at which the target loads a generation of the source. It returns 0 if the target does not load that
 // generation.
-func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
+func (p *plan) contentPosition(gen exchange.MergedGeneration) rows.Position {
 	if !p.expected.Takes {
 		return 0
 	}
@@ -52,7 +52,7 @@ func (p *plan) contentPosition(gen storeapi.MergedGeneration) rows.Position {
 
 // inBatches calls apply for each item whose publisher has an active plan, and ignores the other items. It groups the calls into
 // transactions.
-func inBatches[T any](m *merge, items []T, publisherOf func(T) peer.ID, apply func(*state.Tx, *plan, T) error) error {
+func inBatches[T any](m *Merge, items []T, publisherOf func(T) peer.ID, apply func(*state.Tx, *plan, T) error) error {
 	byPlan := make(map[*plan][]T)
 	for _, item := range items {
 		if p := m.active[publisherOf(item)]; p != nil {
@@ -69,7 +69,7 @@ func inBatches[T any](m *merge, items []T, publisherOf func(T) peer.ID, apply fu
 
 // updateEach calls apply for each item, in transactions of up to batchSize items. The transactions run through m.update, so they stop if
 // the plan p is abandoned.
-func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) error) error {
+func updateEach[T any](m *Merge, p *plan, items []T, apply func(*state.Tx, T) error) error {
 	for batch := range slices.Chunk(items, batchSize) {
 		err := m.update(p, func(t *state.Tx) error {
 			for _, item := range batch {
@@ -86,8 +86,8 @@ func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) er
 	return nil
 }
 
-// AddRecords implements storeapi.Merge.
-func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) error {
+// AddRecords applies records, and adds the local ID of each of their generations to ids, by its ID at the source.
+func (m *Merge) AddRecords(page []exchange.MergedRecord, ids map[uint64]uint64) error {
 	for _, r := range page {
 		// If the policy forbids a record, the merge of the whole chain is abandoned. Skipping only that record would not be safe, because
 		// the target would still record the ads that added the record as applied, without having their content.
@@ -96,8 +96,8 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 			p.result.Obstacle = differentRules
 		}
 	}
-	publisherOf := func(r storeapi.MergedRecord) peer.ID { return r.Publisher }
-	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, r storeapi.MergedRecord) error {
+	publisherOf := func(r exchange.MergedRecord) peer.ID { return r.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, r exchange.MergedRecord) error {
 		id, err := m.addRecord(t, p, r, ids)
 		if id != 0 && r.First != 0 && p.checkpoint != nil {
 			p.remaining = append(p.remaining, id)
@@ -118,7 +118,7 @@ func (m *merge) AddRecords(page []storeapi.MergedRecord, ids map[uint64]uint64) 
 // had removed the record and then added it again.
 //
 // The comparison uses the source's positions, in which the target's checkpoint is at p.source.Floor.
-func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
+func (p *plan) replacesOlderContent(r exchange.MergedRecord) bool {
 	// Add 1, because content that the source has copied is stored one position above the ledger entries of its ads.
 	floor := p.source.Floor + 1
 	if !p.expected.Takes {
@@ -132,7 +132,7 @@ func (p *plan) replacesOlderContent(r storeapi.MergedRecord) bool {
 
 // addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0 if the target does not
 // store the record.
-func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map[uint64]uint64) (uint64, error) {
+func (m *Merge) addRecord(t *state.Tx, p *plan, r exchange.MergedRecord, ids map[uint64]uint64) (uint64, error) {
 	ad := records.Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
 	if err := records.CheckRecord(ad); err != nil {
 		return 0, err
@@ -169,10 +169,10 @@ func (m *merge) addRecord(t *state.Tx, p *plan, r storeapi.MergedRecord, ids map
 	return id, err
 }
 
-// AddProviders implements storeapi.Merge.
-func (m *merge) AddProviders(page []storeapi.MergedProvider) error {
-	publisherOf := func(x storeapi.MergedProvider) peer.ID { return x.Publisher }
-	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, x storeapi.MergedProvider) error {
+// AddProviders applies providers.
+func (m *Merge) AddProviders(page []exchange.MergedProvider) error {
+	publisherOf := func(x exchange.MergedProvider) peer.ID { return x.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, x exchange.MergedProvider) error {
 		ad := records.Ad{Publisher: x.Publisher, Provider: x.Provider, ContextID: x.ContextID}
 		if err := records.CheckRecord(ad); err != nil {
 			return err

@@ -15,7 +15,7 @@ import (
 //
 // Skipping ahead has two conditions. The target must have no content, because it misses the removals in the skipped ads. The source must
 // be an owner with a higher checkpoint.
-func (m *merge) shouldSkipAhead(p *plan, passed []step) bool {
+func (m *Merge) shouldSkipAhead(p *plan, passed []step) bool {
 	isEmpty := p.before.Progress.Multihashes == 0
 	isOwnerAhead := p.source.Takes && p.source.Checkpoint.Height > m.contentEndOf(p.before).Height
 	if !p.loadsBody() || !isEmpty || !isOwnerAhead {

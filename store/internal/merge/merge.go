@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -22,8 +22,8 @@ var (
 	errSourceChanged = errors.New("the other replica has lost content during the merge")
 )
 
-// merge implements storeapi.Merge.
-type merge struct {
+// Merge is a merge in progress. It may be abandoned at any point. It is not safe for concurrent use.
+type Merge struct {
 	Store
 	mayPublish func(publisher, provider peer.ID) bool
 	pause      func() error
@@ -32,15 +32,15 @@ type merge struct {
 	active map[peer.ID]*plan
 }
 
-// Begin implements storeapi.Merger.
+// Begin plans a merge, and changes nothing. mayPublish is the policy.
 func (c Store) Begin(
-	ctx context.Context, described []storeapi.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
-) (storeapi.Merge, error) {
+	ctx context.Context, described []exchange.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
+) (*Merge, error) {
 	sharing, err := c.sharingAds()
 	if err != nil {
 		return nil, err
 	}
-	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
+	m := &Merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
 	for _, chain := range described {
 		p := newPlan(chain)
 		m.plans = append(m.plans, p)
@@ -54,7 +54,7 @@ func (c Store) Begin(
 }
 
 // activate computes a new plan, and adds the plan to m.active if it has work to do.
-func (m *merge) activate(p *plan) {
+func (m *Merge) activate(p *plan) {
 	p.result.Err = m.makePlan(p)
 	hasWork := p.checkpoint != nil || len(p.moved) > 0 || slices.ContainsFunc(p.tail, p.changes)
 	if p.result.Err == nil && hasWork {
@@ -62,8 +62,9 @@ func (m *merge) activate(p *plan) {
 	}
 }
 
-// OmitContent implements storeapi.Merge.
-func (m *merge) OmitContent(publisher peer.ID) {
+// OmitContent plans the merge of a chain again, so that it selects no postings. The store borrows the content of the source's tail
+// instead. If it needs older content, the obstacle is NoRoom. OmitContent must precede AddRecords.
+func (m *Merge) OmitContent(publisher peer.ID) {
 	old := m.active[publisher]
 	if old == nil {
 		return
@@ -77,7 +78,7 @@ func (m *merge) OmitContent(publisher peer.ID) {
 
 // findUnconfirmed finds the content that the target has and that the source may never have had, so that prune does not mistake it for
 // removed content. It stores the positions in plan.unconfirmed, and scans the ledger once for all plans.
-func (m *merge) findUnconfirmed(ctx context.Context) error {
+func (m *Merge) findUnconfirmed(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}
@@ -131,14 +132,14 @@ func (m *merge) findUnconfirmed(ctx context.Context) error {
 
 // sourceHasApplied reports whether the source has applied an ad. The result is always false if the source offers no checkpoint, because
 // the source then does not list its applied ads.
-func (m *merge) sourceHasApplied(p *plan, ad cid.Cid) bool {
+func (m *Merge) sourceHasApplied(p *plan, ad cid.Cid) bool {
 	_, found := slices.BinarySearch(p.source.Applied, keyPrefix(m.s.KeySecret.LedgerKey(ad)[1:]))
 	return found
 }
 
 // catchUpOf returns a publisher's plan if that plan is active and includes a catch-up to the source's checkpoint. Otherwise, it returns
 // nil.
-func (m *merge) catchUpOf(publisher peer.ID) *plan {
+func (m *Merge) catchUpOf(publisher peer.ID) *plan {
 	if p := m.active[publisher]; p != nil && p.checkpoint != nil {
 		return p
 	}
@@ -146,7 +147,7 @@ func (m *merge) catchUpOf(publisher peer.ID) *plan {
 }
 
 // catchingUp returns the active plans that include a catch-up to the source's checkpoint.
-func (m *merge) catchingUp() (plans []*plan) {
+func (m *Merge) catchingUp() (plans []*plan) {
 	for _, p := range m.active {
 		if p.checkpoint != nil {
 			plans = append(plans, p)
@@ -155,10 +156,10 @@ func (m *merge) catchingUp() (plans []*plan) {
 	return plans
 }
 
-// Selections implements storeapi.Merge.
-func (m *merge) Selections() (all []storeapi.Selection) {
+// Selections returns what the source must export. It is empty if the source has nothing that can be merged.
+func (m *Merge) Selections() (all []exchange.Selection) {
 	for publisher, p := range m.active {
-		s := storeapi.Selection{Publisher: publisher, Ads: p.wanted}
+		s := exchange.Selection{Publisher: publisher, Ads: p.wanted}
 		switch {
 		case p.checkpoint != nil:
 			s.All, s.Since = true, p.source.Floor
@@ -173,8 +174,8 @@ func (m *merge) Selections() (all []storeapi.Selection) {
 	return all
 }
 
-// Results implements storeapi.Merge.
-func (m *merge) Results() (all []storeapi.MergeResult) {
+// Results returns the outcome for each chain so far.
+func (m *Merge) Results() (all []exchange.MergeResult) {
 	for _, p := range m.plans {
 		all = append(all, p.result)
 	}
@@ -183,12 +184,12 @@ func (m *merge) Results() (all []storeapi.MergeResult) {
 
 // update runs one transaction of an active plan. If the target's replica has changed since the plan's previous transaction, update
 // abandons the plan and returns nil. The only change that a plan can tolerate is the arrival of newer ads; see newer.go.
-func (m *merge) update(p *plan, change func(*state.Tx) error) error {
+func (m *Merge) update(p *plan, change func(*state.Tx) error) error {
 	publisher := p.source.Publisher
 	if m.active[publisher] == nil {
 		return nil
 	}
-	var after storeapi.ChainSummary
+	var after exchange.ChainSummary
 	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
 		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
 		if err != nil || now.Takes != t.Takes(publisher) {
@@ -216,7 +217,7 @@ func (m *merge) update(p *plan, change func(*state.Tx) error) error {
 	return err
 }
 
-func (m *merge) abandon(p *plan, err error) {
+func (m *Merge) abandon(p *plan, err error) {
 	p.result.Err = err
 	delete(m.active, p.source.Publisher)
 }

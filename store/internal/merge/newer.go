@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -66,7 +66,7 @@ func (p *plan) tolerateNewerAds() {
 }
 
 // isCurrent reports whether the plan is still valid for a target with the given summary. The caller must then update p.expected.
-func (p *plan) isCurrent(r engine.Reader, now storeapi.ChainSummary) (bool, error) {
+func (p *plan) isCurrent(r engine.Reader, now exchange.ChainSummary) (bool, error) {
 	if now == p.expected || p.newer.after.Pos == 0 || now.Mark != p.before.Progress.Mark.Ad {
 		return now == p.expected, nil
 	}
@@ -90,7 +90,7 @@ func (p *plan) isCurrent(r engine.Reader, now storeapi.ChainSummary) (bool, erro
 }
 
 // removeFrom returns s with the counts of n subtracted.
-func (n newerRows) removeFrom(s storeapi.ChainSummary) storeapi.ChainSummary {
+func (n newerRows) removeFrom(s exchange.ChainSummary) exchange.ChainSummary {
 	s.Above -= n.done
 	s.Pending -= n.pending
 	s.Gaps -= n.gaps

@@ -30,7 +30,7 @@ type oldSpan struct {
 //     below the epoch.
 //   - If the positions of both the span and a borrowed range are unknown, the span may precede or follow the ads of the source's tail.
 //     That tail is then not merged.
-func (m *merge) positionOldSpans(p *plan) error {
+func (m *Merge) positionOldSpans(p *plan) error {
 	own, epoch := p.before.Assignment, p.before.Progress.Epoch
 	isUnplaced := func(l rows.Loan) bool { return l.Last == 0 && m.plannedPosition(p, l.To) == 0 }
 	for _, span := range own.Spans {
@@ -56,7 +56,7 @@ func (m *merge) positionOldSpans(p *plan) error {
 }
 
 // recordedPosition returns the position of an ad in the target's ledger, or 0 if the ledger does not have the ad.
-func (m *merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err error) {
+func (m *Merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err error) {
 	if err := m.s.Enter(); err != nil {
 		return 0, err
 	}
@@ -73,7 +73,7 @@ func (m *merge) recordedPosition(p *plan, ad cid.Cid) (pos rows.Position, err er
 
 // plannedPosition returns the position that the plan gives to an ad at the target. An ad of the source's tail has its own position. An ad
 // that the catch-up passes counts as being at the offered checkpoint. For any other ad, the result is 0.
-func (m *merge) plannedPosition(p *plan, ad cid.Cid) rows.Position {
+func (m *Merge) plannedPosition(p *plan, ad cid.Cid) rows.Position {
 	key := m.s.KeySecret.LedgerKey(ad)[1:]
 	matches := func(s step) bool { return bytes.Equal(s.Key, key) }
 	if i := slices.IndexFunc(p.tail, matches); i >= 0 {

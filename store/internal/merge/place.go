@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -19,7 +19,7 @@ const (
 
 // step is one of the source's ads, with what the target knows about it.
 type step struct {
-	storeapi.ChainAd
+	exchange.ChainAd
 	known bool         // the target has read the ad, or has a gap at the same ad
 	own   rows.Verdict // the ad's outcome at the target; 0 if the target has not read it
 	// pos is the ad's position at the target. It is 0 if the target does not know the ad, and no position fits.

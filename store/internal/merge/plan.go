@@ -9,9 +9,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -27,14 +27,14 @@ const (
 // plan describes the merge of one chain, and holds its state. A plan can have two stages. In a catch-up, the target moves its checkpoint
 // to the one that the source offers. The target then merges the source's tail, which consists of the ads beyond the source's checkpoint.
 type plan struct {
-	source storeapi.Chain
-	result storeapi.MergeResult
-	// omitsContent is true if the target has no room for the source's content; see storeapi.Merge.OmitContent.
+	source exchange.Chain
+	result exchange.MergeResult
+	// omitsContent is true if the target has no room for the source's content; see Merge.OmitContent.
 	omitsContent bool
 
 	// before is the target's state when the plan was made. expected is the target's summary after the last transaction of the merge.
 	before   *state.Publisher
-	expected storeapi.ChainSummary
+	expected exchange.ChainSummary
 	newer    newerRows
 	layout   layout
 	// floor is the position from which the target catches up. If the target accepts content, floor is the end of its own content (see
@@ -84,11 +84,11 @@ type plan struct {
 	providers map[peer.ID]bool
 }
 
-func newPlan(source storeapi.Chain) *plan {
-	return &plan{source: source, result: storeapi.MergeResult{Publisher: source.Publisher, Addrs: source.Addrs, Obstacle: source.Obstacle}}
+func newPlan(source exchange.Chain) *plan {
+	return &plan{source: source, result: exchange.MergeResult{Publisher: source.Publisher, Addrs: source.Addrs, Obstacle: source.Obstacle}}
 }
 
-func (m *merge) makePlan(p *plan) error {
+func (m *Merge) makePlan(p *plan) error {
 	if err := checkChain(p.source); err != nil {
 		return err
 	}
@@ -117,14 +117,14 @@ func (m *merge) makePlan(p *plan) error {
 			p.wanted = append(p.wanted, s.Pos)
 		}
 		if p.omits(s) {
-			p.result.Obstacle = cmp.Or(p.result.Obstacle, storeapi.NoRoom)
+			p.result.Obstacle = cmp.Or(p.result.Obstacle, exchange.NoRoom)
 		}
 	}
 	return nil
 }
 
 // checkChain returns an error if a description is malformed.
-func checkChain(c storeapi.Chain) error {
+func checkChain(c exchange.Chain) error {
 	named := c.Tail
 	if c.Checkpoint != nil {
 		named = append(slices.Clip(named), c.Checkpoint.ChainAd)
@@ -134,10 +134,10 @@ func checkChain(c storeapi.Chain) error {
 			return err
 		}
 	}
-	malformed := func(ad storeapi.ChainAd) bool {
+	malformed := func(ad exchange.ChainAd) bool {
 		return len(ad.Key) != rows.KeyHashBytes || rows.Verdict(ad.Verdict) < rows.Pending || rows.Verdict(ad.Verdict) > rows.MarkedDone
 	}
-	byPos := func(a, b storeapi.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
+	byPos := func(a, b exchange.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
 	isSorted := slices.IsSortedFunc(c.Tail, byPos) && slices.IsSorted(c.Applied)
 	if !isSorted || slices.ContainsFunc(named, malformed) || slices.ContainsFunc(c.Passed, malformed) {
 		return fmt.Errorf("the description of the chain is malformed: %w", rows.ErrInvalid)
@@ -146,7 +146,7 @@ func checkChain(c storeapi.Chain) error {
 }
 
 // readOwnState reads the target's state of the chain. It leaves p.before nil if the target cannot merge anything.
-func (m *merge) readOwnState(p *plan) error {
+func (m *Merge) readOwnState(p *plan) error {
 	publisher := p.source.Publisher
 	return m.s.ReadSnapshot("plan the merge of", publisher, func(r engine.Reader) error {
 		before := m.s.Known(publisher)
@@ -159,7 +159,7 @@ func (m *merge) readOwnState(p *plan) error {
 			// merge must not continue, because it would mistake the content that the target has stored since then for removed content.
 			return errChanged
 		}
-		if summary.Above+summary.Pending > storeapi.MaxMergedAds {
+		if summary.Above+summary.Pending > exchange.MaxMergedAds {
 			p.result.Obstacle = tooLarge
 			return nil
 		}
@@ -184,7 +184,7 @@ func (m *merge) readOwnState(p *plan) error {
 }
 
 // sameCheckpoint reports whether a source would offer the same catch-up for both summaries.
-func sameCheckpoint(a, b storeapi.ChainSummary) bool {
+func sameCheckpoint(a, b exchange.ChainSummary) bool {
 	return a.Mark == b.Mark && a.Stand == b.Stand && a.Takes == b.Takes && a.Follows == b.Follows && a.Life == b.Life
 }
 
@@ -193,7 +193,7 @@ func sameProgress(a, b rows.Progress) bool {
 }
 
 // stepsOf looks up the source's ads in the target's ledger and among its gaps.
-func (m *merge) stepsOf(p *plan, ads []storeapi.ChainAd) ([]step, error) {
+func (m *Merge) stepsOf(p *plan, ads []exchange.ChainAd) ([]step, error) {
 	if err := m.s.Enter(); err != nil {
 		return nil, err
 	}
@@ -235,7 +235,7 @@ func (m *merge) stepsOf(p *plan, ads []storeapi.ChainAd) ([]step, error) {
 // givenUp is the value of step.own for an ad that the target has rejected only because it could not fetch it.
 const givenUp rows.Verdict = 255
 
-func ledgerKey(ad storeapi.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
+func ledgerKey(ad exchange.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
 
 // catchUpObstacle returns the reason why the target cannot move its checkpoint to the one that the source offers. It returns "" if the
 // target can.
@@ -262,7 +262,7 @@ func (p *plan) catchUpObstacle() string {
 		}
 	}
 	if p.omitsContent {
-		return storeapi.NoRoom
+		return exchange.NoRoom
 	}
 	return ""
 }
@@ -274,7 +274,7 @@ func (p *plan) sourceHas(name rows.ChainID) bool {
 
 // planCatchUp plans the move of the target's checkpoint to the one that the source offers. It gives the offered checkpoint a position at
 // the target, and decides which content must be loaded. If a catch-up is impossible, it sets p.result.Obstacle instead.
-func (m *merge) planCatchUp(p *plan) error {
+func (m *Merge) planCatchUp(p *plan) error {
 	passed, err := m.stepsOf(p, append(slices.Clip(p.source.Passed), p.source.Checkpoint.ChainAd))
 	if err != nil {
 		return err
@@ -326,7 +326,7 @@ func (m *merge) planCatchUp(p *plan) error {
 	p.hasContent = p.hasAppliedAll(passed, m.contentEndOf(p.before).Height) && m.positionAtGaps(p)
 	if m.shouldSkipAhead(p, passed) {
 		p.checkpoint, p.passed, p.unfetched = nil, nil, nil
-		p.result.Obstacle = storeapi.HasBorrowed
+		p.result.Obstacle = exchange.HasBorrowed
 		return nil
 	}
 	if p.hasContent {
@@ -350,7 +350,7 @@ func (m *merge) planCatchUp(p *plan) error {
 // borrowed ranges, which may have no room for all of that content.
 //
 // The map stays empty if the source cannot select the content of individual ads, or if the target may have missed a removal.
-func (m *merge) findUnfetched(p *plan, passed []step) error {
+func (m *Merge) findUnfetched(p *plan, passed []step) error {
 	if !p.source.InPlace || len(p.before.Assignment.Loans) == 0 {
 		return nil
 	}
@@ -403,7 +403,7 @@ func (p *plan) hasAppliedAll(passed []step, floorHeight uint64) bool {
 // positionAtGaps finds the ads in p.passed at which the target has a gap, and gives each of them the position of that gap. It reports
 // whether all passed ads beyond the target's checkpoint then have a position. If some have none, the catch-up must load the content again,
 // because later copies select content by the positions in the ledger.
-func (m *merge) positionAtGaps(p *plan) (complete bool) {
+func (m *Merge) positionAtGaps(p *plan) (complete bool) {
 	gaps := m.gapsByKey(p)
 	for i, s := range p.passed {
 		p.passed[i].pos = cmp.Or(s.pos, gaps[string(s.Key)])
@@ -412,7 +412,7 @@ func (m *merge) positionAtGaps(p *plan) (complete bool) {
 }
 
 // gapsByKey returns the positions of the target's gaps, by the ledger key of the ad at which each walk resumes.
-func (m *merge) gapsByKey(p *plan) map[string]rows.Position {
+func (m *Merge) gapsByKey(p *plan) map[string]rows.Position {
 	gaps := make(map[string]rows.Position)
 	for _, row := range p.layout.tail {
 		if row.gap {
@@ -431,5 +431,5 @@ func (p *plan) hasBorrowed(s step) bool {
 }
 
 // offChainPosition returns the position at which the target stores the off-chain content that it copies from other stores (a transfer of
-// storeapi.OffChainParts).
+// exchange.OffChainParts).
 func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }

@@ -14,7 +14,7 @@ import (
 
 // prune deletes the content that was removed between the target's checkpoint and the checkpoint that the source offers. It scans the
 // records once for all plans.
-func (m *merge) prune(ctx context.Context) error {
+func (m *Merge) prune(ctx context.Context) error {
 	if len(m.catchingUp()) == 0 {
 		return nil
 	}

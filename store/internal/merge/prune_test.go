@@ -9,9 +9,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // applyWhere applies the pending ads that a function selects by their index in the backlog.
@@ -88,13 +88,13 @@ func TestMergeKeepsTheOffChainCopyOfAFrozenStore(t *testing.T) {
 
 // copyOffChain loads the content of some ads as an off-chain part, which always has the same name.
 func (r *replica) copyOffChain(indexes ...int) {
-	bulk, top := storeapi.Of(r.Store).Bulk, r.summary().Mark
+	bulk, top := r.Store.Bulk, r.summary().Mark
 	r.must(bulk.BackfillByCopy([]peer.ID{publisher})[0])
 	load, err := bulk.Loader("copy")
 	r.must(err)
 	for _, i := range indexes {
 		ad := r.chain[i]
-		ids, err := load.Add([]storeapi.LoadRecord{{
+		ids, err := load.Add([]store.LoadRecord{{
 			Publisher: publisher, Provider: publisher, ContextID: []byte{byte(ad.context)}, Metadata: []byte{byte(i)},
 			Multihashes: 1, Top: top,
 		}})
@@ -102,7 +102,7 @@ func (r *replica) copyOffChain(indexes ...int) {
 		r.must(load.Put([]postings.Posting{{Hash: load.Hash(ad.cid.Hash()), ID: ids[0]}}, nil))
 	}
 	r.must(load.End())
-	r.must(bulk.Filled(publisher, top, storeapi.ChainPart{Left: 1, LeftNames: [][16]byte{{7}}}, cid.Undef, 0))
+	r.must(bulk.Filled(publisher, top, store.ChainPart{Left: 1, LeftNames: [][16]byte{{7}}}, cid.Undef, 0))
 }
 
 // Three stores merge from each other, while they ingest and freeze between the steps of each merge.

@@ -16,9 +16,8 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/content/rejected"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 var (
@@ -219,37 +218,37 @@ func (r *replica) skipGaps() {
 
 func (r *replica) syncFully() { r.syncTo(len(r.chain) - 1) }
 
-func (r *replica) summary() storeapi.ChainSummary {
-	summary, _, err := storeapi.Of(r.Store).Merger.Summary(publisher)
+func (r *replica) summary() store.ChainSummary {
+	summary, _, err := r.Store.Merger.Summary(publisher)
 	r.must(err)
 	return summary
 }
 
 // merge merges another replica into r. If finish is false, it copies the postings but does not commit the merge.
-func (r *replica) merge(source *replica, finish bool) storeapi.MergeResult {
+func (r *replica) merge(source *replica, finish bool) store.MergeResult {
 	result := r.tryMerge(source, finish)
 	r.must(result.Err)
 	return result
 }
 
 // tryMerge is like merge, but allows a result that asks for another attempt.
-func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
+func (r *replica) tryMerge(source *replica, finish bool) store.MergeResult {
 	ctx, noPause := r.t.Context(), func() error { return nil }
-	described, err := storeapi.Of(source.Store).Merger.Describe(ctx, []storeapi.ChainSummary{r.summary()}, noPause)
+	described, err := source.Store.Merger.Describe(ctx, []store.ChainSummary{r.summary()}, noPause)
 	r.must(err)
 	r.betweenSteps()
-	m, err := storeapi.Of(r.Store).Merger.Begin(ctx, described, func(_, _ peer.ID) bool { return !r.blocks }, noPause)
+	m, err := r.Store.Merger.Begin(ctx, described, func(_, _ peer.ID) bool { return !r.blocks }, noPause)
 	r.must(err)
 	r.betweenSteps()
 	ids := make(map[uint64]uint64)
-	r.must(storeapi.Of(source.Store).Merger.Export(ctx, m.Selections(), func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+	r.must(source.Store.Merger.Export(ctx, m.Selections(), func(records []store.MergedRecord, providers []store.MergedProvider) error {
 		return errors.Join(m.AddRecords(records, ids), m.AddProviders(providers))
 	}))
-	load, err := storeapi.Of(r.Store).Bulk.Loader("merge")
+	load, err := r.Store.Bulk.Loader("merge")
 	r.must(err)
 	for from, more := (postings.Hash{}), len(ids) > 0; more; more = from != (postings.Hash{}) {
 		var page []postings.Posting
-		page, from, err = storeapi.Of(source.Store).Bulk.PostingsFrom(ctx, nil, from, 1000, 0, func(id uint64) bool { return ids[id] != 0 })
+		page, from, err = source.Store.Bulk.PostingsFrom(ctx, nil, from, 1000, 0, func(id uint64) bool { return ids[id] != 0 })
 		r.must(err)
 		for i := range page {
 			page[i].ID = ids[page[i].ID]
@@ -260,7 +259,7 @@ func (r *replica) tryMerge(source *replica, finish bool) storeapi.MergeResult {
 	r.must(load.End())
 	r.betweenSteps()
 	if finish {
-		r.must(m.Commit(ctx, []storeapi.ChainSummary{source.summary()}))
+		r.must(m.Commit(ctx, []store.ChainSummary{source.summary()}))
 	}
 	return m.Results()[0]
 }

@@ -79,7 +79,7 @@ func (p *plan) mayRequeue() bool { return p.expected.Takes && p.before.Progress.
 
 // makeRoom moves the ads in p.moved to higher positions, and ends the plan with errMadeRoom, so that the merge is repeated. It starts with
 // the newest ad, so that the positions still follow the order of the chain after each transaction.
-func (m *merge) makeRoom(ctx context.Context, p *plan) error {
+func (m *Merge) makeRoom(ctx context.Context, p *plan) error {
 	publisher := p.source.Publisher
 	removed, err := m.findMovedRemovals(ctx, p)
 	if err != nil {
@@ -124,7 +124,7 @@ func moveLoans(t *state.Tx, publisher peer.ID, first rows.Position) error {
 
 // findMovedRemovals scans the records for those whose newest removal is among the ads in p.moved. It returns their IDs, by the position of
 // that removal.
-func (m *merge) findMovedRemovals(ctx context.Context, p *plan) (map[rows.Position]uint64, error) {
+func (m *Merge) findMovedRemovals(ctx context.Context, p *plan) (map[rows.Position]uint64, error) {
 	newest, oldest := p.moved[0].pos, p.moved[len(p.moved)-1].pos
 	removed := make(map[rows.Position]uint64)
 	visit := func(_ engine.Reader, id uint64, rec rows.Record) error {

@@ -75,7 +75,7 @@ func (c Store) scanRecords(ctx context.Context, visit records.Visitor, endPage f
 	return ctx.Err()
 }
 
-// keyPrefix returns the element of storeapi.Chain.Applied for a ledger key.
+// keyPrefix returns the element of exchange.Chain.Applied for a ledger key.
 func keyPrefix(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
 
 // tookEffect reports whether an ad with this outcome needs no further work: either the store has applied the ad, or the store has skipped

@@ -7,15 +7,15 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
-	"github.com/signpost-index/signpost/store/postings"
+	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/internal/postings"
 )
 
 // checkSections checks that copies of random ranges would have the content of all their ads, wherever the merges have put it. The replica
 // must have the whole chain.
 func (r *replica) checkSections(rng *rand.Rand) {
 	r.t.Helper()
-	bulk, content := storeapi.Of(r.Store).Bulk, r.content()
+	bulk, content := r.Store.Bulk, r.content()
 	loader, err := bulk.Loader("hashes")
 	r.must(err)
 	all := r.allPostings()
@@ -40,7 +40,7 @@ func (r *replica) checkSections(rng *rand.Rand) {
 
 // allPostings returns the postings of the replica's index.
 func (r *replica) allPostings() (all []postings.Posting) {
-	bulk := storeapi.Of(r.Store).Bulk
+	bulk := r.Store.Bulk
 	for from, more := (postings.Hash{}), true; more; more = from != (postings.Hash{}) {
 		page, next, err := bulk.PostingsFrom(r.t.Context(), nil, from, 1000, 0, func(uint64) bool { return true })
 		r.must(err)
@@ -50,9 +50,9 @@ func (r *replica) allPostings() (all []postings.Posting) {
 }
 
 // hashesOf returns the hashes of those postings that a copy of the part would bring.
-func (r *replica) hashesOf(part storeapi.ChainPart, all []postings.Posting) (hashes []postings.Hash) {
+func (r *replica) hashesOf(part store.ChainPart, all []postings.Posting) (hashes []postings.Hash) {
 	isInPart := func(_ peer.ID, first, last uint64) bool { return part.Has(first, last) }
-	records, _, err := storeapi.Of(r.Store).Bulk.RecordsOf(nil, isInPart, 0, 1000)
+	records, _, err := r.Store.Bulk.RecordsOf(nil, isInPart, 0, 1000)
 	r.must(err)
 	var ids []uint64
 	for _, record := range records {

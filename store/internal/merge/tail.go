@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -65,14 +65,14 @@ func (p *plan) planLoans() {
 	}
 	for i, s := range slices.Backward(p.tail) {
 		lacks := !s.Gap && !s.borrowed && s.isUnapplied()
-		isElsewhere := storeapi.OutcomeOf(s.Verdict, s.Reason) == storeapi.OutcomeBorrowed || p.omits(s)
+		isElsewhere := exchange.OutcomeOf(s.Verdict, s.Reason) == exchange.OutcomeBorrowed || p.omits(s)
 		if !lacks || !isElsewhere {
 			continue
 		}
 		n := len(p.loans)
 		switch {
 		case n > 0 && p.loans[n-1].From == s.Ad:
-		case n+len(p.before.Assignment.Loans) >= storeapi.MaxBorrowed:
+		case n+len(p.before.Assignment.Loans) >= exchange.MaxBorrowed:
 			return
 		default:
 			p.loans = append(p.loans, rows.Loan{Range: rows.Range{To: s.Ad}, Last: s.pos})

@@ -7,16 +7,16 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 // member makes the calls to a store that the ingester and the copier of an indexer make.
@@ -79,7 +79,7 @@ func (m member) stopsAt(ad cid.Cid, scans []rows.Scan) bool {
 // read walks back over at most limit ads, from the head if that is new, and otherwise from the newest unfinished walk.
 func (m member) read(limit int) {
 	scans := must(chains.On(m.s).Scans(m.c.id))
-	batch := storeapi.WalkBatch{Publisher: m.c.id, Check: func() error { return nil }}
+	batch := exchange.WalkBatch{Publisher: m.c.id, Check: func() error { return nil }}
 	at := rows.Scan{Next: m.c.cids[m.c.head()], Pos: must(chains.On(m.s).Top(m.c.id)) + walkStride}
 	if m.stopsAt(at.Next, scans) {
 		if len(scans) == 0 {
@@ -90,14 +90,14 @@ func (m member) read(limit int) {
 	}
 	for !m.stopsAt(at.Next, scans) {
 		if len(batch.Ads) == limit {
-			batch.Cursor = &storeapi.WalkCursor{Next: at.Next, Pos: uint64(at.Pos)}
+			batch.Cursor = &exchange.WalkCursor{Next: at.Next, Pos: uint64(at.Pos)}
 			break
 		}
 		n := m.c.numbers[at.Next]
 		ref := m.c.ref(n, at.Pos)
-		walked := storeapi.WalkedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
+		walked := exchange.WalkedAd{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}
 		if m.c.ads[n].isRemoval {
-			walked.Removal = &storeapi.Removal{Provider: m.c.id, ContextID: m.c.record(ref).ContextID}
+			walked.Removal = &exchange.Removal{Provider: m.c.id, ContextID: m.c.record(ref).ContextID}
 		}
 		batch.Ads = append(batch.Ads, walked)
 		at = rows.Scan{Next: ref.Prev, Pos: at.Pos - 1}
@@ -147,7 +147,7 @@ func (m member) catchUp() {
 }
 
 // copyFrom copies a part of another member, and ends the request for it.
-func (m member) copyFrom(source member, top cid.Cid, part storeapi.ChainPart) {
+func (m member) copyFrom(source member, top cid.Cid, part exchange.ChainPart) {
 	from, to, since := load.On(source.s), load.On(m.s), m.known().Progress.Mark
 	hasContent := func(publisher peer.ID, first, last uint64) bool { return publisher == m.c.id && part.Has(first, last) }
 	stored, _, err := from.RecordsOf(nil, hasContent, 0, 1000)
@@ -156,7 +156,7 @@ func (m member) copyFrom(source member, top cid.Cid, part storeapi.ChainPart) {
 	ids := make(map[uint64]uint64)
 	for _, r := range stored {
 		r.Top = top
-		local := must(loader.Add([]storeapi.LoadRecord{r.LoadRecord}))
+		local := must(loader.Add([]exchange.LoadRecord{r.LoadRecord}))
 		for _, id := range r.IDs {
 			ids[id] = local[0]
 		}
@@ -171,7 +171,7 @@ func (m member) copyFrom(source member, top cid.Cid, part storeapi.ChainPart) {
 }
 
 // loadPostings copies the postings of some generations, and ends the load. ids maps the source's IDs to those of this member.
-func (m member) loadPostings(loader storeapi.Loader, source member, ids map[uint64]uint64) {
+func (m member) loadPostings(loader *load.Loader, source member, ids map[uint64]uint64) {
 	var all []postings.Posting
 	for n := range m.c.ads { // this is much cheaper than a scan, which flushes the index
 		hash := loader.Hash(storetest.MH(m.c.salt + uint64(n)))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/merge"
 )
@@ -27,7 +27,7 @@ func (q *sequence) merge(m, source member) string {
 	}
 	if selections := running.Selections(); len(selections) > 0 {
 		ids := make(map[uint64]uint64)
-		m.must(from.Export(ctx, selections, func(records []storeapi.MergedRecord, providers []storeapi.MergedProvider) error {
+		m.must(from.Export(ctx, selections, func(records []exchange.MergedRecord, providers []exchange.MergedProvider) error {
 			return errors.Join(running.AddRecords(records, ids), running.AddProviders(providers))
 		}))
 		if len(ids) > 0 {
@@ -41,8 +41,8 @@ func (q *sequence) merge(m, source member) string {
 }
 
 // summaries returns the summary of the member's chain, in the form that a merge expects.
-func (m member) summaries() []storeapi.ChainSummary {
+func (m member) summaries() []exchange.ChainSummary {
 	summary, _, err := merge.On(m.s).Summary(m.c.id)
 	m.must(err)
-	return []storeapi.ChainSummary{summary}
+	return []exchange.ChainSummary{summary}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -31,7 +31,7 @@ func TestCopiedSpanPassesNoRemovedContentOn(t *testing.T) {
 
 	top, stops := c.cids[4], []cid.Cid{c.cids[1]}
 	fill := func(target, source member) {
-		target.must(load.On(target.s).RequestFill(c.id, storeapi.FillRequest{Top: top, Height: 4, Stops: stops}))
+		target.must(load.On(target.s).RequestFill(c.id, exchange.FillRequest{Top: top, Height: 4, Stops: stops}))
 		part, ok, err := load.On(source.s).SectionTo(c.id, top, target.known().Progress.Mark.Ad, stops)
 		if !ok {
 			t.Fatalf("%s does not offer the range: %v", source.name, err)

@@ -6,7 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/merge"
 )
@@ -33,9 +33,9 @@ func (c *chain) add(contexts ...int) {
 func (c *chain) remove(context int) { c.publish(ad{prev: c.head(), context: context, isRemoval: true}) }
 
 // mustRequest makes m request the ads in the interval (after, top], and returns the stored request.
-func (m member) mustRequest(source member, after, top int) storeapi.Transfer {
+func (m member) mustRequest(source member, after, top int) exchange.Transfer {
 	m.t.Helper()
-	request := storeapi.FillRequest{Top: m.c.cids[top], Height: uint64(len(m.c.ancestors(top)))}
+	request := exchange.FillRequest{Top: m.c.cids[top], Height: uint64(len(m.c.ancestors(top)))}
 	if after != 0 {
 		request.Stops = []cid.Cid{m.c.cids[after]}
 	}
@@ -83,8 +83,8 @@ func TestCheckpointBeforeTheSourcesTakeoverIsNoFork(t *testing.T) {
 	noPause := func() error { return nil }
 	described := must(merge.On(d.s).Describe(t.Context(), c.summaries(), noPause))
 	running := must(merge.On(c.s).Begin(t.Context(), described, func(_, _ peer.ID) bool { return true }, noPause))
-	if got := running.Results()[0].Obstacle; got != storeapi.OtherRange {
-		t.Errorf("the obstacle is %q, want %q", got, storeapi.OtherRange)
+	if got := running.Results()[0].Obstacle; got != exchange.OtherRange {
+		t.Errorf("the obstacle is %q, want %q", got, exchange.OtherRange)
 	}
 }
 

@@ -5,9 +5,9 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -58,7 +58,7 @@ func (m member) reprocess() bool {
 		isSettled := st.Verdict == rows.Applied || st.Verdict == rows.Superseded
 		isOutsideFill := inRange && isFilled && st.Verdict == rows.Applied && st.Pos > w.Fill.Top.Pos && p.Assignment.InSpan(st.Pos)
 		isSkipped := st.Verdict == rows.SkippedFrozen
-		wasBorrowed := storeapi.OutcomeOf(st.Verdict, st.Reason) == storeapi.OutcomeBorrowed && !p.Assignment.Borrows(st.Pos)
+		wasBorrowed := exchange.OutcomeOf(st.Verdict, st.Reason) == exchange.OutcomeBorrowed && !p.Assignment.Borrows(st.Pos)
 		mayUpdate := ad.isRemoval || !isSettled && (!isSkipped || p.Assignment.HasFilledSpans())
 		switch {
 		case w.Skipped != nil && ref.Pos > w.Skipped.Floor.Pos && (isSkipped || wasBorrowed):
@@ -70,7 +70,7 @@ func (m member) reprocess() bool {
 			continue
 		}
 		if !removed[ad.context] {
-			queued := []storeapi.QueuedAd{{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}}
+			queued := []exchange.QueuedAd{{Ad: ref.Ad, Prev: ref.Prev, Pos: uint64(ref.Pos)}}
 			m.must(chains.ReprocessingOn(m.s).Queue(m.c.id, w.Number, queued, true))
 		} else if isSkipped || !known && w.Follow != nil {
 			writer := must(apply.Begin(m.s, m.c.record(ref)))

@@ -9,8 +9,8 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -146,12 +146,12 @@ func (q *sequence) handOff(m, next member) string {
 
 // isRefusal reports whether a store has declined a request, which it may always do.
 func isRefusal(err error) bool {
-	refusals := []error{storeapi.ErrChainBusy, storeapi.ErrUnplaced, engine.ErrFrozen, rows.ErrInvalid}
+	refusals := []error{exchange.ErrChainBusy, exchange.ErrUnplaced, engine.ErrFrozen, rows.ErrInvalid}
 	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }
 
 // orderOf returns what the source tells m about the place of an ad.
-func orderOf(m, source member, ad cid.Cid) storeapi.Order {
+func orderOf(m, source member, ad cid.Cid) exchange.Order {
 	return must(load.On(source.s).OrderOf(m.c.id, ad, must(load.On(m.s).Landmarks(m.c.id))))
 }
 
@@ -164,7 +164,7 @@ func (q *sequence) skipAhead(m, other member) string {
 		return ""
 	}
 	place := other.known().Runs.At(to.Pos)
-	point := storeapi.ReadPoint{Ad: to.Ad, Height: to.Height, Chain: place.Chain, ChainHeight: place.Height}
+	point := exchange.ReadPoint{Ad: to.Ad, Height: to.Height, Chain: place.Chain, ChainHeight: place.Height}
 	err := load.On(m.s).SkipAhead(q.c.id, point, orderOf(m, other, to.Ad), storetest.Time)
 	if isRefusal(err) {
 		return ""
@@ -181,7 +181,7 @@ func (q *sequence) fill(m, source member) string {
 	}
 	top := pick(q, claimed)
 	ancestors := q.c.ancestors(top)
-	request := storeapi.FillRequest{Top: q.c.cids[top], Height: uint64(len(ancestors))}
+	request := exchange.FillRequest{Top: q.c.cids[top], Height: uint64(len(ancestors))}
 	if stop := q.c.ads[pick(q, ancestors)].prev; stop != 0 {
 		request.Stops = []cid.Cid{q.c.cids[stop]}
 	}
@@ -201,18 +201,18 @@ func (q *sequence) fill(m, source member) string {
 	}
 	m.must(err)
 	stored, ok := bulk.TransferOf(q.c.id)
-	if !ok || stored.Extent != storeapi.OneRange {
+	if !ok || stored.Extent != exchange.OneRange {
 		return text + ", divides"
 	}
 	return text + q.transfer(m, source, stored)
 }
 
 // requestFill requests a range as an indexer does if it cannot reach the publisher, and so has asked the source where the range belongs.
-func (m member) requestFill(source member, request storeapi.FillRequest) error {
+func (m member) requestFill(source member, request exchange.FillRequest) error {
 	bulk, order := load.On(m.s), orderOf(m, source, request.Top)
 	request.FollowsCheckpoint = slices.Contains(order.Older, m.known().Progress.Mark.Ad)
 	err := bulk.RequestFill(m.c.id, request)
-	if errors.Is(err, storeapi.ErrUnplaced) {
+	if errors.Is(err, exchange.ErrUnplaced) {
 		request.Order = &order
 		err = bulk.RequestFill(m.c.id, request)
 	}
@@ -220,7 +220,7 @@ func (m member) requestFill(source member, request storeapi.FillRequest) error {
 }
 
 // transfer copies the range that a member has requested, or lets it fetch the range from the publisher.
-func (q *sequence) transfer(m, source member, request storeapi.Transfer) string {
+func (q *sequence) transfer(m, source member, request exchange.Transfer) string {
 	part, ok, err := load.On(source.s).SectionTo(q.c.id, request.Top, m.known().Progress.Mark.Ad, request.Stops)
 	m.must(err)
 	if !ok || q.rand.IntN(4) == 0 {
@@ -255,16 +255,16 @@ func (q *sequence) backfill(m, source member) string {
 func (q *sequence) drop(m, _ member) string {
 	bulk, st := load.On(m.s), m.role()
 	for _, r := range slices.Concat(st.Ranges, st.Spans) {
-		if slices.ContainsFunc(q.c.between(r), q.c.isLive) || !bulk.MayReclaim(q.c.id, storeapi.Section(r)) {
+		if slices.ContainsFunc(q.c.between(r), q.c.isLive) || !bulk.MayReclaim(q.c.id, exchange.Section(r)) {
 			continue
 		}
 		if before := q.c.numbers[r.From]; before != 0 && !q.c.isLive(before) && q.rand.IntN(2) == 0 {
-			if err := bulk.ExtendRange(q.c.id, storeapi.Section(r), q.c.cids[q.c.ads[before].prev]); !isRefusal(err) {
+			if err := bulk.ExtendRange(q.c.id, exchange.Section(r), q.c.cids[q.c.ads[before].prev]); !isRefusal(err) {
 				m.must(err)
 			}
 			return fmt.Sprintf("%s extends %s", m.name, q.c.format(r))
 		}
-		m.must(bulk.DropRange(q.c.id, storeapi.Section(r)))
+		m.must(bulk.DropRange(q.c.id, exchange.Section(r)))
 		return fmt.Sprintf("%s drops %s", m.name, q.c.format(r))
 	}
 	return ""

@@ -7,7 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/load"
 )
 
@@ -38,7 +38,7 @@ func abandonTail(q *sequence, a member, lostByA []int, b member, lostByB []int) 
 func (m member) mustCopyPart(source member, name offchain.Name) {
 	m.t.Helper()
 	top := offchain.End(name)
-	m.must(load.On(m.s).RequestFill(m.c.id, storeapi.FillRequest{Top: top, OffChain: true}))
+	m.must(load.On(m.s).RequestFill(m.c.id, exchange.FillRequest{Top: top, OffChain: true}))
 	part, ok, err := load.On(source.s).SectionTo(m.c.id, top, m.known().Progress.Mark.Ad, []cid.Cid{top})
 	if !ok {
 		m.t.Fatalf("%s does not offer the part %x: %v", source.name, name, err)
@@ -101,7 +101,7 @@ func TestOwnAbandonedTailIsNotCopiedAgain(t *testing.T) {
 	q, a, b, _ := newHistory(t)
 	abandonTail(q, a, []int{4}, b, []int{4})
 	bulk := load.On(b.s)
-	b.must(bulk.RequestFill(q.c.id, storeapi.FillRequest{Top: offchain.End(a.nameOfOnlyPart()), OffChain: true}))
+	b.must(bulk.RequestFill(q.c.id, exchange.FillRequest{Top: offchain.End(a.nameOfOnlyPart()), OffChain: true}))
 	if _, isRequested := bulk.TransferOf(q.c.id); isRequested {
 		t.Error("the store requests a part that it has")
 	}

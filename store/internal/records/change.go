@@ -3,8 +3,8 @@ package records
 import (
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -77,7 +77,7 @@ func (c *Change) effect(w Written, e Effect) error {
 		}
 	}
 	rec := &c.Rec
-	if !storeapi.OutcomeOf(e.Verdict, e.Reason).CountsAsApplied() && !rec.Held() {
+	if !exchange.OutcomeOf(e.Verdict, e.Reason).CountsAsApplied() && !rec.Held() {
 		return nil
 	}
 	if rec.Accepts(c.Ad.Publisher, c.Ad.Pos, c.Again) {

@@ -8,8 +8,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -20,7 +20,11 @@ type Store struct{ s *state.State }
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Find implements store.Store.Find.
+// Find returns the records that contain a multihash, oldest first. The result reflects a single point in time
+// during the call. Find never writes. Its cost is linear in the number of records of the multihash.
+//
+// If there are more than 16,384 records, Find returns 16,384 of them. It selects them round-robin among the providers.
+// Within a provider, it selects round-robin among the sets of retrieval protocols, newest records first.
 func (c *Store) Find(mh multihash.Multihash) ([]Value, error) {
 	if err := c.s.Enter(); err != nil {
 		return nil, err
@@ -80,7 +84,9 @@ func (e *UndecidedError) Error() string {
 // Unwrap returns Err.
 func (e *UndecidedError) Unwrap() error { return e.Err }
 
-// FindBatch implements store.Store.FindBatch.
+// FindBatch is like Find for up to MaxBatch multihashes. The i-th result belongs to mhs[i], and all results
+// reflect the same point in time. If some lookups fail, FindBatch returns an UndecidedError, and the remaining
+// results may each reflect a different point in time.
 func (c *Store) FindBatch(mhs []multihash.Multihash) ([][]Value, error) {
 	if len(mhs) > MaxBatch {
 		return nil, fmt.Errorf("find %d multihashes, at most %d: %w", len(mhs), MaxBatch, rows.ErrInvalid)
@@ -195,7 +201,7 @@ func (l *lookup) close() error {
 // limitedValues returns the records for the postings of a multihash, up to the maximum number that Find returns.
 func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
 	limit := maxFound(l.s)
-	if len(ids) > min(storeapi.MaxFew, limit) {
+	if len(ids) > min(exchange.MaxFew, limit) {
 		return l.roundRobinValues(ids, limit)
 	}
 	return l.appendValues(nil, ids)

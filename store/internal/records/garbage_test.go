@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
@@ -78,7 +78,7 @@ func newAgedChain(removed uint64) agedChain {
 func (c agedChain) apply(t *testing.T, s *state.State, i int) {
 	t.Helper()
 	ad := c.ads[i]
-	superseded, err := records.On(s).RemovedAt(ad.Publisher, ad.Provider, ad.ContextID, ad.Pos)
+	superseded, err := storetest.RemovedAt(s, ad.Publisher, ad.Provider, ad.ContextID, ad.Pos)
 	storetest.Must(t, err)
 	switch {
 	case len(ad.Metadata) == 0:
@@ -230,9 +230,9 @@ func TestFullStoreGivesSpaceBack(t *testing.T) {
 			storetest.Write(t, s, c.Next(string(storetest.MH(n)), "m"), storetest.Content, storetest.MHs(n*each, each)...)
 		}
 		storetest.Must(t, s.EmptyLog(t.Context()), records.On(s).Compact(t.Context()))
-		s.Quota.SetLimits(storeapi.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
+		s.Quota.SetLimits(store.QuotaLimits{Content: 1 << 30, Chains: 1 << 30, Total: 1 << 30})
 		full, _ := s.Quota.Usage()
-		s.Quota.SetLimits(storeapi.QuotaLimits{Content: full, Chains: full * 41 / 40, Total: full * 21 / 20})
+		s.Quota.SetLimits(store.QuotaLimits{Content: full, Chains: full * 41 / 40, Total: full * 21 / 20})
 		storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
 		for n := range uint64(contexts / 10) {
 			storetest.Write(t, s, c.Next(string(storetest.MH(n)), ""), storetest.Removal)
@@ -254,7 +254,7 @@ func TestLedgerOfAQuotaIncludesABacklog(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	newAgedChain(removedContexts).applyBackward(t, s)
 	storetest.Must(t, s.EmptyLog(t.Context()))
-	s.Quota.SetLimits(storeapi.QuotaLimits{Content: 1, Chains: 1, Total: 1 << 30})
+	s.Quota.SetLimits(store.QuotaLimits{Content: 1, Chains: 1, Total: 1 << 30})
 	storetest.Must(t, s.Quota.Refresh(t.Context()))
 	if got, all := s.Quota.LedgerBytes(), s.RowsBytes(); got < all/2 {
 		t.Errorf("got a ledger of %d bytes, want most of the %d bytes of rows", got, all)
@@ -275,7 +275,7 @@ func TestRefrozenStoreForgetsRemovals(t *testing.T) {
 		storetest.Must(t, roles.On(s).Unfreeze())
 		request, _, err := chains.On(s).Revisit("pub")
 		queue := func(ad records.Ad) error {
-			ads := []storeapi.QueuedAd{{Ad: ad.Ad, Prev: ad.Prev, Pos: uint64(ad.Pos)}}
+			ads := []store.QueuedAd{{Ad: ad.Ad, Prev: ad.Prev, Pos: uint64(ad.Pos)}}
 			return chains.ReprocessingOn(s).Queue("pub", request.Number, ads, true)
 		}
 		storetest.Must(t, err, queue(queued), roles.On(s).FreezeFor(storetest.Time, ""))
@@ -286,7 +286,7 @@ func TestRefrozenStoreForgetsRemovals(t *testing.T) {
 			storetest.Write(t, s, c.Next(string(storetest.MH(n)), ""), storetest.Removal)
 		}
 		rest()
-		if removed, err := records.On(s).RemovedAt("pub", "prov", queued.ContextID, queued.Pos); !removed || err != nil {
+		if removed, err := storetest.RemovedAt(s, "pub", "prov", queued.ContextID, queued.Pos); !removed || err != nil {
 			t.Errorf("got removed = %v (%v) for an ad that is still queued, want true", removed, err)
 		}
 		storetest.Write(t, s, queued, records.Effect{Verdict: rows.Superseded})

@@ -7,8 +7,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -20,7 +20,7 @@ import (
 // The record is treated as if a single old ad had written it. If the publisher has a backfill request, that ad has the
 // position of the newest requested ad (rows.FillRequest.Top). Otherwise it has the position of the publisher's progress mark.
 // Newer ads therefore take precedence, whether they are applied before or after the load.
-func Load(t *state.Tx, r storeapi.LoadRecord) (id uint64, created bool, err error) {
+func Load(t *state.Tx, r exchange.LoadRecord) (id uint64, created bool, err error) {
 	requests := t.Requests(r.Publisher)
 	if r.Top.Defined() && !requests.IsCopyingTo(r.Top) {
 		return 0, false, nil

@@ -12,13 +12,16 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/state"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Lookups implements storeapi.Lookups. A multihash is popular if it has more than storeapi.MaxFew postings. Lookups caches a
+// Lookups finds the records of a multihash. For a popular multihash, which has very many records, it provides a
+// summary, so that the caller can choose records without reading all of them. A Lookups is safe for concurrent use.
+//
+// A multihash is popular if it has more than exchange.MaxFew postings. Lookups caches a
 // summary of the records of each popular multihash that was requested recently.
 //
 // Writers never update a summary. Writers only count the new postings of cached multihashes (engine.Watches), and log
@@ -72,15 +75,19 @@ func NewLookups(s *state.State) *Lookups {
 	return c
 }
 
-// ProviderVersion implements storeapi.Lookups.
+// ProviderVersion returns the current version of the provider registry. To cache a Store.ProviderView, call
+// ProviderVersion before reading the view. Later, pass the version to ProviderChanged to check whether the cached
+// view is still valid.
 func (c *Lookups) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 
-// ProviderChanged implements storeapi.Lookups.
+// ProviderChanged reports whether a provider's view may have changed since ProviderVersion returned version.
 func (c *Lookups) ProviderChanged(id peer.ID, version uint64) bool {
 	return c.s.ProviderVersions.ChangedSince(id, version)
 }
 
-// FindFew implements storeapi.Lookups.
+// FindFew is like Store.Find, except for a popular multihash (see MaxFew). For such a multihash, FindFew quickly
+// returns no records and sets popular. A multihash may remain popular for some time after its records have been
+// removed.
 func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool, err error) {
 	s := c.s
 	if err := s.Enter(); err != nil {
@@ -95,10 +102,10 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 		return nil, true, nil
 	}
 	err = readConsistently(s, func(l *lookup) (err error) {
-		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, storeapi.MaxFew+1); err != nil {
+		if l.ids, err = s.Index.AppendFind(l.ids[:0], h, exchange.MaxFew+1); err != nil {
 			return err
 		}
-		popular = len(l.ids) > storeapi.MaxFew
+		popular = len(l.ids) > exchange.MaxFew
 		if !popular {
 			values, err = l.appendValues(values[:0], l.ids)
 		}
@@ -115,11 +122,14 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 	return values, false, nil
 }
 
-// FindPopular implements storeapi.Lookups.
-func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (storeapi.Popular, error) {
+// FindPopular returns a summary of all records of a multihash. The summary reflects every change that completed
+// before the call. The first call reads the row of each record; later calls read only rows that have changed.
+// Concurrent calls share that work. Canceling ctx stops a call that is waiting for another call, but does not
+// interrupt the reads, so even slow reads complete eventually.
+func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (Popular, error) {
 	s := c.s
 	if err := s.Enter(); err != nil {
-		return nil, err
+		return Popular{}, err
 	}
 	defer s.Exit()
 	// Load the set of removed providers before the summary. A provider leaves the set once its records have been
@@ -127,10 +137,10 @@ func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (stor
 	removed := *s.Peers.Removed.Load()
 	m, err := c.summaryOf(ctx, c.entry(s.Index.HashOf(mh)))
 	if err != nil && ctx.Err() != nil {
-		return nil, err
+		return Popular{}, err
 	}
 	if err != nil {
-		return nil, findError(s, mh, err)
+		return Popular{}, findError(s, mh, err)
 	}
 	groups := m.groups
 	if len(removed) > 0 {
@@ -142,7 +152,7 @@ func (c *Lookups) FindPopular(ctx context.Context, mh multihash.Multihash) (stor
 		}
 	}
 	countLookup(s, len(groups))
-	return popularRecords{s, groups}, nil
+	return Popular{s, groups}, nil
 }
 
 // entry returns the cache entry for h, adding an empty one if necessary.
@@ -192,7 +202,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 	defer c.mu.Unlock()
 	switch {
 	case e.evicted.Load():
-	case err != nil || len(m.ids) <= storeapi.MaxFew:
+	case err != nil || len(m.ids) <= exchange.MaxFew:
 		c.entries.Remove(e.watch.Hash)
 	default:
 		c.entries.Get(e.watch.Hash) // marks the entry as recently used
@@ -277,15 +287,18 @@ func (c *Lookups) snapshotAndPostings(e *popularEntry, next *cachedSummary) (sna
 	return snap, ids, nil
 }
 
-// popularRecords implements storeapi.Popular.
-type popularRecords struct {
+// Popular is an immutable summary of the records of one multihash.
+type Popular struct {
 	s      *state.State
-	groups []storeapi.Group
+	groups []exchange.Group
 }
 
-func (p popularRecords) Groups() []storeapi.Group { return p.groups }
+// Groups returns the records, divided into groups. The caller must not modify the result.
+func (p Popular) Groups() []exchange.Group { return p.groups }
 
-func (p popularRecords) Read(refs []storeapi.Ref) ([]*Value, error) {
+// Read returns the records that refs refer to, in the same order. A result is nil if its record has been updated or removed since the
+// summary was made.
+func (p Popular) Read(refs []exchange.Ref) ([]*Value, error) {
 	if err := p.s.Enter(); err != nil {
 		return nil, err
 	}

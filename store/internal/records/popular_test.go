@@ -12,21 +12,21 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/internal/apply"
+	"github.com/signpost-index/signpost/store/internal/postings"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 	"github.com/signpost-index/signpost/store/internal/storetest"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
-// makePopular adds the multihashes to more than storeapi.MaxFew records of one provider, so that lookups treat them as popular.
+// makePopular adds the multihashes to more than store.MaxFew records of one provider, so that lookups treat them as popular.
 func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
 	t.Helper()
 	c := storetest.NewChain("filler", "filler")
-	for i := range storeapi.MaxFew + 1 {
+	for i := range store.MaxFew + 1 {
 		storetest.Write(t, s, c.Next(fmt.Sprint("filler ", i), bitswap), storetest.Content, mhs...)
 	}
 }
@@ -178,7 +178,7 @@ func TestSummaryIsSharedAndSurvivesUnrelatedIngest(t *testing.T) {
 	mh := storetest.MH(1)
 	makePopular(t, s, mh)
 	c := storetest.NewChain("pub", "filler")
-	groups := make([]*storeapi.Group, 8)
+	groups := make([]*store.Group, 8)
 	lookUp := func(i int) {
 		popular, err := lookups.FindPopular(t.Context(), mh)
 		if err != nil {
@@ -251,7 +251,7 @@ func TestPopularLookupsDuringChanges(t *testing.T) {
 					return
 				}
 				groups := popular.Groups()
-				i := slices.IndexFunc(groups, func(g storeapi.Group) bool { return g.Newest.Provider == peer.ID("prov") })
+				i := slices.IndexFunc(groups, func(g store.Group) bool { return g.Newest.Provider == peer.ID("prov") })
 				if i < 0 {
 					t.Error("the provider is missing")
 					return

@@ -102,7 +102,9 @@ func (c *Change) setExtended(w rows.Extended, set rows.ExtendedSet) error {
 	return c.SetOrDelete(key, w.Held() || len(w.SeenList) > 0, rows.Encode(&w))
 }
 
-// RegisterProvider implements store.Store.RegisterProvider.
+// RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last ad,
+// publisher and publisher addresses, unless this store knows a later ad. It also copies the extended providers of each
+// context, unless this store already has a set for that context. It ignores FrozenAt and LastError.
 func (c *Store) RegisterProvider(p Provider) error {
 	if err := CheckProvider(p); err != nil {
 		return err
@@ -205,7 +207,7 @@ func supersedes(t *state.Tx, p Provider, validAt rows.Position, own rows.Provide
 	return !own.LastAdTime.After(p.LastAdTime), nil
 }
 
-// Provider implements store.Store.Provider.
+// Provider returns a provider's registry entry. ok is false if there is none.
 func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	err = c.s.ReadSnapshot("read provider", id, func(r engine.Reader) error {
 		w, known, err := engine.Get[rows.Provider](r, id)
@@ -218,7 +220,9 @@ func (c *Store) Provider(id peer.ID) (p Provider, ok bool, err error) {
 	return p, ok && err == nil, err
 }
 
-// ProviderEntry implements store.Store.ProviderEntry.
+// ProviderEntry returns a provider's retrieval addresses and the publisher of its last ad, which is empty if it
+// has no ad. ok is false if the provider is not in the registry. ProviderEntry reads only a few rows, whereas
+// Provider may read a thousand.
 func (c *Store) ProviderEntry(id peer.ID) (addrs []string, publisher peer.ID, ok bool, err error) {
 	v, err := c.ProviderView(id)
 	return v.Addrs, v.Publisher, v.Known, err
@@ -233,7 +237,7 @@ type ProviderView struct {
 	Contextual bool // at least one context has its own extended providers
 }
 
-// ProviderView implements store.Store.ProviderView.
+// ProviderView returns the information about a provider that lookup responses need in addition to its records.
 func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	err = c.s.ReadSnapshot("read provider", id, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, id)
@@ -256,7 +260,7 @@ func (c *Store) ProviderView(id peer.ID) (v ProviderView, err error) {
 	return v, err
 }
 
-// Providers implements store.Store.Providers.
+// Providers returns all registry entries, ordered by provider ID.
 func (c *Store) Providers() (all []Provider, err error) {
 	err = c.s.ReadSnapshot("list providers", nil, func(r engine.Reader) error {
 		extended, err := engine.NewCursor(r, rows.PrefixExtended)
@@ -287,7 +291,8 @@ func (c *Store) Providers() (all []Provider, err error) {
 	return all, err
 }
 
-// ProvidersByPublisher implements store.Store.ProvidersByPublisher.
+// ProvidersByPublisher returns the IDs of all providers in the registry, grouped by the publisher of their last
+// ad.
 func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	all := make(map[peer.ID][]peer.ID)
 	return all, c.s.ReadSnapshot("list providers by publisher", nil, func(r engine.Reader) error {
@@ -378,7 +383,8 @@ func readPublisher(s *state.State, publisher peer.ID) (Provider, error) {
 	return p, err
 }
 
-// Extended implements store.Store.Extended.
+// Extended returns the extended provider sets that apply to a record: the chain-level set and the set of the record's
+// context. Each is nil if it does not exist.
 func (c *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual *rows.ExtendedSet, err error) {
 	err = c.s.ReadSnapshot("read extended providers of", provider, func(r engine.Reader) (err error) {
 		if chain, err = readExtended(r, provider, nil); err == nil && len(contextID) > 0 {

@@ -261,7 +261,12 @@ func compactDeleted(ctx context.Context, s *state.State, g *state.Garbage) error
 	return err
 }
 
-// Compact implements store.Store.Compact.
+// Compact frees as much disk space as possible. It deletes the remains of removed providers and records, and
+// compacts each database into a single level, so that a lookup reads from only one place.
+//
+// Compact rewrites the whole index, which takes minutes per hundred million postings. It needs as much free
+// space as the largest part that it rewrites at one time. It can be canceled through ctx at any time, and the
+// work done until then is kept.
 func (c *Store) Compact(ctx context.Context) error {
 	start := time.Now()
 	err := c.s.UntilFailure(ctx, "compact store", func(ctx context.Context) error { return compact(ctx, c.s) })

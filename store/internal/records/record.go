@@ -146,15 +146,3 @@ func CheckRecord(ad Ad) error {
 		rows.CheckSize("context ID", len(ad.ContextID), 0, rows.MaxContextIDBytes),
 		rows.CheckSize("metadata", len(ad.Metadata), 0, rows.MaxMetadataBytes))
 }
-
-// RemovedAt implements store.Store.RemovedAt.
-func (c *Store) RemovedAt(publisher, provider peer.ID, contextID []byte, pos rows.Position) (removed bool, err error) {
-	err = c.s.ReadSnapshot("look for a removal by", publisher, func(engine.Reader) error {
-		return c.s.Read(func(t *state.Tx) error {
-			_, rec, err := Record(t, provider, contextID)
-			removed = pos <= rec.SeenList.Of(publisher).Removed
-			return err
-		})
-	})
-	return removed, err
-}

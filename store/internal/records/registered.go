@@ -21,7 +21,13 @@ var ErrTooMany = errors.New("too many registered providers")
 // The limit is necessary because anyone can generate provider keys for free.
 const MaxRegistered = 10_000
 
-// Register implements store.Store.Register.
+// Register sets a provider's retrieval addresses from a signed request with the sequence number seq, adding the
+// provider to the registry if necessary. If a later ad contains addresses, they replace the registered addresses. The
+// change is durable when Register returns nil.
+//
+// Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
+// MaxRegistered is reached, Register evicts expired providers, or returns ErrTooMany if there are none. A provider is
+// expired if it is known only through Register, and its last sequence number is below expiryCutoff.
 func (c *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
 	if err := errors.Join(rows.CheckPeer("provider", provider), rows.CheckAddrs(addrs)); err != nil {
 		return err

@@ -40,7 +40,8 @@ func SetRelayed(t *state.Tx, ad Ad, putID, count uint64) error {
 	return writeRecord(t, now, rec)
 }
 
-// RemoveRelayed implements store.Store.RemoveRelayed.
+// RemoveRelayed removes the relayed record for (provider, contextID). As with Relay, the change is durable once
+// WaitDurable returns nil for the returned Seq.
 func (c *Store) RemoveRelayed(provider peer.ID, contextID []byte) (engine.Seq, error) {
 	ad := RelayedAd(provider, contextID, nil)
 	if err := CheckRecord(ad); err != nil {

@@ -14,7 +14,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// RemoveProvider implements store.Store.RemoveProvider.
+// RemoveProvider removes a provider's registry entry, extended providers and records, including relayed
+// records. It takes constant time, and the space is reclaimed in the background. The removal is durable when
+// RemoveProvider returns nil. known reports whether the store had any data for the provider.
+//
+// Progress marks and the outcomes of ads are kept, so the removed content is not ingested again automatically.
+// Ads that are applied or reprocessed later create new records.
 func (c *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
 	if err := rows.CheckPeer("provider", provider); err != nil {
 		return false, err

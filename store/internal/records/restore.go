@@ -1,8 +1,8 @@
 package records
 
 import (
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -11,7 +11,7 @@ import (
 
 // OwnerOf returns the publisher, provider and context ID of the postings that have the given ID. live is false if lookups do not
 // return them.
-func OwnerOf(s *state.State, r engine.Reader, id uint64) (owner storeapi.RecordHashes, live bool, err error) {
+func OwnerOf(s *state.State, r engine.Reader, id uint64) (owner exchange.RecordHashes, live bool, err error) {
 	recID, rec, known, err := resolveID(r, id)
 	if err != nil || !known || !rec.Held() || (*s.Peers.Removed.Load())[rec.Provider] {
 		return owner, false, err
@@ -31,7 +31,7 @@ func OwnerOf(s *state.State, r engine.Reader, id uint64) (owner storeapi.RecordH
 
 // GenerationID returns the ID of the newest generation that the publisher started in a record at or below a position. It returns 0
 // if there is none.
-func GenerationID(t *state.Tx, owner storeapi.RecordHashes, bound rows.Position) (uint64, error) {
+func GenerationID(t *state.Tx, owner exchange.RecordHashes, bound rows.Position) (uint64, error) {
 	if bound == 0 || rows.CheckPeer("provider", owner.Provider) != nil || len(owner.ContextID) > rows.MaxContextIDBytes {
 		return 0, nil
 	}

@@ -15,7 +15,11 @@ import (
 // authorsPage is the number of records that ServedOnlyBy reads from one snapshot.
 const authorsPage = 1024
 
-// ServedOnlyBy implements store.Store.ServedOnlyBy. It remembers its progress for providers with more than one page of records.
+// ServedOnlyBy reports whether all publishers of a provider satisfy isGone. It checks every publisher that has
+// contributed to the provider's registry entry or records, and stops reading records at the first publisher for which
+// isGone returns false. For a provider with many records, a later call continues where an earlier one has stopped.
+//
+// It remembers its progress for providers with more than one page of records.
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
 	for decided := false; !decided && err == nil; {
 		err = c.s.ReadSnapshot("find the publishers of provider", provider, func(r engine.Reader) error {

@@ -40,7 +40,7 @@ type Stats struct {
 // few milliseconds.
 const sampleBuckets = 256
 
-// Stats implements store.Store.Stats.
+// Stats returns size statistics of the store. It reads a few hundred blocks, whereas Counts reads none.
 func (c *Store) Stats() (Stats, error) {
 	s := c.s
 	if err := s.Enter(); err != nil {

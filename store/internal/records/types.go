@@ -6,7 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -65,7 +65,7 @@ type ContextualSet struct {
 }
 
 // Value is one result of Find.
-type Value = storeapi.Value
+type Value = exchange.Value
 
 // Provider is a registry entry.
 type Provider struct {

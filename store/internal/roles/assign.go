@@ -9,12 +9,14 @@ import (
 
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
-	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Assign implements store.Store.Assign.
+// Assign makes the store the owner of a publisher. The change is durable when Assign returns nil.
+//
+// If a.Continued is empty, Assign is equivalent to the Open method. Otherwise a.Continued names the previous owner, and
+// Assign is equivalent to TakeOver with an undefined Takeover.Mark: the store ingests the whole chain.
 func (c *Store) Assign(a Assignment) error {
 	if a.Continued == "" {
 		return c.Open([]peer.ID{a.Publisher}, a.Time)[0]
@@ -22,19 +24,12 @@ func (c *Store) Assign(a Assignment) error {
 	return c.TakeOver([]Takeover{{Publisher: a.Publisher, From: a.Continued, Time: a.Time}})[0]
 }
 
-// AssignWithMark implements store.Store.AssignWithMark.
-func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.Provider) error {
-	if mark == nil && len(provs) == 0 {
-		return c.Assign(a)
-	}
-	o := Takeover{Publisher: a.Publisher, From: a.Continued, Time: a.Time, Providers: provs}
-	if mark != nil {
-		o.Mark = *mark
-	}
-	return c.TakeOver([]Takeover{o})[0]
-}
-
-// Open implements store.Store.Open.
+// Open makes the store the owner of the given publishers. A publisher may be new to the store, or may have been handed
+// off or unassigned earlier. If the store skipped ads after it closed a publisher for handoff, Open requests
+// reprocessing of those ads. Open is idempotent.
+//
+// Open returns one error per publisher, such as ErrFrozen. The change is durable for each publisher whose error
+// is nil.
 func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
 	return c.extendRanges("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
 }
@@ -102,7 +97,9 @@ func (c *Store) extendRanges(operation string, publishers []peer.ID, changeFn fu
 	return errs
 }
 
-// Unassign implements store.Store.Unassign.
+// Unassign ends the store's role as owner or holder (former owner) of a publisher. It does nothing if the store has no
+// such role. The publisher's content is kept, and is reused if the publisher is assigned again. The change is durable
+// when Unassign returns nil.
 func (c *Store) Unassign(publisher peer.ID) error {
 	return c.s.AdministerPeer("unassign", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
@@ -114,14 +111,20 @@ func (c *Store) Unassign(publisher peer.ID) error {
 	})
 }
 
-// Backfill implements store.Store.Backfill.
+// Backfill requests the older ads that the store is missing from a publisher's chain, for example after a handoff. The
+// request covers everything before the store's newest contiguous part of the chain. When those ads are done, the store
+// has the chain from its first ad. Backfill does nothing if that is already the case, or if a backfill is in progress.
+// The request is durable when Backfill returns nil.
+//
+// Backfill returns ErrNotFound if the store does not own the publisher, and ErrFrozen if the store is frozen.
 func (c *Store) Backfill(publisher peer.ID) error {
 	return c.extendRanges("fill", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
 		return backfill(t, publisher, rows.FromPublisher)
 	})[0]
 }
 
-// BackfillByCopy implements storeapi.Bulk.
+// BackfillByCopy requests a Transfer of OlderAds for each owned publisher, or of OffChainParts if the store has the whole chain.
+// It leaves an unfinished transfer unchanged. It syncs the log once, and returns an error or nil for each publisher.
 func (c *Store) BackfillByCopy(publishers []peer.ID) []error {
 	return c.extendRanges("fill", publishers, func(t *state.Tx, n int) error { return backfill(t, publishers[n], rows.FromIndexer) })
 }

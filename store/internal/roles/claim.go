@@ -6,9 +6,9 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -268,7 +268,7 @@ func lendable(a rows.Assignment) []rows.Range {
 		}
 		ranges = append(ranges, l.Range)
 	}
-	return ranges[:min(len(ranges), storeapi.MaxBorrowed)]
+	return ranges[:min(len(ranges), exchange.MaxBorrowed)]
 }
 
 // borrow returns the store's borrowed ranges after it takes a publisher over at the given position. The result consists of the ranges

@@ -24,7 +24,13 @@ type Closed struct {
 	Spans []rows.Range
 }
 
-// CloseRoles implements store.Store.CloseRoles.
+// CloseRoles stops the ingestion of publishers, so that they can be handed off to another indexer. The store's role
+// changes from owner to holder (former owner). Afterward no Put succeeds for their ads, even on existing writers. For a
+// publisher that is already closed, CloseRoles returns the same result as before.
+//
+// Each publisher's last range ends at the progress that the store reports for the publisher. If the store is frozen,
+// the range ends at the progress at the time of the freeze. When CloseRoles returns nil, the new role and all content
+// up to that point are durable.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {

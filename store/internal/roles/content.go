@@ -1,26 +1,18 @@
 package roles
 
 import (
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// HeldElsewhere implements store.Store.HeldElsewhere.
-func (c *Store) HeldElsewhere(peer.ID, cid.Cid) (bool, error) { return false, nil }
-
-// Takes implements store.Store.Takes.
+// Takes reports whether the store accepts content from a publisher. It returns false if the store is frozen, or has
+// handed the publisher off to another indexer (see RoleHolder).
 func (c *Store) Takes(publisher peer.ID) bool { return c.s.Takes(publisher) }
-
-// TakesAd implements store.Store.TakesAd.
-func (c *Store) TakesAd(publisher peer.ID, pos rows.Position, again bool) bool {
-	return c.s.Takes(publisher) && (!again || !follows(c.s.Known(publisher), pos))
-}
 
 // TakesWithin is like TakesAd, but runs within a transaction.
 func TakesWithin(t *state.Tx, publisher peer.ID, pos rows.Position, again bool) bool {
@@ -43,11 +35,6 @@ func follows(p *state.Publisher, pos rows.Position) bool {
 	return !p.IsBackfilling() && !isSkipped
 }
 
-// Passed implements store.Store.Passed.
-func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
-	return c.s.Known(publisher).Progress.Passed(pos)
-}
-
 // CheckTakes is called when an ad is committed. It detects that the store has stopped or resumed accepting content
 // since the caller chose the ad's effect. It returns:
 //
@@ -65,7 +52,7 @@ func CheckTakes(t *state.Tx, ad records.Ad, e records.Effect) error {
 		return engine.ErrFrozen
 	}
 	skips := e.HeldOnly || e.Verdict == rows.SkippedFrozen
-	borrows := storeapi.OutcomeOf(e.Verdict, e.Reason) == storeapi.OutcomeBorrowed
+	borrows := exchange.OutcomeOf(e.Verdict, e.Reason) == exchange.OutcomeBorrowed
 	omitsContent, acceptsContent := skips || borrows, takes || t.Fills(pub)
 	if !omitsContent || !acceptsContent {
 		return nil

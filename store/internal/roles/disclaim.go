@@ -13,7 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// DisclaimRanges implements storeapi.Spans.
+// DisclaimRanges durably drops a holder's ranges and spans, so that the pool fetches them again. The store keeps its content, and
+// reports it as a tail that extends to the newest advertisement that it has read.
 func (c Fills) DisclaimRanges(publisher peer.ID, at time.Time) error {
 	return c.s.AdministerPeer("give up the ranges of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Assignment.Role != rows.RoleHolder {

@@ -8,14 +8,14 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Divide implements storeapi.Spans.
-func (c Fills) Divide(publisher peer.ID, at []cid.Cid) (sections []storeapi.Section, err error) {
+// Divide returns the sections into which some advertisements divide the ranges and spans that the store has ingested itself.
+func (c Fills) Divide(publisher peer.ID, at []cid.Cid) (sections []exchange.Section, err error) {
 	known := c.s.Known(publisher)
 	ads := make(map[rows.Position]cid.Cid)
 	for _, ad := range at {
@@ -91,16 +91,16 @@ func (c Fills) endOfOpenRange(p *state.Publisher) rows.Position {
 
 // appendSections appends the closed sections into which the given ads divide a span. It appends nothing unless one of the ads is
 // within the span, and is not the span's last ad.
-func appendSections(sections []storeapi.Section, span rows.Span, ads map[rows.Position]cid.Cid) []storeapi.Section {
+func appendSections(sections []exchange.Section, span rows.Span, ads map[rows.Position]cid.Cid) []exchange.Section {
 	from := span.From
 	for _, pos := range slices.Sorted(maps.Keys(ads)) {
 		if span.First <= pos && pos < span.Last {
-			sections = append(sections, storeapi.Section{From: from, To: ads[pos]})
+			sections = append(sections, exchange.Section{From: from, To: ads[pos]})
 			from = ads[pos]
 		}
 	}
 	if from != span.From && span.To.Defined() {
-		sections = append(sections, storeapi.Section{From: from, To: span.To})
+		sections = append(sections, exchange.Section{From: from, To: span.To})
 	}
 	return sections
 }

@@ -10,40 +10,41 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/content/offchain"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Fills implements the methods of storeapi.Spans that manage the requests for ranges. They are not methods of this package's Store,
+// Fills implements the methods of load.Store that manage the requests for ranges. They are not methods of this package's Store,
 // because store.Store exposes every method of that type as public API.
 type Fills struct{ s *state.State }
 
 // FillsOn returns the Fills for s.
 func FillsOn(s *state.State) Fills { return Fills{s} }
 
-// ReadPoint implements storeapi.Spans.
-func (c Fills) ReadPoint(publisher peer.ID) (point storeapi.ReadPoint, ok bool, err error) {
+// ReadPoint returns the newest advertisement of a publisher that the store has read. ok is false if there is none.
+func (c Fills) ReadPoint(publisher peer.ID) (point exchange.ReadPoint, ok bool, err error) {
 	err = c.s.ReadSnapshot("find the newest ad of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		if err != nil {
 			return err
 		}
 		newest, err := chains.NewestReadBelow(r, publisher, w, rows.MaxPosition)
-		point = storeapi.ReadPoint{Ad: newest.Ad, Height: w.Height + w.Above + w.Pending}
+		point = exchange.ReadPoint{Ad: newest.Ad, Height: w.Height + w.Above + w.Pending}
 		if newest == w.Mark {
 			place := c.s.Known(publisher).Runs.At(newest.Pos)
 			point.Chain, point.ChainHeight = place.Chain, place.Height
 		}
 		return err
 	})
-	return point, point.Ad.Defined() && !storeapi.IsPlaceholder(point.Ad) && err == nil, err
+	return point, point.Ad.Defined() && !exchange.IsPlaceholder(point.Ad) && err == nil, err
 }
 
-// Hold implements storeapi.Spans.
-func (c Fills) Hold(publisher peer.ID, from storeapi.ReadPoint, addrs []string, at time.Time) error {
+// Hold makes the store a holder of a publisher for which it has no role. It has no content yet, and follows the chain from
+// the given point.
+func (c Fills) Hold(publisher peer.ID, from exchange.ReadPoint, addrs []string, at time.Time) error {
 	o := takeoverAt(publisher, from, at)
 	o.Addrs = addrs
 	return On(c.s).extendRanges("hold", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
@@ -68,8 +69,10 @@ func (c Fills) Hold(publisher peer.ID, from storeapi.ReadPoint, addrs []string, 
 	})[0]
 }
 
-// RequestFill implements storeapi.Spans.
-func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) error {
+// RequestFill durably requests a range. The request ends when one section of the range has been stored, which need not reach a stop.
+// If the range ends within one that the store has, the store only divides that one. If it has the same top as a fetch of OlderAds,
+// it replaces that transfer.
+func (c Fills) RequestFill(publisher peer.ID, request exchange.FillRequest) error {
 	if len(request.Stops) > rows.MaxStops {
 		return fmt.Errorf("the range has more than %d stops: %w", rows.MaxStops, rows.ErrInvalid)
 	}
@@ -97,7 +100,7 @@ func (c Fills) RequestFill(publisher peer.ID, request storeapi.FillRequest) erro
 	})[0]
 }
 
-func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
+func requestFill(t *state.Tx, pub peer.ID, request exchange.FillRequest) error {
 	a, w, progress := t.Publisher(pub).Assignment, t.Requests(pub), t.Progress(pub)
 	switch {
 	case !hasRole(a):
@@ -107,7 +110,7 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	case w.IsFetching() && w.Fill.Top.Ad == request.Top:
 		return narrowFetch(t, pub, request)
 	case w.Fill != nil, w.IsRepairing(), w.Skipped != nil && w.Phase == rows.Walking:
-		return storeapi.ErrChainBusy
+		return exchange.ErrChainBusy
 	case slices.ContainsFunc(a.Spans, func(s rows.Span) bool { return s.Filled && s.To == request.Top }):
 		// The assigner has not recognized the result of an earlier request. Another copy would store the same content again.
 		return fmt.Errorf("the store has already filled a range with that end: %w", rows.ErrInvalid)
@@ -128,16 +131,16 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 	var slot rows.Position
 	switch {
 	case request.OffChain && !progress.Mark.Ad.Defined():
-		return storeapi.ErrUnplaced
+		return exchange.ErrUnplaced
 	case known && !isInSlot && !request.OffChain:
 	case request.OffChain, isInSlot, precedesCheckpoint && progress.Mark.Ad.Defined() && !a.Whole():
 		slot = t.Publisher(pub).FreeSlot()
 		if slot == 0 {
-			return storeapi.ErrNoSlot
+			return exchange.ErrNoSlot
 		}
 		top.Pos = slot + 1
 	case request.Order == nil:
-		return storeapi.ErrUnplaced
+		return exchange.ErrUnplaced
 	default:
 		if top.Pos, err = positionUnread(t, pub, request.Top, *request.Order); err != nil {
 			return err
@@ -160,35 +163,36 @@ func requestFill(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
 
 // narrowFetch restricts a running backfill, which fetches all older ads from the publisher, to the requested range. The ads that the
 // backfill has already applied keep their positions.
-func narrowFetch(t *state.Tx, pub peer.ID, request storeapi.FillRequest) error {
+func narrowFetch(t *state.Tx, pub peer.ID, request exchange.FillRequest) error {
 	a := t.Publisher(pub).Assignment
 	a.Fill = &rows.Fill{Stops: slices.Clone(request.Stops), KeepsRoom: request.KeepsRoom}
 	return errors.Join(t.Assign(a), t.SetRequests(pub, t.Requests(pub).Restarted()))
 }
 
-// TransferOf implements storeapi.Spans.
-func (c Fills) TransferOf(publisher peer.ID) (_ storeapi.Transfer, ok bool) {
+// TransferOf returns the publisher's unfinished transfer.
+func (c Fills) TransferOf(publisher peer.ID) (_ exchange.Transfer, ok bool) {
 	p := c.s.Known(publisher)
 	a, request := p.Assignment, p.Requests.Fill
 	if request == nil || !hasRole(a) {
-		return storeapi.Transfer{}, false
+		return exchange.Transfer{}, false
 	}
-	transfer := storeapi.Transfer{Top: request.Top.Ad, Pos: uint64(request.Top.Pos), ByCopy: request.Source == rows.FromIndexer}
+	transfer := exchange.Transfer{Top: request.Top.Ad, Pos: uint64(request.Top.Pos), ByCopy: request.Source == rows.FromIndexer}
 	switch {
 	case a.Fill != nil:
-		transfer.Extent, transfer.Stops, transfer.KeepsRoom = storeapi.OneRange, a.Fill.Stops, a.Fill.KeepsRoom
+		transfer.Extent, transfer.Stops, transfer.KeepsRoom = exchange.OneRange, a.Fill.Stops, a.Fill.KeepsRoom
 		transfer.OffChain = a.Fill.IsOffChain(transfer.Top)
 	case a.Role != rows.RoleOwner:
-		return storeapi.Transfer{}, false
+		return exchange.Transfer{}, false
 	case a.Whole():
-		transfer.Extent, transfer.OffChain = storeapi.OffChainParts, true
+		transfer.Extent, transfer.OffChain = exchange.OffChainParts, true
 	default:
-		transfer.Extent = storeapi.OlderAds
+		transfer.Extent = exchange.OlderAds
 	}
 	return transfer, true
 }
 
-// FillWalked implements storeapi.Spans.
+// FillWalked records that the walk with the given Revisit.Number has queued all advertisements of a range that it can load. The
+// oldest one has the position first, and follows the advertisement from. They become a span once they are applied.
 func (c Fills) FillWalked(publisher peer.ID, number uint64, from cid.Cid, first uint64) error {
 	return c.s.Change("record the start of a range of", publisher, func(t *state.Tx) error {
 		a := t.Publisher(publisher).Assignment
@@ -202,7 +206,7 @@ func (c Fills) FillWalked(publisher peer.ID, number uint64, from cid.Cid, first 
 	})
 }
 
-// CancelFill implements storeapi.Spans.
+// CancelFill ends the transfer whose top is lastAd, if it is still requested.
 func (c Fills) CancelFill(publisher peer.ID, top cid.Cid) error {
 	return c.s.AdministerPeer("cancel the backfill of", publisher, func(t *state.Tx) error {
 		if fill := t.Requests(publisher).Fill; fill == nil || fill.Top.Ad != top {
@@ -225,20 +229,20 @@ func cancelFill(t *state.Tx, pub peer.ID) error {
 	return t.SetRequests(pub, w.Restarted())
 }
 
-// Borrows implements storeapi.Spans.
+// Borrows reports whether the store leaves the content of the advertisement at a position to a previous owner.
 func (c Fills) Borrows(publisher peer.ID, pos uint64) bool {
 	return c.s.Known(publisher).Assignment.Borrows(rows.Position(pos))
 }
 
-// InSpan implements storeapi.Spans.
+// InSpan reports whether the advertisement at pos belongs to a span.
 func (c Fills) InSpan(publisher peer.ID, pos uint64) bool {
 	return c.s.Known(publisher).Assignment.InSpan(rows.Position(pos))
 }
 
-// CopyEndsAt implements storeapi.Spans.
+// CopyEndsAt reports whether a range that the store has copied, or is copying, ends at a position.
 func (c Fills) CopyEndsAt(publisher peer.ID, pos uint64) bool {
 	return c.s.Known(publisher).CopyEndsAt(rows.Position(pos))
 }
 
-// SameAd implements storeapi.Spans.
+// SameAd reports whether two CIDs name the same advertisement. Either may be the result of [AdOfKey].
 func (c Fills) SameAd(a, b cid.Cid) bool { return c.s.KeySecret.SameAd(a, b) }

@@ -7,9 +7,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -18,8 +18,9 @@ import (
 // the new branch would continue to the first ad, and the pool would store the whole chain again. The walking store therefore asks another
 // store for the fork point, and stops its walk there.
 
-// FindForkPoint implements storeapi.Spans.
-func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (point storeapi.ReadPoint, err error) {
+// FindForkPoint returns the first of the advertisements that is known to be an ancestor of another store's checkpoint, or the zero
+// ReadPoint. It does not set ReadPoint.Height.
+func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Cid) (point exchange.ReadPoint, err error) {
 	if err := c.s.Enter(); err != nil {
 		return point, err
 	}
@@ -31,17 +32,17 @@ func (c Fills) FindForkPoint(publisher peer.ID, checkpoint cid.Cid, ads []cid.Ci
 	return point, engine.Named("find a fork in the chain of", publisher, err)
 }
 
-func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) (storeapi.ReadPoint, error) {
+func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) (exchange.ReadPoint, error) {
 	p := t.Publisher(pub)
 	newer, known, err := chains.LedgerEntry(t, pub, checkpoint)
 	if err != nil || !known || !rows.IsAboveSlots(newer.Pos, p.Progress.Epoch) {
-		return storeapi.ReadPoint{}, err
+		return exchange.ReadPoint{}, err
 	}
 	abandoned := p.Assignment.Abandoned(p.Runs)
 	for _, ad := range ads {
 		entry, known, err := chains.LedgerEntry(t, pub, ad)
 		if err != nil {
-			return storeapi.ReadPoint{}, err
+			return exchange.ReadPoint{}, err
 		}
 		if !known || entry.Pos >= newer.Pos || entry.Pos > p.Progress.Mark.Pos {
 			continue
@@ -51,10 +52,10 @@ func findForkPoint(t *state.Tx, pub peer.ID, checkpoint cid.Cid, ads []cid.Cid) 
 		}
 		place := p.Runs.At(entry.Pos)
 		if place.Height > 0 || isOnChainWithoutHeights(p, entry.Pos) || isCopiedFromChain(p, entry.Pos, abandoned) {
-			return storeapi.ReadPoint{Ad: ad, Chain: place.Chain, ChainHeight: place.Height}, nil
+			return exchange.ReadPoint{Ad: ad, Chain: place.Chain, ChainHeight: place.Height}, nil
 		}
 	}
-	return storeapi.ReadPoint{}, nil
+	return exchange.ReadPoint{}, nil
 }
 
 // mayHaveSkippedAfter reports whether the store may have skipped ahead without reading the ads that follow the position pos. If it later
@@ -77,8 +78,8 @@ func isCopiedFromChain(p *state.Publisher, pos rows.Position, abandoned map[rows
 	return pos < p.Progress.Epoch+resetStride && !slices.ContainsFunc(p.Assignment.Spans, isAbandoned)
 }
 
-// AddForkPoint implements storeapi.Spans.
-func (c Fills) AddForkPoint(publisher peer.ID, point storeapi.ReadPoint) error {
+// AddForkPoint records a result of FindForkPoint as done, so that the checkpoint can move to a branch that starts there.
+func (c Fills) AddForkPoint(publisher peer.ID, point exchange.ReadPoint) error {
 	return c.s.Change("record a fork in the chain of", publisher, func(t *state.Tx) error {
 		ref := rows.AdRef{Ad: point.Ad, Pos: rows.ForkPointPosition(t.Progress(publisher).Epoch)}
 		if err := rows.CheckRef(ref); err != nil {

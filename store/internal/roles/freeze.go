@@ -15,10 +15,11 @@ import (
 // The store is frozen, and accepts no content, while the rows.Latch row exists. The same transaction writes this row
 // and saves each publisher's current progress in rows.Publisher, so a crash cannot separate the two.
 
-// Frozen implements store.Store.Frozen.
+// Frozen reports whether the store is frozen. It returns true only after the freeze is durable.
 func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
 
-// FrozenSince implements store.Store.FrozenSince.
+// FrozenSince returns the time of the freeze and the reason passed to FreezeFor. It returns zero values if the
+// store is not frozen.
 func (c *Store) FrozenSince() (at time.Time, why string) {
 	c.s.View(func(v state.View) {
 		if c.s.Frozen.Load() {
@@ -28,10 +29,15 @@ func (c *Store) FrozenSince() (at time.Time, why string) {
 	return at, why
 }
 
-// Freeze implements store.Store.Freeze.
+// Freeze is like FreezeFor with an empty reason.
 func (c *Store) Freeze(at time.Time) error { return c.FreezeFor(at, "") }
 
-// FreezeFor implements store.Store.FreezeFor.
+// FreezeFor freezes the store and records the reason, truncated to 1 KiB. Afterward no Put succeeds, even on
+// existing writers. Freezing a frozen store changes nothing.
+//
+// When FreezeFor returns nil, the freeze is durable. Each provider's FrozenAt is then the progress that the store
+// reports for the provider's publisher, and all content up to that point is durable too. After an error, the store is
+// not frozen, and the call can be retried.
 func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
@@ -49,7 +55,8 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	})
 }
 
-// Unfreeze implements store.Store.Unfreeze.
+// Unfreeze ends the freeze, and requests reprocessing of the ads that were skipped during the freeze. It does not do so
+// for publishers that have been closed for handoff. The change is durable when Unfreeze returns nil.
 func (c *Store) Unfreeze() error {
 	return c.setFrozen("unfreeze", false, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {

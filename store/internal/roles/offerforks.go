@@ -3,8 +3,8 @@ package roles
 import (
 	"slices"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -32,7 +32,7 @@ func (c *Closed) divideAtForks(t *state.Tx) error {
 		for _, r := range older {
 			hasFork := known && !r.Filled && r.First <= fork.Pos && fork.Pos < r.Last && r.Last < branch.First
 			i := slices.Index(c.Spans, r.Range)
-			if hasFork && i >= 0 && len(c.Spans) < storeapi.MaxBorrowed {
+			if hasFork && i >= 0 && len(c.Spans) < exchange.MaxBorrowed {
 				c.Spans[i].From = branch.From
 				c.Spans = append(c.Spans, rows.Range{From: r.From, To: branch.From})
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Policy implements store.Store.Policy.
+// Policy returns the policy that SetPolicy last stored, or nil if there is none.
 func (c *Store) Policy() (policy []byte, err error) {
 	err = c.s.ReadSnapshot("read policy", nil, func(r engine.Reader) (err error) {
 		policy, _, err = engine.GetRow(r, []byte(rows.KeyPolicy),
@@ -19,7 +19,8 @@ func (c *Store) Policy() (policy []byte, err error) {
 	return policy, err
 }
 
-// SetPolicy implements store.Store.SetPolicy.
+// SetPolicy stores the caller's policy, which specifies the publishers that may publish for each provider. The policy
+// must be JSON of at most MaxPolicyBytes. It is durable when SetPolicy returns nil.
 func (c *Store) SetPolicy(policy []byte) error {
 	if rows.CheckPolicy(policy) != nil {
 		return fmt.Errorf("policy of %d bytes: %w", len(policy), rows.ErrInvalid)

@@ -7,7 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -17,14 +17,14 @@ import (
 
 var errNotReclaimable = fmt.Errorf("the store does not have the range, or still needs it: %w", rows.ErrInvalid)
 
-// MayReclaim implements storeapi.Spans.
-func (c Fills) MayReclaim(publisher peer.ID, r storeapi.Section) bool {
+// MayReclaim reports whether DropRange and ExtendRange accept a range or span. The caller must determine whether it is empty.
+func (c Fills) MayReclaim(publisher peer.ID, r exchange.Section) bool {
 	_, ok := withoutRange(c.s.Known(publisher), rows.Range(r))
 	return ok
 }
 
-// DropRange implements storeapi.Spans.
-func (c Fills) DropRange(publisher peer.ID, r storeapi.Section) error {
+// DropRange durably removes an empty range or span from the assignment. It deletes no content.
+func (c Fills) DropRange(publisher peer.ID, r exchange.Section) error {
 	return c.s.AdministerPeer("drop an empty range of", publisher, func(t *state.Tx) error {
 		a, ok := withoutRange(t.Publisher(publisher), rows.Range(r))
 		if !ok {
@@ -34,8 +34,8 @@ func (c Fills) DropRange(publisher peer.ID, r storeapi.Section) error {
 	})
 }
 
-// ExtendRange implements storeapi.Spans.
-func (c Fills) ExtendRange(publisher peer.ID, r storeapi.Section, from cid.Cid) error {
+// ExtendRange durably moves the start of an empty range or span to an older advertisement. No content in between may be live.
+func (c Fills) ExtendRange(publisher peer.ID, r exchange.Section, from cid.Cid) error {
 	if err := rows.CheckRef(rows.AdRef{Ad: r.To, Prev: from, Pos: 1}); err != nil {
 		return err
 	}

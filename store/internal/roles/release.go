@@ -13,7 +13,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Release implements store.Store.Release.
+// Release ends the store's role as owner or holder (former owner) of a publisher, and removes the given providers as
+// RetirePublisher does. It resets the publisher's progress, so the chain is fetched from scratch if the publisher is
+// assigned again. It also deletes the publisher's announced head. The change is durable when Release returns nil.
+// Release reports whether the store knew the publisher.
 func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	err = c.s.AdministerPeer("release", publisher, func(t *state.Tx) error {
 		known = t.Publisher(publisher).Assignment.Role != 0 || t.Progress(publisher).Chain()
@@ -26,7 +29,8 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
-// RestartChain implements storeapi.Spans.
+// RestartChain durably drops an owner's ranges and progress, as if the publisher had just been assigned. It deletes no content, so the
+// caller must determine that there is none.
 func (c Fills) RestartChain(publisher peer.ID, at time.Time) error {
 	return c.s.AdministerPeer("restart the chain of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner {
@@ -59,7 +63,15 @@ func release(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(pe
 	return err
 }
 
-// RetirePublisher implements store.Store.RetirePublisher.
+// RetirePublisher removes an unresponsive publisher. It first passes the publisher's current state to confirmFn, which
+// must return true to confirm the removal. RetirePublisher reports whether the removal took place. The removal is one
+// transaction, which is durable when RetirePublisher returns nil. The transaction:
+//
+//   - removes each of the given providers as RemoveProvider does, if isGone returns true for all of that
+//     provider's publishers;
+//   - ends the store's role, resets the publisher's progress and deletes its announced head, as Release does;
+//   - clears the publisher's addresses and sets its phase to PhaseRemoved;
+//   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
 func (c *Store) RetirePublisher(
 	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(rows.PublisherState) bool,
 ) (st rows.PublisherState, done bool, err error) {

@@ -10,9 +10,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -40,11 +40,6 @@ type Assignment struct {
 	also []cid.Cid
 }
 
-// Lacks always returns nil, because the store never omits content that another indexer has.
-//
-// Deprecated: use Ranges.
-func (a Assignment) Lacks() []rows.Lack { return nil }
-
 // Also returns extra ads whose content the store has, although they are newer than its last range. Ads finish out of
 // order, so the store may have applied them before it handed the publisher off. The list may be incomplete. The caller
 // must not modify the slice.
@@ -59,7 +54,8 @@ func assignmentOf(w rows.Assignment) Assignment {
 	return a
 }
 
-// Assignments implements store.Store.Assignments.
+// Assignments returns the assignments of all publishers for which the store is an owner or a holder (former owner), in
+// unspecified order.
 func (c *Store) Assignments() (as []Assignment) {
 	c.s.View(func(v state.View) {
 		as = make([]Assignment, 0, v.NumPublishers())
@@ -74,7 +70,8 @@ func (c *Store) Assignments() (as []Assignment) {
 
 func hasRole(a rows.Assignment) bool { return a.Role == rows.RoleOwner || a.Role == rows.RoleHolder }
 
-// Assignment implements store.Store.Assignment.
+// Assignment returns a publisher's assignment, and reports whether the store is an owner or a holder (former owner) of
+// the publisher.
 func (c *Store) Assignment(publisher peer.ID) (Assignment, bool) {
 	a := c.s.Known(publisher).Assignment
 	return assignmentOf(a), hasRole(a)
@@ -91,7 +88,8 @@ type PutCount struct {
 // steadyPending is the maximum number of pending ads that a publisher may have while PutCount.Steady is true.
 const steadyPending = 64
 
-// PutCounts implements store.Store.PutCounts.
+// PutCounts returns the number of multihashes ingested from each publisher for which the store is an owner or a holder
+// (former owner).
 func (c *Store) PutCounts() (counts map[peer.ID]PutCount) {
 	c.s.View(func(v state.View) {
 		counts = make(map[peer.ID]PutCount, v.NumPublishers())
@@ -174,7 +172,9 @@ type RoleState struct {
 // maxCountedAds limits the ledger entries that are read for one RoleState.
 const maxCountedAds = 1024
 
-// RoleStates implements store.Store.RoleStates.
+// RoleStates returns the RoleState of every publisher for which the store is an owner or a holder (former owner). It
+// also returns a version string, which changes only when roles or ranges change. If the current version equals
+// knownVersion, RoleStates returns only the version.
 func (c *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
 	err = c.s.ReadSnapshot("read roles", nil, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
@@ -195,7 +195,8 @@ func (c *Store) RoleStates(unless string) (version string, all []RoleState, err 
 	return version, all, err
 }
 
-// RoleState implements store.Store.RoleState.
+// RoleState returns the store's role for a publisher, together with the publisher's progress. ok is false if the store
+// is neither an owner nor a holder (former owner) of the publisher.
 func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) {
 	err = c.s.ReadSnapshot("read role of", publisher, func(engine.Reader) error {
 		return c.s.Syncer.Read(func(r engine.Reader) error {
@@ -211,7 +212,8 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return st, ok && err == nil, err
 }
 
-// ChainState implements store.Store.ChainState.
+// ChainState is like RoleState, but treats a publisher that is not assigned as owned from the start of its chain, as a
+// standalone indexer does.
 func (c *Store) ChainState(publisher peer.ID) (RoleState, error) {
 	st, assigned, err := c.RoleState(publisher)
 	if assigned || err != nil {
@@ -252,7 +254,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		return RoleState{}, err
 	}
 	known := s.Known(a.Publisher)
-	parts := storeapi.FormatNames(known.Runs.LeftNames())
+	parts := exchange.FormatNames(known.Runs.LeftNames())
 	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
 		Walks: int(w.Scans), Filling: request.Fill != nil, Following: request.Follow != nil,
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,

@@ -25,7 +25,10 @@ func TestAssignments(t *testing.T) {
 	s := storetest.Open(t, fs)
 	mark := storetest.Link(7, 6)
 	a := roles.Assignment{Publisher: "pub", Continued: "frozen-indexer", Time: storetest.Time}
-	storetest.Must(t, roles.On(s).AssignWithMark(a, &mark, []records.Provider{{ID: "prov", Publisher: "pub", Addrs: []string{"/dns/x"}, LastAdTime: storetest.Time}}))
+	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{
+		Publisher: a.Publisher, From: a.Continued, Time: a.Time, Mark: mark,
+		Providers: []records.Provider{{ID: "prov", Publisher: "pub", Addrs: []string{"/dns/x"}, LastAdTime: storetest.Time}},
+	}})...)
 	storetest.Must(t, roles.On(s).Assign(roles.Assignment{Publisher: "other", Time: storetest.Time}))
 	storetest.Must(t, roles.On(s).Unassign("other"))
 	for name, s := range map[string]*state.State{"now": s, "after power loss": storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))} {

@@ -9,15 +9,18 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// SkipAhead implements storeapi.Spans.
-func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, order storeapi.Order, at time.Time) error {
+// SkipAhead moves the checkpoint of an owned publisher to that of another store. The open range ends at the old checkpoint, a new one
+// starts, and the content in between becomes spans. The store still requests the removals that it may have missed.
+//
+// order compares the new checkpoint with the store's Landmarks. If the store needs it and it is inconclusive, the error is ErrUnplaced.
+func (c Fills) SkipAhead(publisher peer.ID, to exchange.ReadPoint, order exchange.Order, at time.Time) error {
 	o := takeoverAt(publisher, to, at)
 	if err := o.check(); err != nil {
 		return err
@@ -45,7 +48,7 @@ func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, order storeap
 	return On(c.s).extendRanges("skip ahead in", []peer.ID{publisher}, func(t *state.Tx, _ int) error {
 		p := t.Publisher(publisher)
 		if err := checkMaySkip(p); err != nil || p.Progress.Epoch != epoch {
-			return cmp.Or(err, storeapi.ErrChainBusy)
+			return cmp.Or(err, exchange.ErrChainBusy)
 		}
 		if p.Progress.Multihashes == 0 {
 			runs = nil
@@ -59,7 +62,7 @@ func (c Fills) SkipAhead(publisher peer.ID, to storeapi.ReadPoint, order storeap
 
 // loansAfter returns the borrowed ranges that are known to follow the ad whose order other stores have reported. If a skip starts a new
 // epoch, the owner must borrow them again, or it would store their content a second time.
-func loansAfter(t *state.Tx, pub peer.ID, order storeapi.Order) (ranges []rows.Range, _ error) {
+func loansAfter(t *state.Tx, pub peer.ID, order exchange.Order) (ranges []rows.Range, _ error) {
 	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
 	for _, l := range t.Publisher(pub).Assignment.Loans {
 		separates := func(scan rows.Scan) bool { return scan.Pos < l.First && slices.Contains(order.Newer, scan.Next) }
@@ -75,7 +78,7 @@ func checkMaySkip(p *state.Publisher) error {
 	case p.Assignment.Role != rows.RoleOwner:
 		return engine.ErrNotFound
 	case p.Requests.Fill != nil || p.Requests.All != nil:
-		return storeapi.ErrChainBusy
+		return exchange.ErrChainBusy
 	}
 	return nil
 }
@@ -85,7 +88,7 @@ func checkMaySkip(p *state.Publisher) error {
 //
 // A new epoch is not safe for an owner with content beyond its checkpoint. The owner would read those ads again, at positions above
 // all of its content, so each removal among them would also delete content that is newer than the removal.
-func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
+func checkpointPosition(t *state.Tx, pub peer.ID, ad cid.Cid, order exchange.Order) (rows.Position, error) {
 	entry, known, err := chains.LedgerEntry(t, pub, ad)
 	if err != nil || known {
 		return entry.Pos, err
@@ -128,7 +131,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 				return err
 			}
 		} else if known {
-			return storeapi.ErrChainBusy
+			return exchange.ErrChainBusy
 		}
 		o.From, a.Role = a.Continued, rows.RoleHolder
 		return errors.Join(t.Assign(a), takeOver(t, o))
@@ -156,7 +159,7 @@ func skipAhead(t *state.Tx, a rows.Assignment, o Takeover, pos rows.Position) er
 }
 
 // takeoverAt returns the Takeover that continues a chain from the given point.
-func takeoverAt(publisher peer.ID, from storeapi.ReadPoint, at time.Time) Takeover {
+func takeoverAt(publisher peer.ID, from exchange.ReadPoint, at time.Time) Takeover {
 	return Takeover{
 		Publisher: publisher, Time: at, Mark: rows.AdRef{Ad: from.Ad, Pos: resetStride},
 		Height: from.Height, Place: rows.Place{Chain: from.Chain, Height: from.ChainHeight},

@@ -7,9 +7,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
@@ -44,8 +44,8 @@ func (o Takeover) check() error {
 			return err
 		}
 	}
-	if len(o.Spans) > storeapi.MaxBorrowed {
-		return fmt.Errorf("the handoff lists more than %d ranges: %w", storeapi.MaxBorrowed, rows.ErrInvalid)
+	if len(o.Spans) > exchange.MaxBorrowed {
+		return fmt.Errorf("the handoff lists more than %d ranges: %w", exchange.MaxBorrowed, rows.ErrInvalid)
 	}
 	for _, r := range o.Spans {
 		if err := rows.CheckRef(rows.AdRef{Ad: r.To, Prev: r.From, Pos: 1}); err != nil {
@@ -55,7 +55,18 @@ func (o Takeover) check() error {
 	return rows.CheckAddrs(o.Addrs)
 }
 
-// TakeOver implements store.Store.TakeOver.
+// TakeOver makes the store the owner of publishers that another indexer is handing off. Takeover.Mark is the handoff
+// point in each chain: the store ingests the ads that follow it. The role, range, progress mark, height and providers
+// of a publisher are written atomically. TakeOver is idempotent: it skips a publisher if the store already owns the
+// publisher and knows one of its ads.
+//
+// The store may know a chain from an earlier assignment. In that case, it reprocesses any ads after the handoff point
+// that it has skipped. If the store knows the chain but not the handoff point, it resets its progress and starts at
+// that point. Of the unprocessed ads before the handoff point, it applies only removals and updates of existing records
+// (see Revisit.Follow).
+//
+// TakeOver returns one error per publisher, such as ErrFrozen or ErrInvalid. The change is durable for each
+// publisher whose error is nil.
 func (c *Store) TakeOver(batch []Takeover) []error {
 	publishers := make([]peer.ID, len(batch))
 	for n, o := range batch {

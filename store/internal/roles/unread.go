@@ -6,9 +6,9 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -27,7 +27,8 @@ import (
 // minUnreadPositions is the least number of positions that each part of a divided section keeps for its ads.
 const minUnreadPositions = 1 << 23
 
-// Landmarks implements storeapi.Spans.
+// Landmarks returns the advertisements whose order a request needs if the store has not read its range. The first is the checkpoint.
+// Some may be undefined.
 func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
 	err = c.s.ReadSnapshot("list the landmarks of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
@@ -58,8 +59,8 @@ func (c Fills) Landmarks(publisher peer.ID) (ads []cid.Cid, err error) {
 	return ads, err
 }
 
-// OrderOf implements storeapi.Spans.
-func (c Fills) OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (order storeapi.Order, err error) {
+// OrderOf compares an advertisement with the landmarks of another store.
+func (c Fills) OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (order exchange.Order, err error) {
 	if err := c.s.Enter(); err != nil {
 		return order, err
 	}
@@ -71,7 +72,7 @@ func (c Fills) OrderOf(publisher peer.ID, ad cid.Cid, landmarks []cid.Cid) (orde
 	return order, engine.Named("compare ads of", publisher, err)
 }
 
-func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order storeapi.Order, err error) {
+func orderOf(t *state.Tx, pub peer.ID, ad cid.Cid, landmarks []cid.Cid) (order exchange.Order, err error) {
 	scans, err := chains.ListScans(t.Batch, pub, t.Progress(pub))
 	if err != nil {
 		return order, err
@@ -118,8 +119,8 @@ func orderedPosition(t *state.Tx, pub peer.ID, ad cid.Cid, scans []rows.Scan) (r
 }
 
 // positionUnread returns the position of an ad beyond the checkpoint that the store has not read, and makes a walk resume there. It
-// returns storeapi.ErrUnplaced unless the order shows to which unread section the ad belongs.
-func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) (rows.Position, error) {
+// returns exchange.ErrUnplaced unless the order shows to which unread section the ad belongs.
+func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order exchange.Order) (rows.Position, error) {
 	w := t.Progress(pub)
 	scans, err := chains.ListScans(t.Batch, pub, w)
 	if err != nil {
@@ -152,12 +153,12 @@ func positionUnread(t *state.Tx, pub peer.ID, ad cid.Cid, order storeapi.Order) 
 		// older range takes the middle of these free positions, and so halves them.
 		pos = floor + resetStride<<16
 	}
-	if _, isCut := storeapi.KeyOfAd(ad); isCut {
+	if _, isCut := exchange.KeyOfAd(ad); isCut {
 		return positionCut(t, pub, ad)
 	}
 	followsLow := !low.Ad.Defined() || slices.Contains(order.Older, low.Ad)
 	if !followsLow || pos-floor < minUnreadPositions {
-		return 0, storeapi.ErrUnplaced
+		return 0, exchange.ErrUnplaced
 	}
 	return pos, chains.MoveScan(t, pub, 0, &rows.Scan{Next: ad, Pos: pos})
 }
@@ -172,5 +173,5 @@ func positionCut(t *state.Tx, pub peer.ID, ad cid.Cid) (rows.Position, error) {
 			return s.Last, nil
 		}
 	}
-	return 0, storeapi.ErrUnplaced
+	return 0, exchange.ErrUnplaced
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 )
 
 // Verdict is the outcome of an advertisement.
@@ -16,19 +16,19 @@ type Verdict uint8
 
 const (
 	// Pending means that a chain walk has found the ad, and it is waiting to be applied.
-	Pending = Verdict(storeapi.OutcomePending)
+	Pending = Verdict(exchange.OutcomePending)
 	// Applied means that the ad's effect is in the store.
-	Applied = Verdict(storeapi.OutcomeApplied)
+	Applied = Verdict(exchange.OutcomeApplied)
 	// Superseded means that the ad was skipped because a newer ad removes its context.
-	Superseded = Verdict(storeapi.OutcomeSuperseded)
+	Superseded = Verdict(exchange.OutcomeSuperseded)
 	// Rejected means that the ad is permanently unusable. The reason is stored.
-	Rejected = Verdict(storeapi.OutcomeRejected)
+	Rejected = Verdict(exchange.OutcomeRejected)
 	// SkippedFrozen means that the ad was processed while the store did not accept content. Its multihashes
 	// were not stored. If its record already existed, the metadata was updated.
-	SkippedFrozen = Verdict(storeapi.OutcomeSkippedFrozen)
+	SkippedFrozen = Verdict(exchange.OutcomeSkippedFrozen)
 	// MarkedDone means that this store has not applied the ad, but no longer waits for it, because the checkpoint was set to this ad or
 	// to a newer one.
-	MarkedDone = Verdict(storeapi.OutcomeMarkedDone)
+	MarkedDone = Verdict(exchange.OutcomeMarkedDone)
 )
 
 var verdictNames = [...]string{"unknown", "pending", "applied", "superseded", "rejected", "skipped-frozen", "marked-done"}
@@ -52,7 +52,7 @@ type Ledger struct {
 }
 
 // Outcome returns the outcome that the entry records.
-func (w Ledger) Outcome() storeapi.Outcome { return storeapi.OutcomeOf(w.Verdict, w.Reason) }
+func (w Ledger) Outcome() exchange.Outcome { return exchange.OutcomeOf(w.Verdict, w.Reason) }
 
 // ledgerEpoch is 2025-01-01 in Unix milliseconds. Ledger times are encoded relative to it.
 const ledgerEpoch = 1_735_689_600_000

@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 )
 
 // The complete key schema. Each comment shows the key's prefix and components, followed by the content of the
@@ -123,17 +123,17 @@ func (s *KeySecret) RecordIDKey(provider uint32, ctx []byte) []byte {
 }
 
 func (s *KeySecret) LedgerKey(ad cid.Cid) []byte {
-	if key, ok := storeapi.KeyOfAd(ad); ok {
+	if key, ok := exchange.KeyOfAd(ad); ok {
 		return append([]byte{PrefixLedger}, key...)
 	}
 	h := s.hash(ad.Bytes())
 	return append([]byte{PrefixLedger}, h[:]...)
 }
 
-// SameAd reports whether two CIDs are defined and have the same ledger entry; see storeapi.AdOfKey.
+// SameAd reports whether two CIDs are defined and have the same ledger entry; see exchange.AdOfKey.
 func (s *KeySecret) SameAd(a, b cid.Cid) bool {
-	_, keyedA := storeapi.KeyOfAd(a)
-	_, keyedB := storeapi.KeyOfAd(b)
+	_, keyedA := exchange.KeyOfAd(a)
+	_, keyedB := exchange.KeyOfAd(b)
 	if keyedA == keyedB {
 		return a == b && a.Defined()
 	}

@@ -5,11 +5,11 @@ import (
 
 	"github.com/ipfs/go-cid"
 
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 )
 
 // Position orders the advertisements of a publisher's chain within one store. Positions increase along the chain, with gaps.
-type Position = storeapi.Position
+type Position = exchange.Position
 
 // MaxPosition is the highest position an ad may have.
 const MaxPosition Position = 1<<63 - 1

@@ -93,7 +93,7 @@ func (a Assignment) MergedUpTo(pos Position) (last Position) {
 
 // Fill restricts a FillRequest to one range, which becomes a Span.
 type Fill struct {
-	Stops     []cid.Cid // see storeapi.FillRequest
+	Stops     []cid.Cid // see exchange.FillRequest
 	KeepsRoom bool
 	Slot      Position // becomes Span.Slot; 0 until the fill needs a slot
 	// From and First describe the start of a range that is fetched from the publisher. From is the ad before the range, and First is the

@@ -8,7 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/base/invariants"
-	"github.com/signpost-index/signpost/internal/storeapi"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
@@ -39,7 +39,7 @@ func (t *Tx) checkChange(id peer.ID, before, after *Publisher) error {
 	if invariants.Fatal() && !t.State.Config.SurviveViolations {
 		panic(err)
 	}
-	last := t.State.lastViolation.Swap(&storeapi.Violation{Err: err, Time: time.Now()})
+	last := t.State.lastViolation.Swap(&exchange.Violation{Err: err, Time: time.Now()})
 	if last == nil || last.Err.Error() != err.Error() { // a refused change may be retried for a long time
 		t.State.Config.Logger.Error("inconsistent ranges", "refused", t.refusesViolations, "err", err)
 	}
@@ -49,5 +49,5 @@ func (t *Tx) checkChange(id peer.ID, before, after *Publisher) error {
 	return nil
 }
 
-// LastViolation implements storeapi.Handle.LastViolation.
-func (s *State) LastViolation() *storeapi.Violation { return s.lastViolation.Load() }
+// LastViolation returns the latest violation since the store was opened, or nil.
+func (s *State) LastViolation() *exchange.Violation { return s.lastViolation.Load() }

@@ -81,7 +81,7 @@ func (s *State) ChangeNow(operation string, fn func(*Tx) error) error {
 	return s.runAndSync(operation, func() error { _, err := s.Update(fn); return err })
 }
 
-// Probe implements store.Store.Probe.
+// Probe writes, reads and deletes a row, and then syncs the log.
 func (s *State) Probe() error {
 	return s.ChangeNow("probe store", func(t *Tx) error {
 		key := []byte(rows.KeyPolicy + "probe")

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/internal/content/skimmed"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/exchange"
 	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
@@ -41,7 +41,7 @@ type State struct {
 	RunEnds *RunEnds
 	Frozen  atomic.Bool // the store is frozen, and the freeze is durable
 
-	lastViolation atomic.Pointer[storeapi.Violation]
+	lastViolation atomic.Pointer[exchange.Violation]
 
 	// Background tasks, which are set before the store is opened.
 	Reclaims *engine.Task

@@ -186,7 +186,7 @@ func (cr *comparer) compareProviderLists(ctx context.Context) error {
 func (cr *comparer) compareBatch(ctx context.Context, keys []multihash.Multihash) error {
 	batches := make([]find.Batch, len(cr.indexes))
 	for n, ix := range cr.indexes {
-		batch, err := ix.SelectBatch(ctx, keys, selection.Query{LocalOnly: true})
+		batch, err := find.SourceOf(ix).SelectBatch(ctx, keys, selection.Query{LocalOnly: true})
 		if err != nil {
 			return fmt.Errorf("ask %s: %w", ix, err)
 		}

@@ -2,8 +2,6 @@ package importer
 
 import (
 	"github.com/ipfs/go-cid"
-
-	"github.com/signpost-index/signpost/internal/storeapi"
 )
 
 // importAdsBatch is the number of advertisements that one transaction records.
@@ -12,7 +10,7 @@ const importAdsBatch = 1024
 // advertisements records which advertisements storetheindex has processed, so that the new indexer can report their
 // status. It must run after Import.register has set each publisher's checkpoint.
 func (im *Import) advertisements(*Result) error {
-	inventory := storeapi.Of(im.to).Inventory
+	inventory := im.to.Inventory
 	var batch []cid.Cid
 	err := im.from.ProcessedAds(func(ad cid.Cid) error {
 		batch = append(batch, ad)

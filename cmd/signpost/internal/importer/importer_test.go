@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex/storetheindextest"
 	"github.com/signpost-index/signpost/internal/base/secretfile"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -134,7 +133,7 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 		if run == 0 { // the first run simulates an import that is interrupted after it has loaded the multihashes
 			im.to, err = store.Open(cfg)
 			must(err)
-			im.loader, err = storeapi.Of(im.to).Bulk.Loader("storetheindex")
+			im.loader, err = im.to.Bulk.Loader("storetheindex")
 			must(err)
 			must(errors.Join(im.register(&Result{}), im.records(&Result{}), im.multihashes(&Result{}), im.to.Close()))
 		} else {

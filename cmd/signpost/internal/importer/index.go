@@ -26,9 +26,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/base/text"
-	"github.com/signpost-index/signpost/internal/storeapi"
 	"github.com/signpost-index/signpost/store"
-	"github.com/signpost-index/signpost/store/postings"
 )
 
 const (
@@ -65,7 +63,7 @@ type Import struct {
 	began time.Time
 
 	to        *store.Store
-	loader    storeapi.Loader
+	loader    *store.Loader
 	publisher map[peer.ID]peer.ID // each provider's publisher; only for the providers that are imported
 	// ids maps each old record ID to the record's ID in the new store. The old IDs are hashed to save memory, because
 	// there can be hundreds of millions of records.
@@ -101,7 +99,7 @@ func (im *Import) run(cfg store.Config) (err error) {
 }
 
 func (im *Import) fill() (err error) {
-	if im.loader, err = storeapi.Of(im.to).Bulk.Loader("storetheindex"); err != nil {
+	if im.loader, err = im.to.Bulk.Loader("storetheindex"); err != nil {
 		return err
 	}
 	if im.Done == nil {
@@ -221,7 +219,7 @@ func (r *Result) note(holds bool, text string) {
 // records creates the records in the new store, and fills im.ids. It notes how many records it had to skip.
 func (im *Import) records(result *Result) error {
 	im.ids, im.seed = make(map[uint64]uint64), maphash.MakeSeed()
-	var batch []storeapi.LoadRecord
+	var batch []store.LoadRecord
 	var keys []uint64
 	add := func() error {
 		ids, err := im.loader.Add(batch)
@@ -244,7 +242,7 @@ func (im *Import) records(result *Result) error {
 			oversized++
 			return nil
 		}
-		batch = append(batch, storeapi.LoadRecord{Publisher: publisher, Provider: r.Provider,
+		batch = append(batch, store.LoadRecord{Publisher: publisher, Provider: r.Provider,
 			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
 		keys = append(keys, maphash.Bytes(im.seed, r.ID[:]))
 		if len(keys) < importBatch {
@@ -288,7 +286,7 @@ func (im *Import) multihashes(r *Result) error {
 
 // read loads one key range of the old index.
 func (im *Import) read(ctx context.Context, part int, from, end storetheindex.Key) error {
-	batch := make([]postings.Posting, 0, importBatch)
+	batch := make([]store.Posting, 0, importBatch)
 	skipped := im.Skipped[part]
 	put := func(next storetheindex.Key) error {
 		im.mu.Lock()
@@ -327,7 +325,7 @@ func (im *Import) read(ctx context.Context, part int, from, end storetheindex.Ke
 		hash := im.loader.Hash(mh)
 		for _, id := range ids {
 			if to := im.ids[maphash.Bytes(im.seed, id[:])]; to != 0 {
-				batch = append(batch, postings.Posting{Hash: hash, ID: to})
+				batch = append(batch, store.Posting{Hash: hash, ID: to})
 			}
 		}
 		return nil

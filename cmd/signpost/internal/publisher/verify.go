@@ -101,7 +101,7 @@ func (w *IndexWatch) tryLookUp(
 	var err error
 	for some := range slices.Chunk(keys, lookupBatch) {
 		if err == nil { // after a failure, such as a rate limit, send no further requests
-			batch, err = w.Client.SelectBatch(ctx, some, query)
+			batch, err = find.SourceOf(w.Client).SelectBatch(ctx, some, query)
 		}
 		if errors.Is(err, find.ErrNoLookups) {
 			return nil, false

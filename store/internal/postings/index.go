@@ -51,11 +51,6 @@ type Config struct {
 	// MustExist is true if the caller knows that the index has existed before. If it is missing, Open creates an empty
 	// index in which the postings of every hash are lost, as after MarkLost.
 	MustExist bool
-	// Salvaged is called after Salvage has removed corrupt data.
-	//
-	// Deprecated: use Salvage, which returns the same information. The index does not have to be reopened after a
-	// salvage.
-	Salvaged func(cause error)
 }
 
 // The default and the limits of Config.MemoryBytes.

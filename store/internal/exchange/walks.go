@@ -1,24 +1,9 @@
-package storeapi
+package exchange
 
 import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 )
-
-// Walks stores the progress of walks along advertisement chains.
-type Walks interface {
-	// Record is like Store.AddScanned, and applies the batch's removals in the same transaction. An indexer reports the recorded
-	// advertisements as read, so a removal that a crash left pending would be missed until the backlog reached it.
-	//
-	// applied has an element for each advertisement, which reports whether Record has applied it. A removal is not applied if it is
-	// invalid, or if the checkpoint has passed it.
-	Record(batch WalkBatch) (applied []bool, err error)
-	// Superseded reports for each of a publisher's content advertisements whether a newer removal has been applied to its context.
-	Superseded(publisher peer.ID, ads []ContentAd) ([]bool, error)
-	// AdmitsFork reports whether Record accepts a single ad that follows point, even if the quota is full. That requires that the
-	// publisher has ranges, and that the ad is known to abandon the checkpoint. point is undefined for the first ad of a chain.
-	AdmitsFork(publisher peer.ID, point cid.Cid) (bool, error)
-}
 
 // ContentAd has the position of an advertisement, and the context to which it adds multihashes.
 type ContentAd struct {

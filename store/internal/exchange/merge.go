@@ -1,7 +1,6 @@
-package storeapi
+package exchange
 
 import (
-	"context"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -14,25 +13,6 @@ const MaxMergedAds = 1 << 20
 // MaxComparedAds limits the total length of Chain.Applied in one merge.
 const MaxComparedAds = 1 << 24
 
-// Merger gives a store what another store with the same index secret has of a chain. Package store/internal/merge describes the
-// steps. All positions in these types are those of the source. The types are sent with gob, so field names must not change.
-type Merger interface {
-	// Summary returns the state of a chain. ok is false if the store does not keep the publisher.
-	Summary(publisher peer.ID) (_ ChainSummary, ok bool, err error)
-	// Describe returns what this store has beyond the summaries of another. It omits the chains that exceed the limits when
-	// added to the earlier ones. It calls pause between pages of a scan, and returns its error.
-	Describe(ctx context.Context, theirs []ChainSummary, pause func() error) ([]Chain, error)
-	// Export passes the selected records to send, and then their providers. Pages may be empty.
-	Export(ctx context.Context, selections []Selection, send func([]MergedRecord, []MergedProvider) error) error
-	// Begin plans a merge, and changes nothing. mayPublish is the policy.
-	Begin(ctx context.Context, chains []Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error) (Merge, error)
-	// ListExtraAds scans the ledger for the advertisements that this store has applied beyond its ranges, as a holder of the given
-	// publishers. It omits the chains that have more than MaxExtraAds, or that share advertisements with another.
-	ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]ExtraAds, error)
-	// HasExtraAds reports whether this store's checkpoint has reached theirs.After, and it has applied all of theirs.Keys.
-	HasExtraAds(publisher peer.ID, theirs ExtraAds) (bool, error)
-}
-
 // MaxExtraAds limits the length of ExtraAds.Keys.
 const MaxExtraAds = 1 << 14
 
@@ -40,24 +20,6 @@ const MaxExtraAds = 1 << 14
 type ExtraAds struct {
 	After cid.Cid  // its checkpoint at the handoff; undefined if it had none
 	Keys  [][]byte // ledger keys, sorted
-}
-
-// Merge is a merge in progress. It may be abandoned at any point. It is not safe for concurrent use.
-type Merge interface {
-	// Selections returns what the source must export. It is empty if the source has nothing that can be merged.
-	Selections() []Selection
-	// OmitContent plans the merge of a chain again, so that it selects no postings. The store borrows the content of the source's tail
-	// instead. If it needs older content, the obstacle is NoRoom. OmitContent must precede AddRecords.
-	OmitContent(publisher peer.ID)
-	// AddRecords applies records, and adds the local ID of each of their generations to ids, by its ID at the source.
-	AddRecords(records []MergedRecord, ids map[uint64]uint64) error
-	// AddProviders applies providers.
-	AddProviders(providers []MergedProvider) error
-	// Commit finishes the merge durably. The postings must be durable, and no sync of the publishers should be running. after
-	// has the source's summaries from after it has sent the postings.
-	Commit(ctx context.Context, after []ChainSummary) error
-	// Results returns the outcome for each chain so far.
-	Results() []MergeResult
 }
 
 // MergeResult is the outcome of a merge for one publisher.

@@ -169,9 +169,6 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	if err != nil {
 		return found, fmt.Errorf("salvage postings: %w", err)
 	}
-	if len(found) > 0 && x.cfg.Salvaged != nil {
-		x.cfg.Salvaged(found[0].Err)
-	}
 	return found, nil
 }
 

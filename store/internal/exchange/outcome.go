@@ -1,4 +1,4 @@
-package storeapi
+package exchange
 
 // Outcome is what a store has done with an advertisement. Its values are those of store.Verdict, and OutcomeBorrowed.
 //
