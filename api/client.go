@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // ErrTooLarge is returned by [ReadBody] if a body exceeds the limit.
@@ -70,6 +71,8 @@ type StatusError struct {
 	URL    string
 	Status int
 	Body   string
+	// Kind is the value of the X-Signpost-Error header, such as "not-found". It is empty if the server has sent none.
+	Kind string
 }
 
 // Error returns the URL, status and body on one line.
@@ -85,7 +88,7 @@ func (e *StatusError) Error() string {
 //
 // This is an implementation detail of Signpost.
 func ReadStatusError(resp *http.Response) *StatusError {
-	e := &StatusError{Status: resp.StatusCode}
+	e := &StatusError{Status: resp.StatusCode, Kind: resp.Header.Get(httpheader.ErrorKind)}
 	if resp.Request != nil {
 		e.URL = resp.Request.URL.Redacted()
 	}

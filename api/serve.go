@@ -267,6 +267,7 @@ func closeWhenDraining(h http.Handler, draining <-chan struct{}) http.Handler {
 func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {
+			w.Header().Set(httpheader.ErrorKind, httpheader.KindNotLocalhost)
 			Error(w, http.StatusForbidden,
 				"this address answers only to localhost: use http://127.0.0.1 on the daemon's machine, "+
 					"or start the daemon with a token file")

@@ -18,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
@@ -127,7 +126,7 @@ func TestStandbyAcceptsAnnounceWhilePrimaryStarts(t *testing.T) {
 		s.announces.Journal = t.TempDir()
 		s.primary = func(context.Context, string) error { return nil }
 		s.other = func(context.Context, string, message.Announce) error {
-			return &message.StatusError{Code: http.StatusServiceUnavailable, Body: mount.NoAssigner}
+			return &message.StatusError{Code: http.StatusServiceUnavailable, Vacant: true}
 		}
 		s.mustStart()
 		if w := putAnnounce(s.assigner, announceOf(realID(t, 1), "direct"), false); w.Code != http.StatusNoContent {

@@ -273,7 +273,7 @@ func effectOf(ad *schema.Advertisement) store.EffectKind {
 func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 	signer, err := ad.Verify()
 	if err != nil {
-		return "", reject("verify: %w", err)
+		return "", reject(rejected.Unverified+"%w", err)
 	}
 	if err := ad.CheckIngest(); err != nil {
 		return "", &rejection{err}
@@ -284,10 +284,10 @@ func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 	}
 	// rejected.CauseOf parses the next two reasons.
 	if !s.i.cfg.MaySign(signer, provider) {
-		return "", reject("signed by %s, which may not publish for provider %s", signer, provider)
+		return "", reject("signed by %s"+rejected.MayNotPublish+"%s", signer, provider)
 	}
 	if !s.i.cfg.MayPublish(s.publisher, provider) {
-		return "", reject("published by %s, which may not publish for provider %s", s.publisher, provider)
+		return "", reject("published by %s"+rejected.MayNotPublish+"%s", s.publisher, provider)
 	}
 	return provider, nil
 }

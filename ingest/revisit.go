@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -384,7 +383,7 @@ func (rv *revisit) isResyncAtSkippedAd(s *session, ad cid.Cid) bool {
 		return false
 	}
 	state, known, err := s.i.cfg.Store.AdState(ad)
-	return err == nil && known && state.Verdict == store.Rejected && strings.HasPrefix(state.Reason, rejected.Skipped)
+	return err == nil && known && state.Verdict == store.Rejected && rejected.WasSkipped(state.Reason)
 }
 
 // hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest

@@ -3,12 +3,12 @@ package ingest
 import (
 	"errors"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -56,9 +56,6 @@ func retryWaitsLonger(err error) bool {
 	return errors.As(err, &slow) && slow.RetryWaitsLonger()
 }
 
-// noAnswer is the prefix of Trouble.Reason for a transport error. It is stored on disk, and must not change.
-const noAnswer = "no answer: "
-
 // nextTrouble returns the retry state after an attempt that failed at the given time. The backoff starts at minBackoff
 // and grows to maxBackoff.
 //
@@ -67,8 +64,8 @@ const noAnswer = "no answer: "
 func nextTrouble(t store.Trouble, err error, k errorKind, now time.Time, minBackoff, maxBackoff time.Duration) store.Trouble {
 	reason := err.Error()
 	if k == kindTransport {
-		reason = noAnswer + reason
-	} else if strings.HasPrefix(t.Reason, noAnswer) {
+		reason = rejected.NoAnswer + reason
+	} else if rejected.GotNoAnswer(t.Reason) {
 		t = store.Trouble{}
 	}
 	if t.Next.After(now) { // an early retry, triggered by an announce, must not increase the backoff

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 	"github.com/signpost-index/signpost/internal/network/redact"
 )
 
@@ -26,6 +28,7 @@ var (
 type UnavailableError struct {
 	Text       string        // one line, sent as the response body
 	RetryAfter time.Duration // zero means the default of 30 seconds
+	Kind       string        // sent as the X-Signpost-Error header; empty means "unavailable"
 }
 
 func (e *UnavailableError) Error() string        { return e.Text }
@@ -104,6 +107,7 @@ func unavailable(w http.ResponseWriter, err error) {
 	text, after := ErrUnavailable.Error(), retryAfterSeconds
 	if forSender, ok := errors.AsType[*UnavailableError](err); ok {
 		text = forSender.Text
+		w.Header().Set(httpheader.ErrorKind, cmp.Or(forSender.Kind, httpheader.KindUnavailable))
 		if seconds := int(forSender.RetryAfter / time.Second); seconds > 0 {
 			after = strconv.Itoa(seconds)
 		}

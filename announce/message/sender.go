@@ -14,6 +14,8 @@ import (
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
+	"github.com/signpost-index/signpost/internal/network/mount"
 )
 
 // sendTimeout limits a request if neither the context nor the HTTP client has a deadline. It matches the default of the
@@ -35,6 +37,9 @@ type StatusError struct {
 	URL  string // request URL, without user name and password
 	Code int    // HTTP status
 	Body string // start of the response body, with surrounding white space removed
+	Kind string // value of the X-Signpost-Error header, if any
+	// Vacant is true if the request has reached a machine of a pool, but no daemon on that machine.
+	Vacant bool
 }
 
 func (e *StatusError) Error() string {
@@ -150,7 +155,13 @@ func (s *Sender) send(
 		return nil, nil
 	}
 	u.User = nil
-	return nil, &StatusError{URL: u.String(), Code: resp.StatusCode, Body: strings.TrimSpace(string(text))}
+	return nil, &StatusError{
+		URL:    u.String(),
+		Code:   resp.StatusCode,
+		Body:   strings.TrimSpace(string(text)),
+		Kind:   resp.Header.Get(httpheader.ErrorKind),
+		Vacant: resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get(mount.VacantHeader) != "",
+	}
 }
 
 func announceURL(baseURL string) (*url.URL, error) {

@@ -241,7 +241,7 @@ func (c *Client) EndSnapshot(ctx context.Context, id string) error {
 
 // notFoundAsUnsupported converts the 404 that a storetheindex indexer returns for an unknown path to ErrNotSupported.
 func notFoundAsUnsupported(err error) error {
-	if remote, ok := errors.AsType[*remoteError](err); ok && remote.status.Status == http.StatusNotFound && !remote.named {
+	if remote, ok := errors.AsType[*remoteError](err); ok && remote.status.Status == http.StatusNotFound && remote.status.Kind == "" {
 		return &remoteError{kind: ErrNotSupported, status: remote.status}
 	}
 	return err

@@ -8,12 +8,13 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/base/advice"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // HeaderError is the response header that names the kind of an error.
 //
 // This is an implementation detail of Signpost.
-const HeaderError = "X-Signpost-Error"
+const HeaderError = httpheader.ErrorKind
 
 // Sentinel errors. Their texts match those of storetheindex where it has an equivalent.
 var (
@@ -73,10 +74,10 @@ var errorKinds = []struct {
 	{ErrBusy, "busy", http.StatusConflict},
 	{ErrNotFound, "not-found", http.StatusNotFound},
 	{ErrBadRequest, "bad-request", http.StatusBadRequest},
-	{ErrUnavailable, "unavailable", http.StatusBadGateway},
+	{ErrUnavailable, httpheader.KindUnavailable, http.StatusBadGateway},
 	{ErrNotSupported, "not-supported", http.StatusNotImplemented},
 	{ErrRefused, "refused", http.StatusConflict},
-	{ErrUnauthorized, "unauthorized", http.StatusUnauthorized},
+	{ErrUnauthorized, httpheader.KindUnauthorized, http.StatusUnauthorized},
 	{ErrForbidden, "forbidden", http.StatusForbidden},
 }
 
@@ -97,7 +98,7 @@ func WriteError(w http.ResponseWriter, err error) (known bool) {
 		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		w.Header().Set(HeaderError, "unavailable")
+		w.Header().Set(HeaderError, httpheader.KindUnavailable)
 		api.Error(w, http.StatusGatewayTimeout, "timed out")
 		return true
 	}
@@ -109,7 +110,6 @@ func WriteError(w http.ResponseWriter, err error) (known bool) {
 type remoteError struct {
 	kind   error // may be nil
 	status *api.StatusError
-	named  bool // the response has HeaderError, so the server is Signpost
 }
 
 func (e *remoteError) Error() string { return e.status.Error() }
@@ -127,21 +127,15 @@ func (e *remoteError) Unwrap() []error {
 // This is an implementation detail of Signpost.
 func ReadError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
-	name := resp.Header.Get(HeaderError)
 	commands := advice.Commands(resp.Header.Get(advice.Header))
-	return commands.InError(&remoteError{kind: kindOf(status, name), status: status, named: name != ""})
+	return commands.InError(&remoteError{kind: kindOf(status), status: status})
 }
 
-// kindOf returns the sentinel for an error response, or nil if there is none. It uses the name from HeaderError. For
-// storetheindex, which sends no such header, it falls back to the status and text.
-func kindOf(status *api.StatusError, name string) error {
+// kindOf returns the sentinel for an error response, or nil if there is none. storetheindex names no kind, and uses one status
+// for several errors, so its responses can be told apart only by their text.
+func kindOf(status *api.StatusError) error {
 	for _, k := range errorKinds {
-		if k.name == name {
-			return k.err
-		}
-	}
-	for _, k := range errorKinds {
-		if k.status == status.Status && strings.Contains(status.Body, k.err.Error()) {
+		if k.name == status.Kind || status.Kind == "" && k.status == status.Status && strings.Contains(status.Body, k.err.Error()) {
 			return k.err
 		}
 	}

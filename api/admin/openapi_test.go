@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/openapi"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // TestDocumentNamesEachKindOfError checks that the OpenAPI document lists every value of X-Signpost-Error.
@@ -27,6 +28,7 @@ func TestDocumentNamesEachKindOfError(t *testing.T) {
 	for _, k := range errorKinds {
 		want = append(want, k.name)
 	}
+	want = append(want, httpheader.KindOtherUser, httpheader.KindNotLocalhost, httpheader.KindStarting, httpheader.KindCrowded)
 	if got := doc.Components.Headers[HeaderError].Schema.Enum; !slices.Equal(got, want) {
 		t.Errorf("documented are %v, want %v", got, want)
 	}

@@ -110,13 +110,13 @@ func announcedHead(c *cli.Context, client *ipnihttp.Client, info peer.AddrInfo) 
 		}
 		head, err := parseAd(text)
 		if err != nil {
-			return cid.Undef, misused("--%s: %v", flagHead, err)
+			return cid.Undef, misused("--%s: %w", flagHead, err)
 		}
 		return head, nil
 	}
 	pub, err := client.Publisher(info)
 	if err != nil {
-		return cid.Undef, misused("--%s: %v", flagAddr, err)
+		return cid.Undef, misused("--%s: %w", flagAddr, err)
 	}
 	head, err := pub.Head(c.Context)
 	if err != nil {

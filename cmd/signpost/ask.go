@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"sync"
 	"time"
 
@@ -97,7 +96,7 @@ func adminClient[C any](c *cli.Context, connect func(url string, hc *http.Client
 		return client, err
 	}
 	if client, err = connect(c.String(flagAdmin), askingClient(c), token); err != nil {
-		return client, misused("--%s: %v", flagAdmin, err)
+		return client, misused("--%s: %w", flagAdmin, err)
 	}
 	return client, nil
 }
@@ -109,7 +108,7 @@ func readToken(file string) (string, error) {
 	}
 	token, err := admin.ReadTokenFile(file)
 	if err != nil {
-		return "", misused("--%s: %v", flagAdminToken, err)
+		return "", misused("--%s: %w", flagAdminToken, err)
 	}
 	return token, nil
 }
@@ -118,17 +117,29 @@ func readToken(file string) (string, error) {
 // of the wrong kind.
 func explainAdminError(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
-	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
-		slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
+	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound && status.Kind == ""
 	if elsewhere || errors.Is(err, admin.ErrUnavailable) && status == nil {
 		if _, isMember := c.App.Metadata[metaMember]; isMember {
 			return fmt.Errorf("ask %s: %w; is signpost serve running on that machine?", text.Host(c.String(flagAdmin)), err)
 		}
-		return fmt.Errorf("ask %s: %w; is an %s running, "+
+		return explainedError{fmt.Errorf("ask %s: %w; is an %s running, "+
 			"and does its --%s match --%s? For signpost serve, give --%s DIR instead",
-			c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin, flagData)
+			c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin, flagData)}
 	}
 	return err
+}
+
+// explainedError marks an error that names its remedy, so that no general hint is added to it.
+type explainedError struct{ error }
+
+func (e explainedError) Unwrap() error { return e.error }
+
+func isExplained(err error) bool { return errors.As(err, new(explainedError)) }
+
+// isMisuse reports whether err is a usage error with a message.
+func isMisuse(err error) bool {
+	exit, ok := errors.AsType[cli.ExitCoder](err)
+	return ok && exit.ExitCode() == exitMisused && err.Error() != ""
 }
 
 // show prints a result to stdout: as JSON if --json is set, and otherwise as the text that format returns.

@@ -123,7 +123,7 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	}
 	cfg.AdvertiseURL = c.String(flagAdvertiseURL)
 	if _, err := api.ParseBaseURL(cfg.AdvertiseURL); err != nil && cfg.AdvertiseURL != "" {
-		return cfg, misused("--%s: %v", flagAdvertiseURL, err)
+		return cfg, misused("--%s: %w", flagAdvertiseURL, err)
 	}
 	if cfg.Replication, cfg.Grace, cfg.Moves, err = placementValues(c); err != nil {
 		return cfg, err
@@ -178,7 +178,7 @@ func runAssigner(s *service) error {
 	a, ready, err := s.openAssigner(cfg)
 	switch {
 	case errors.Is(err, admin.ErrNotFound): // no indexer is in the pool file, and no operator has added one
-		return misused("--%s: %v", flagPool, err)
+		return misused("--%s: %w", flagPool, err)
 	case err != nil:
 		return err
 	}
@@ -252,7 +252,7 @@ func checkPool(c *cli.Context) error {
 	if err == nil || errors.Is(err, admin.ErrNotFound) { // an empty file is valid; signpost pool add can add indexers
 		return nil
 	}
-	return misused("--%s: %v", flagPool, err)
+	return misused("--%s: %w", flagPool, err)
 }
 
 const (
@@ -274,14 +274,14 @@ func announceConfig(c *cli.Context, gossip bool) (assigner.AnnounceConfig, error
 	}
 	for i, u := range cfg.ForwardURLs {
 		if _, err := api.ParseBaseURL(u); err != nil {
-			return cfg, misused("--%s: %v", flagForwardAnnounce, err)
+			return cfg, misused("--%s: %w", flagForwardAnnounce, err)
 		}
 		if slices.Contains(cfg.ForwardURLs[:i], u) {
 			return cfg, misused("--%s %s: given twice", flagForwardAnnounce, u)
 		}
 	}
 	if _, err := api.ParseBaseURL(cfg.StandbyFor); err != nil && cfg.StandbyFor != "" {
-		return cfg, misused("--%s: %v", flagStandbyFor, err)
+		return cfg, misused("--%s: %w", flagStandbyFor, err)
 	}
 	return cfg, nil
 }

@@ -65,7 +65,7 @@ func runCompare(c *cli.Context) error {
 	for _, u := range c.Args().Slice() {
 		client, err := find.NewClient(u, hc)
 		if err != nil {
-			return misused("%v", err)
+			return misused("%w", err)
 		}
 		if err := client.Identify(c.Context); err != nil {
 			return cli.Exit(fmt.Errorf("ask %s: %w", u, err), exitUnknown)
@@ -168,7 +168,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 	keys, err := compare.ReadManifest(file, os.Stdin)
 	if err != nil {
-		return nil, misused("--%s: %v", flagManifest, err)
+		return nil, misused("--%s: %w", flagManifest, err)
 	}
 	if c.IsSet(flagSample) {
 		keys = compare.SampleEvenly(keys, c.Int(flagSample))

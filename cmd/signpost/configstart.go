@@ -98,7 +98,7 @@ func checkMirrors(c *cli.Context) (err error) {
 			_, err = objects.Parse(url)
 		}
 		if err != nil {
-			return misused("--%s: %v", flag, err)
+			return misused("--%s: %w", flag, err)
 		}
 	}
 	return nil
@@ -110,7 +110,7 @@ func checkTracing(c *cli.Context) error {
 	}
 	p, err := tracing.Open(c.Context, tracing.Config{Endpoint: c.String(flagTraceEndpoint)})
 	if err != nil {
-		return misused("--%s: %v", flagTraceEndpoint, err)
+		return misused("--%s: %w", flagTraceEndpoint, err)
 	}
 	return p.Close()
 }
@@ -125,7 +125,7 @@ func checkMembership(c *cli.Context) error {
 		cfg.SecretFile = cmp.Or(c.String(flagIndexSecret), filepath.Join(cfg.Dir, secretfile.IndexSecretName))
 	}
 	if err := cfg.Check(); err != nil {
-		return misused("%v", err)
+		return misused("%w", err)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func fallbackConfig(c *cli.Context) (baseURL string, rate int, err error) {
 		return "", 0, misused("--%s %d: give 1 or more requests per second", flagFallbackRate, rate)
 	}
 	if err := fallback.Validate(baseURL, rate); err != nil {
-		return "", 0, misused("--%s: %v", flagFallback, err)
+		return "", 0, misused("--%s: %w", flagFallback, err)
 	}
 	return baseURL, rate, nil
 }

@@ -103,7 +103,7 @@ func runFind(c *cli.Context) error {
 	}
 	client, err := find.NewClient(c.String(flagFind), outsideClient(c))
 	if err != nil {
-		return misused("--%s: %v", flagFind, err)
+		return misused("--%s: %w", flagFind, err)
 	}
 	start := time.Now()
 	b, err := lookup(c.Context, client, q, keys...)
@@ -148,7 +148,7 @@ func findQuery(c *cli.Context) (q selection.Query, err error) {
 	}
 	if text := c.String(flagFindProvider); text != "" {
 		if q.Provider, err = userinput.PeerID(text); err != nil {
-			return q, misused("--%s: %v", flagFindProvider, err)
+			return q, misused("--%s: %w", flagFindProvider, err)
 		}
 	}
 	return q, nil
@@ -169,7 +169,7 @@ func explainLookupError(c *cli.Context, err error) error {
 func parseKey(text string) (cid.Cid, error) {
 	key, _, err := find.ParseCID(text)
 	if err != nil {
-		return cid.Undef, misused("%v", err)
+		return cid.Undef, misused("%w", err)
 	}
 	return key, nil
 }

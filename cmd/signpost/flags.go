@@ -184,7 +184,7 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 	for _, p := range settings.ListOf(c, flagGossipPeer) {
 		ai, err := peer.AddrInfoFromString(p)
 		if err != nil {
-			return nil, misused("--%s %q: %v; give a multiaddr that ends in /p2p/PEERID", flagGossipPeer, p, err)
+			return nil, misused("--%s %q: %w; give a multiaddr that ends in /p2p/PEERID", flagGossipPeer, p, err)
 		}
 		cfg.Peers = append(cfg.Peers, *ai)
 	}
@@ -202,7 +202,7 @@ func gossipConfig(c *cli.Context, key crypto.PrivKey, log *slog.Logger) (*gossip
 		}
 		at, err := net.ResolveTCPAddr("tcp", addr)
 		if err != nil {
-			return nil, misused("--%s %q: %v; give host:port or none", flagListenP2P, addr, err)
+			return nil, misused("--%s %q: %w; give host:port or none", flagListenP2P, addr, err)
 		}
 		if at.IP == nil {
 			at.IP = net.IPv4zero
@@ -337,7 +337,7 @@ const flagZone = "zone"
 func zone(c *cli.Context) (string, error) {
 	name, err := userinput.Zone(c.String(flagZone))
 	if err != nil {
-		return "", misused("--%s: %v", flagZone, err)
+		return "", misused("--%s: %w", flagZone, err)
 	}
 	return name, nil
 }
@@ -356,7 +356,7 @@ func openDenylist(c *cli.Context, log *slog.Logger, onReload func()) (*deny.List
 	}
 	list, err := deny.Open(deny.Config{File: file, Taken: onReload, Logger: log})
 	if err != nil {
-		return nil, misused("--%s: %v", flagDenylist, err)
+		return nil, misused("--%s: %w", flagDenylist, err)
 	}
 	return list, nil
 }

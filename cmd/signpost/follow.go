@@ -52,13 +52,13 @@ func followConfig(c *cli.Context) (following, error) {
 		f.urls = nil
 	}
 	if err := follow.Validate(f.urls, f.interval); err != nil {
-		return following{}, misused("--%s: %v", flagFollow, err)
+		return following{}, misused("--%s: %w", flagFollow, err)
 	}
 	for _, list := range settings.ListOf(c, flagFollowOnly) {
 		for _, word := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
 			id, err := userinput.PeerID(word)
 			if err != nil {
-				return following{}, misused("--%s %q: %v", flagFollowOnly, word, err)
+				return following{}, misused("--%s %q: %w", flagFollowOnly, word, err)
 			}
 			f.only = append(f.only, id)
 		}

@@ -103,7 +103,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 	}
 	if cfg.PoolFile != "" {
 		if _, err := admin.ReadFrontendPoolLines(cfg.PoolFile); err != nil {
-			errs[4] = misused("--%s: %v", flagPool, err)
+			errs[4] = misused("--%s: %w", flagPool, err)
 		}
 	}
 	if err := errors.Join(errs[:]...); err != nil || isMember {
@@ -113,7 +113,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		cfg.IndexSecret = make([]byte, secretBytes) // placeholder for Validate; runFrontend loads the real one
 	}
 	if err := cfg.Validate(); err != nil {
-		return cfg, misused("%v", err)
+		return cfg, misused("%w", err)
 	}
 	return cfg, nil
 }
@@ -133,7 +133,7 @@ func runFrontend(s *service) error {
 	if file := c.String(flagAdminToken); file != "" {
 		token, err := api.Reload("token for the assigners", s.log, func() (string, error) { return admin.ReadTokenFile(file) }, file)
 		if err != nil {
-			return misused("--%s: %v", flagAdminToken, err)
+			return misused("--%s: %w", flagAdminToken, err)
 		}
 		cfg.Token = token.Get
 	}

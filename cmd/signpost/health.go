@@ -19,12 +19,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
@@ -96,7 +96,7 @@ func runHealth(c *cli.Context) error {
 		return runMemberHealth(c, hc, member)
 	}
 	if _, err := api.ParseBaseURL(at); err != nil {
-		return misused("health: %v", err)
+		return misused("health: %w", err)
 	}
 	r, err := health.Ask(c.Context, hc, at, token)
 	if err != nil {
@@ -310,7 +310,7 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 			return
 		case a.plain:
 			d.URL, d.Note, d.Error = a.url, "ok: it answers lookups; for a full report, start it with --"+flagMetrics, ""
-		case refused && strings.Contains(status.Body, admin.ErrUnauthorized.Error()): // a 401 from the admin API, not from the relay
+		case refused && status.Kind == httpheader.KindUnauthorized: // a 401 from the admin API, not from the relay
 			d.URL, d.Error = a.url, "rejected the token: give the correct --"+flagAdminToken
 			return
 		case refused && status.Status == http.StatusBadRequest: // plain HTTP to a TLS listener

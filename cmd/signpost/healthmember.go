@@ -30,8 +30,8 @@ func runMemberHealth(c *cli.Context, hc *http.Client, member *memberAccess) erro
 		completeReport(setupOf(c.App), c.String(flagAdmin), report)
 		return showHealth(c, report, []daemon{{Report: report}})
 	case status == 0:
-		return cli.Exit(fmt.Errorf("ask %s for the pool's health: %s; is signpost serve running on that machine?",
-			member.called.Address, text.Cause(err.Error())), exitUnknown)
+		return cli.Exit(fmt.Errorf("ask %s for the pool's health: %w; is signpost serve running on that machine?",
+			member.called.Address, err), exitUnknown)
 	case status != http.StatusServiceUnavailable:
 		return cli.Exit(fmt.Errorf("ask %s for the pool's health: %w", member.called.Address, err), exitUnknown)
 	}

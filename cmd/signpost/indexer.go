@@ -427,7 +427,7 @@ func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 	}
 	token, err := api.Reload("relay token", log, func() (string, error) { return admin.ReadTokenFile(file) }, file)
 	if err != nil {
-		return nil, misused("--%s: %v", flagRelayToken, err)
+		return nil, misused("--%s: %w", flagRelayToken, err)
 	}
 	return token.Get, nil
 }

@@ -107,7 +107,7 @@ func isChanged(c *cli.Context, name string) bool {
 func checkJoinFlags(c *cli.Context) error {
 	if advertised := c.String(flagAdvertise); advertised != "" {
 		if _, err := membership.ParseAddress(advertised); err != nil {
-			return misused("--%s %q: %v", flagAdvertise, advertised, err)
+			return misused("--%s %q: %w", flagAdvertise, advertised, err)
 		}
 	}
 	_, err := joinAddresses(c)
@@ -121,7 +121,7 @@ func joinAddresses(c *cli.Context) (addresses []string, err error) {
 		}
 		address, err := membership.ParseAddress(text)
 		if err != nil {
-			return nil, misused("--%s %q: %v", flagJoin, text, err)
+			return nil, misused("--%s %q: %w", flagJoin, text, err)
 		}
 		addresses = append(addresses, address)
 	}
@@ -164,7 +164,7 @@ func (s *service) join(cfg membership.Config) (_ *membership.Member, err error) 
 // explainRemoval gives the error of a removed machine the exit code of a usage error, because a restart would not help.
 func explainRemoval(err error) error {
 	if errors.Is(err, membership.ErrRemoved) {
-		return misused("%v", err)
+		return misused("%w", err)
 	}
 	return err
 }
@@ -176,7 +176,7 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 		return s.err
 	}
 	if cfg.Audit, err = admin.OpenAudit(s.c.String(flagAuditLog), s.log); err != nil {
-		return misused("--%s: %v", flagAuditLog, err)
+		return misused("--%s: %w", flagAuditLog, err)
 	}
 	s.closers = append(s.closers, cfg.Audit.Close)
 	n, err := node.Open(cfg)

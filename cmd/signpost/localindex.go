@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -46,13 +48,14 @@ func localIndexDir(ctx context.Context) string {
 	return daemons[0].dataDir
 }
 
-// plainHTTPRefusal is the response of Go's HTTPS servers to a plain request.
+// plainHTTPRefusal is the response of Go's HTTPS servers to a plain request. Only its text distinguishes it from other
+// responses with status 400.
 const plainHTTPRefusal = "Client sent an HTTP request to an HTTPS server"
 
 // suggestData adds a remedy to the error of a command that may have failed for lack of --data. Without that flag, a command knows neither
-// the ports of signpost serve, nor the credentials for its pool port. It matches the error's text, because not all commands wrap errors.
+// the ports of signpost serve, nor the credentials for its pool port.
 func suggestData(c *cli.Context, err error) error {
-	if err == nil || err.Error() == "" || memberOf(c) != nil {
+	if err == nil || err.Error() == "" || isExplained(err) || isMisuse(err) || memberOf(c) != nil {
 		return err
 	}
 	said, at := err.Error(), c.String(flagAdmin)
@@ -63,17 +66,15 @@ func suggestData(c *cli.Context, err error) error {
 	needsTLS := strings.Contains(said, plainHTTPRefusal)
 	var remedy string
 	switch {
-	case strings.Contains(said, "--"+flagData):
-		return err
 	case needsTLS && isDefault:
 		remedy = "for signpost serve, add --data " + text.Shell(cmp.Or(localIndexDir(c.Context), "DIR"))
 	case needsTLS && at != "":
 		remedy = "for signpost serve, give --data DIR and --admin HOST:PORT, and for another daemon, an https URL"
 	case needsTLS:
 		remedy = "give an https URL or, for signpost serve on this machine, --data DIR instead"
-	case isDefault && strings.Contains(said, syscall.ECONNREFUSED.Error()):
+	case isDefault && errors.Is(err, syscall.ECONNREFUSED):
 		remedy = "for signpost serve on another port, add --data DIR"
-	case at != "" && (strings.Contains(said, "tls: ") || !strings.Contains(at, "://")):
+	case at != "" && (isTLSFailure(err) || !strings.Contains(at, "://")):
 		remedy = "for the pool port of signpost serve, add --data DIR"
 	default:
 		return err
@@ -82,4 +83,12 @@ func suggestData(c *cli.Context, err error) error {
 		return fmt.Errorf("%w %s", err, strings.ToUpper(remedy[:1])+remedy[1:])
 	}
 	return fmt.Errorf("%w; %s", err, remedy)
+}
+
+// isTLSFailure reports whether either side has rejected the other's certificate.
+func isTLSFailure(err error) bool {
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "remote error" { // how crypto/tls reports an alert
+		return true
+	}
+	return errors.As(err, new(*tls.CertificateVerificationError))
 }

@@ -116,7 +116,7 @@ func useMember(c *cli.Context) error {
 	machine := client.Local
 	if at != "" {
 		if machine.Address, err = membership.ParseAddress(at); err != nil {
-			return misused("--%s %q: with --%s, it names the pool port of a member; %v", flagAdmin, at, flagData, err)
+			return misused("--%s %q: with --%s, it names the pool port of a member; %w", flagAdmin, at, flagData, err)
 		}
 	}
 	c.App.Metadata[metaMember] = &memberAccess{Client: client, called: machine, named: at != ""}

@@ -20,7 +20,7 @@ func newTokenCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			path, err := userinput.ExpandHome(c.Args().First())
 			if err = cmp.Or(err, userinput.CheckLocalPath(path)); err != nil {
-				return misused("FILE: %v", err)
+				return misused("FILE: %w", err)
 			}
 			if err := membership.CreateToken(path); err != nil {
 				return err

@@ -41,11 +41,11 @@ func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) 
 	}
 	switch len(found) {
 	case 0:
-		return "", misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)
+		return "", explainedError{misused("%q: no known peer has this short ID; give the full ID, which tables show with --%s", arg, flagWide)}
 	case 1:
 		return found[0], nil
 	}
-	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
+	return "", explainedError{misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))}
 }
 
 // abbreviation matches a peer ID or a CID as text.Short prints it.
@@ -54,11 +54,10 @@ var abbreviation = regexp.MustCompile(`\b(?:12D3|16Ui|Qm\w\w|baf[yk]|bagu)(?:…
 // explainAbbreviation tells the user how to get the full form of an abbreviated argument, if that may be the cause of err.
 func explainAbbreviation(err error, args []string) error {
 	short := abbreviation.FindString(strings.Join(args, " "))
-	if err == nil || short == "" || strings.Contains(err.Error(), "the full ID") {
+	if err == nil || short == "" || isExplained(err) {
 		return err
 	}
-	exit, _ := errors.AsType[cli.ExitCoder](err)
-	if isUsage := exit != nil && exit.ExitCode() == exitMisused && err.Error() != ""; !isUsage && !strings.Contains(err.Error(), short) {
+	if !isMisuse(err) && !strings.Contains(err.Error(), short) {
 		return err
 	}
 	return fmt.Errorf("%w; %s is abbreviated: give the full form, which tables show with --%s or --%s", err, short, flagWide, flagJSON)
@@ -135,7 +134,7 @@ func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, e
 	case 1:
 		return peer.Decode(found[0])
 	}
-	return "", misused("%q: %d peers have this name; give the ID: %s", given, len(found), strings.Join(found, " or "))
+	return "", explainedError{misused("%q: %d peers have this name; give the ID: %s", given, len(found), strings.Join(found, " or "))}
 }
 
 // nodePeers returns a function that lists an indexer's publishers and the peers in its policy.

@@ -210,7 +210,7 @@ func withPublisher(do func(*poolChange, peer.ID) (assigner.Done, error)) func(*p
 func wishAdd(w *poolChange) (assigner.Done, error) {
 	l, err := admin.ParsePoolLine(strings.Join(w.args, " "))
 	if err != nil {
-		return assigner.Done{}, misused("%v", err)
+		return assigner.Done{}, misused("%w", err)
 	}
 	return w.client.Add(w.ctx, l, w.why)
 }

@@ -124,8 +124,8 @@ func runRemoveProvider(c *cli.Context) error {
 	case err != nil:
 		return err
 	case client == nil && c.Bool(flagWholePool):
-		return fmt.Errorf("--%s: no assigner accepts requests at %s; give only --%s, or the assigner's --%s and --%s",
-			flagWholePool, text.Host(c.String(flagAdmin)), flagData, flagAdmin, flagAdminToken)
+		return explainedError{fmt.Errorf("--%s: no assigner accepts requests at %s; give only --%s, or the assigner's --%s and --%s",
+			flagWholePool, text.Host(c.String(flagAdmin)), flagData, flagAdmin, flagAdminToken)}
 	case client == nil:
 		return changeOneIndexer(c, removeProviderAtIndexer, hint)
 	case !c.Bool(flagWholePool):

@@ -168,7 +168,7 @@ func progressAtOwners(c *cli.Context, given string) (peer.ID, []indexerProgress,
 		p, err := fetchProgress(ctx, t.Client, standings, publisher)
 		p.Indexer, p.Publisher = t.address, publisher
 		if err != nil {
-			p.Error = text.Cause(err.Error())
+			p.Error = text.Brief(err)
 		}
 		return p, nil
 	})

@@ -183,7 +183,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	}
 	exists := func(path string) bool { _, err = os.Stat(path); return err == nil }
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
-		return cfg, misused("PATH: %v", text.QuotePath(err))
+		return cfg, misused("PATH: %w", text.QuotePath(err))
 	}
 	if p.server.Own, err = publishValues(c); err != nil {
 		return cfg, err
@@ -320,7 +320,7 @@ func metadataFlag(c *cli.Context, flag string) ([]byte, error) {
 	}
 	md, err := metadata.ParseNames(names)
 	if err != nil {
-		return nil, misused("--%s %q: %v", flag, names, err)
+		return nil, misused("--%s %q: %w", flag, names, err)
 	}
 	return md, nil
 }

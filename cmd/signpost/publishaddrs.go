@@ -24,7 +24,7 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 		}
 		a, err := publisher.ParseAddr(text)
 		if err != nil {
-			return nil, misused("--%s %q: %v; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
+			return nil, misused("--%s %q: %w; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
 		}
 		if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil && flag == flagProviderAddr {
 			return nil, misused(

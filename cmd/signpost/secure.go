@@ -65,7 +65,7 @@ func readTLS(c *cli.Context, log *slog.Logger) (*api.TLS, error) {
 	t, err := api.OpenTLS(api.TLSConfig{Cert: c.String(flagTLSCert), Key: c.String(flagTLSKey), Roots: c.String(flagTLSRoots),
 		Clients: c.String(flagClientCA), Logger: log})
 	if err != nil {
-		return nil, misused("--%s, --%s, --%s, --%s: %v", flagTLSCert, flagTLSKey, flagTLSRoots, flagClientCA, err)
+		return nil, misused("--%s, --%s, --%s, --%s: %w", flagTLSCert, flagTLSKey, flagTLSRoots, flagClientCA, err)
 	}
 	return t, nil
 }
@@ -88,7 +88,7 @@ func (s *service) access() (a admin.Access, err error) {
 	}
 	a.Insecure = s.c.Bool(flagInsecureAdmin)
 	if a.Audit, err = admin.OpenAudit(s.c.String(flagAuditLog), s.log); err != nil {
-		return a, misused("--%s: %v", flagAuditLog, err)
+		return a, misused("--%s: %w", flagAuditLog, err)
 	}
 	s.closers = append(s.closers, a.Audit.Close)
 	return a, nil
@@ -99,7 +99,7 @@ func (s *service) access() (a admin.Access, err error) {
 func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err error) {
 	if file := c.String(flagAdminToken); file != "" {
 		if callers, err = admin.OpenCallers(file, log); err != nil {
-			return nil, misused("--%s: %v", flagAdminToken, err)
+			return nil, misused("--%s: %w", flagAdminToken, err)
 		}
 	}
 	if n := callers.Operators(); c.Bool(flagSecondApproval) && n < 2 {
@@ -113,7 +113,7 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 	}
 	if addr := c.String(flagListenAdmin); addr != none {
 		if err := admin.CheckListen(addr, callers != nil, c.Bool(flagInsecureAdmin)); err != nil {
-			return nil, misused("--%s: %v", flagListenAdmin, err)
+			return nil, misused("--%s: %w", flagListenAdmin, err)
 		}
 	}
 	return callers, nil

@@ -163,7 +163,7 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 		Version: version, Logger: s.log,
 	})
 	if err != nil {
-		return nil, misused("--%s: %v", flagTraceEndpoint, err)
+		return nil, misused("--%s: %w", flagTraceEndpoint, err)
 	}
 	s.closers = append(s.closers, p.Close)
 	return p, nil

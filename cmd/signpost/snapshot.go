@@ -111,7 +111,7 @@ func backupConfig(c *cli.Context, keys func(admin.Checkpoint) (map[string]string
 		return cfg, misused("DEST is empty: give a directory or a bucket")
 	}
 	if _, err := objects.Parse(cfg.URL); err != nil {
-		return cfg, misused("DEST: %v", err)
+		return cfg, misused("DEST: %w", err)
 	}
 	if cfg.Keep < 0 {
 		return cfg, misused("--%s %d: give a number of snapshots, or 0 for all", flagKeep, cfg.Keep)
@@ -266,7 +266,7 @@ func runRestore(c *cli.Context) error {
 			node, err = peer.IDFromPrivateKey(key)
 		}
 		if err != nil {
-			return misused("--%s %s: %v", flagIdentity, text.Name(file), err)
+			return misused("--%s %s: %w", flagIdentity, text.Name(file), err)
 		}
 	}
 	done, err := snapshot.Restore(c.Context, cfg)
@@ -278,7 +278,7 @@ func runRestore(c *cli.Context) error {
 	}
 	switch {
 	case errors.Is(err, snapshot.ErrNoSecret):
-		return misused("%v; give the pool's --%s file: every indexer of the pool has it", err, flagIndexSecret)
+		return misused("%w; give the pool's --%s file: every indexer of the pool has it", err, flagIndexSecret)
 	case errors.Is(err, store.ErrOtherSecret):
 		return fmt.Errorf("--%s: %w; give the file of the pool to which this indexer belonged", flagIndexSecret, err)
 	case s3client.IsArchived(err):

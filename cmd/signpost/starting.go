@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 	"github.com/signpost-index/signpost/internal/network/standin"
 	"github.com/signpost-index/signpost/internal/serve/membership"
 )
@@ -64,6 +64,7 @@ func (st *startup) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Connection", "close") // the next request must be able to reach the real server
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Retry-After", "1")
+	w.Header().Set(httpheader.ErrorKind, httpheader.KindStarting)
 	state := "it is not ready yet; see its log"
 	if st.isJoining.Load() {
 		state = waitingToJoin
@@ -105,7 +106,7 @@ func (s *service) warnIfLoopback(flag string, bound net.Addr) {
 
 // startingMessage returns the text of the response behind err if that is from a starting daemon, and otherwise "".
 func startingMessage(err error) string {
-	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.HasPrefix(status.Body, startingPrefix) {
+	if status, ok := errors.AsType[*api.StatusError](err); ok && status.Kind == httpheader.KindStarting {
 		return status.Body
 	}
 	return ""

@@ -51,7 +51,7 @@ func (s statesClient) list(ctx context.Context, filter string, only peer.ID) (en
 func runStates(c *cli.Context, client statesClient) error {
 	filter := c.String(flagState)
 	if err := statelist.CheckFilter(filter); err != nil {
-		return misused("--%s: %v", flagState, err)
+		return misused("--%s: %w", flagState, err)
 	}
 	entries, err := client.list(c.Context, filter, "")
 	if err != nil {

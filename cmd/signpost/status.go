@@ -100,7 +100,7 @@ func runStatus(c *cli.Context) error {
 	}
 	if c.String(flagPublisher) != "" {
 		if from.only, err = peerOf(c.String(flagPublisher), from.peers(c)); err != nil {
-			return misused("--%s %v", flagPublisher, err)
+			return misused("--%s %w", flagPublisher, err)
 		}
 	}
 	if from.only != "" && from.node != nil {
@@ -213,7 +213,7 @@ func openStatus(c *cli.Context) (from statusSource, err error) {
 	}
 	if from.node == nil || c.IsSet(flagFind) {
 		if from.find, err = find.NewClient(c.String(flagFind), askingClient(c)); err != nil {
-			return from, misused("--%s: %v", flagFind, err)
+			return from, misused("--%s: %w", flagFind, err)
 		}
 	}
 	return from, nil
@@ -362,14 +362,14 @@ func runExplain(c *cli.Context, query string) error {
 	hc := askingClient(c)
 	frontend, err := find.NewClient(c.String(flagFind), hc)
 	if err != nil {
-		return misused("--%s: %v", flagFind, err)
+		return misused("--%s: %w", flagFind, err)
 	}
 	if err := frontend.Identify(c.Context); err != nil {
 		return explainLookupError(c, err)
 	}
 	server, err := fetch.At(c.String(flagFind), hc, "")
 	if err != nil {
-		return misused("--%s: %v", flagFind, err)
+		return misused("--%s: %w", flagFind, err)
 	}
 	finder := withPeerRouting{Finder: frontend, Selector: find.SourceOf(frontend), server: server}
 	r, status := adstatus.Explain(c.Context, finder, adstatus.NewClient(c.String(flagFind), hc), query)

@@ -21,7 +21,7 @@ func checkOwners(c *cli.Context) error {
 			continue // an assigner with a pool file may share SIGNPOST_DATA with another daemon
 		}
 		if err := owner.Check(c.String(flag)); err != nil {
-			return misused("--%s %s: %v", flag, text.Name(c.String(flag)), err)
+			return misused("--%s %s: %w", flag, text.Name(c.String(flag)), err)
 		}
 	}
 	return nil

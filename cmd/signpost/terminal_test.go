@@ -58,11 +58,12 @@ func TestTerminalShowsDaemonAddresses(t *testing.T) {
 // TestServerErrorIsShownAloneIfDescriptive checks that a descriptive error from a server is shown alone. A generic error must be shown
 // with the URL and the HTTP status.
 func TestServerErrorIsShownAloneIfDescriptive(t *testing.T) {
-	for body, want := range map[string]string{
-		"not found: no indexer \"x\" in the pool": "ask: not found: no indexer \"x\" in the pool",
-		"404 page not found":                      "ask: http://a/b: 404 Not Found: 404 page not found",
+	for kind, want := range map[string]string{
+		"not-found": "ask: no such indexer",
+		"":          "ask: http://a/b: 404 Not Found: no such indexer",
 	} {
-		if got := failure.Text(fmt.Errorf("ask: %w", &api.StatusError{URL: "http://a/b", Status: 404, Body: body})); got != want {
+		err := &api.StatusError{URL: "http://a/b", Status: 404, Body: "no such indexer", Kind: kind}
+		if got := failure.Text(fmt.Errorf("ask: %w", err)); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

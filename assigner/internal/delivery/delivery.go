@@ -54,7 +54,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/features/newcomers"
-	"github.com/signpost-index/signpost/internal/network/mount"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // acceptTimeout is how long Accept waits for an owner or the journal to store an announce. Senders wait up to a minute
@@ -297,13 +297,13 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 // machine whose assigner is starting or has stopped counts as a transport error.
 func isErrorResponse(err error) bool {
 	response, ok := errors.AsType[*message.StatusError](err)
-	return ok && response.Body != mount.NoAssigner
+	return ok && !response.Vacant
 }
 
 // isCrowdedResponse reports whether err is another assigner's response with errCrowded.
 func isCrowdedResponse(err error) bool {
 	response, ok := errors.AsType[*message.StatusError](err)
-	return ok && response.Body == errCrowded.Text
+	return ok && response.Kind == httpheader.KindCrowded
 }
 
 // URL returns the announce endpoint for an ingest URL. The ingest URL may have a path, for example if a proxy serves

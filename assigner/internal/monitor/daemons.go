@@ -78,16 +78,20 @@ func (v frontendView) explain(f checkin.Frontend, otherAssigners []string) []hea
 
 // conditions returns the health conditions of all frontends, and reports whether lookups are known to be at risk. Any
 // client can forge a frontend's report. A reported condition therefore becomes critical only if the assigner's own
-// polls confirm that an indexer is unresponsive.
-func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
+// polls confirm that an indexer is unresponsive. It adds their descriptions, if any, to cards.
+func (v frontendView) conditions(known []pool.Seen, cards map[health.Condition]card) (all []health.Condition, urgent bool) {
 	confirmed := slices.ContainsFunc(known, unresponsive)
 	for _, f := range v.all {
 		for _, c := range f.Conditions {
 			if confirmed && (c.Code == health.NoQuorum || c.Code == health.LookupsFailing) {
 				c.Severity, urgent = health.Critical, true
 			}
-			if c.Detail == "" && strings.Contains(c.Remedy, "detail") { // a frontend reports only the code
+			if c.Detail == "" { // a frontend reports only the code
 				c.Detail = "its log has the detail"
+			}
+			if c.Code == health.LookupsFailing { // the summary omits the cause, which the problem already names
+				summary := checkin.DescribeFailures(f.FailedShare, f.PartialShare, "") + " at " + c.From
+				cards[c] = card{Trouble: poolpage.Trouble{Text: c.Detail}, summary: summary}
 			}
 			all = append(all, c)
 		}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
@@ -29,7 +28,7 @@ var stateProblems = map[pool.State]problemText{
 	pool.StateCrashing: {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
 	pool.StateUnwritable: {" cannot write to its disk", "%d indexers cannot write to their disks",
 		"delete other files if the disk is full; otherwise repair or replace the disk"},
-	// The remedy for this state is empty, because it is taken from the poll's error text.
+	// The remedy for this state is empty, because it depends on Seen.Denial.
 	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""},
 	pool.StateStandalone: {" does not accept assignments", "%d indexers do not accept assignments", "restart it with --assigned-only"},
 }
@@ -51,10 +50,11 @@ func unresponsive(k pool.Seen) bool {
 	return stateProblems[k.State].One != "" && !slices.Contains(responding, k.State)
 }
 
-// card is the description of a member's health condition on the pool page.
+// card is the description of a health condition on the pool page.
 type card struct {
 	problemText
 	poolpage.Trouble
+	summary string // if set, it replaces the general meaning of the condition
 }
 
 // conditions returns the health conditions of the assigner and the indexers. For operators, it includes the conditions
@@ -62,24 +62,28 @@ type card struct {
 func (mon *Monitor) conditions(now time.Time, known []pool.Seen, operator bool) (all []health.Condition, cards map[health.Condition]card) {
 	all = slices.DeleteFunc(mon.Board.Report().Conditions, func(c health.Condition) bool { return c.Code == health.PoolNodeSilent })
 	room := mon.roomOf(known, all)
+	cards = make(map[health.Condition]card)
 	for i := range all {
 		room.partial.rate(&all[i])
+		if all[i].Code == health.UnderReplicated {
+			cards[all[i]] = mon.Replicas.card(operator)
+		}
 	}
 	urgent := false
 	if operator {
 		var reported []health.Condition
-		reported, urgent = mon.frontendView(now, known).conditions(known)
+		reported, urgent = mon.frontendView(now, known).conditions(known, cards)
 		all = append(all, reported...)
 	} else {
 		all = slices.DeleteFunc(all, func(c health.Condition) bool { return c.Code == health.FrontendDown })
 	}
 	mon.rateDaemonsOfDownMachines(all)
-	cards = make(map[health.Condition]card)
 	mon.networks.keepOnly(known)
 	backlogs := mon.progress.observe(known)
 	for _, k := range known {
 		if k.State == pool.StateRefusing && mon.Setup.Joined() { // the poll's error is about the tokens in a pool file
-			k.Error = "it does not know the assigner's machine as a member: check that it reaches the other machines"
+			k.Denial.Cause, k.Denial.Remedy = "it does not know the assigner's machine as a member", "check that it reaches the other machines"
+			k.Error = k.Denial.Cause + ": " + k.Denial.Remedy
 		}
 		if !operator {
 			k.TokenFile = "" // keep the path out of suggested commands
@@ -144,7 +148,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 		}
 		switch {
 		case k.State == pool.StateRefusing:
-			texts.Text, texts.Remedy, _ = strings.Cut(k.Error, ": ")
+			texts.Text, texts.Remedy = k.Denial.Cause, k.Denial.Remedy
 		case k.State == pool.StateStandalone: // the headline already explains this state
 			texts.Text = ""
 		case k.Joining && !urgent:
@@ -213,7 +217,7 @@ func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map
 			shown.Places = append(shown.Places, at.Trouble)
 		}
 	}
-	shown.Text, shown.Effects = capitalize(p.Meaning), effectsOf(p, details)
+	shown.Text, shown.Effects = capitalize(p.Meaning), effectsOf(p, cards, details)
 	n, texts := len(shown.Places), cards[p.At[0]].problemText
 	differs := func(c health.Condition) bool { return c.Code == p.Code && cards[c].One != texts.One }
 	switch {
@@ -224,10 +228,7 @@ func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map
 		texts = problemText{}
 	}
 	if p.Code == health.UnderReplicated {
-		shown.Text, _, _ = strings.Cut(p.Detail, "; ")
-		for i := range shown.Places {
-			_, shown.Places[i].Text, _ = strings.Cut(shown.Places[i].Text, "; ")
-		}
+		shown.Text = cmp.Or(cards[p.At[0]].summary, shown.Text)
 	}
 	if n > 1 && texts.Many != "" {
 		shown.Text = fmt.Sprintf(texts.Many, n)
@@ -240,7 +241,7 @@ func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map
 
 // effectsOf describes the consequences of problem p, with one sentence for each health code that the problem causes. If
 // the details flag is set, each sentence includes the detail text of the first condition with that code.
-func effectsOf(p health.Problem, details bool) []string {
+func effectsOf(p health.Problem, cards map[health.Condition]card, details bool) []string {
 	var effects []string
 	told := map[health.Code]bool{
 		p.Code:                true,
@@ -256,13 +257,10 @@ func effectsOf(p health.Problem, details bool) []string {
 		told[c.Code] = true
 		effect := capitalize(c.Meaning)
 		switch {
-		case c.Code == health.LookupsFailing && c.Detail != "": // omit the cause, which the problem already names
-			shares, _, _ := strings.Cut(c.Detail, ": ")
-			effect = shares + " at " + c.From
 		case c.Code == health.UnderReplicated && details:
 			effect = c.Detail
-		case c.Code == health.UnderReplicated: // without details, show only the number of publishers
-			effect, _, _ = strings.Cut(c.Detail, "; ")
+		case cards[c].summary != "":
+			effect = cards[c].summary
 		case details && c.Detail != "":
 			effect += " (" + c.Detail + ")"
 		}

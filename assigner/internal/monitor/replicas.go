@@ -237,12 +237,28 @@ func (w *ReplicaWatch) Detail(time.Time) string {
 	if u.publishers == 0 {
 		return ""
 	}
+	return u.headline() + "; " + u.exampleText()
+}
+
+// card describes the condition health.UnderReplicated on the pool page. Only operators see the example.
+func (w *ReplicaWatch) card(operator bool) (c card) {
+	u := w.current()
+	if u.publishers == 0 { // the condition is about to end
+		return c
+	}
+	c.summary = u.headline()
+	if operator {
+		c.Text = u.exampleText()
+	}
+	return c
+}
+
+func (u underReplicated) exampleText() string {
 	content, replicas := "new", u.owners
 	if u.stored < u.owners {
 		content, replicas = "older", u.stored
 	}
-	detail := fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
-		u.headline(), content, u.example, replicas, text.Count(u.wanted, "replica"))
+	detail := fmt.Sprintf("for example, %s content of %s has %d of %s", content, u.example, replicas, text.Count(u.wanted, "replica"))
 	if u.denied {
 		detail += ", and can only be copied from another indexer while the pool denies that publisher"
 	}

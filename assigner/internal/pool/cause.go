@@ -7,12 +7,11 @@ import (
 	"net"
 	"net/http"
 	neturl "net/url"
-	"strings"
 	"syscall"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/network/localuser"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // callError wraps the client's error from a failed call to an indexer. Its text gives the cause, and also the remedy if
@@ -47,7 +46,8 @@ func Cause(err error) string {
 	case errors.Is(err, admin.ErrNotAssigner):
 		return "it was started without --assigned-only: restart it with --assigned-only"
 	case errors.Is(err, admin.ErrUnauthorized), errors.Is(err, admin.ErrForbidden):
-		return whyRefused(err)
+		denial := denialOf(err)
+		return denial.Cause + ": " + denial.Remedy
 	case errors.As(err, &status):
 		from := fmt.Sprintf("%d %s from %s", status.Status, http.StatusText(status.Status), status.URL)
 		if status.Body == "" {
@@ -64,22 +64,28 @@ func Cause(err error) string {
 	return err.Error()
 }
 
-// whyRefused explains a 401 or 403 response from an indexer, in the form "cause: remedy".
-func whyRefused(err error) string {
-	var status *api.StatusError
+// Denial explains why an indexer denies the assigner access.
+type Denial struct{ Cause, Remedy string }
+
+// denialOf explains a 401 or 403 response from an indexer.
+func denialOf(err error) Denial {
+	status, _ := errors.AsType[*api.StatusError](err)
 	switch {
 	case errors.Is(err, admin.ErrForbidden):
-		return "the assigner's token has only viewer rights: set token-file in the indexer's pool line to a file with an operator's token"
-	case !errors.As(err, &status), strings.Contains(status.Body, admin.ErrUnauthorized.Error()):
-		return "it rejects the assigner's token: set token-file in its pool line to a copy of the token from the indexer's " +
-			"--admin-token-file"
-	case strings.Contains(status.Body, localuser.ErrOtherUser.Error()):
-		return "it accepts only its own user: start it with --admin-token-file and add token-file to its pool line, " +
-			"or run both daemons as the same user"
-	case strings.Contains(status.Body, "answers only to localhost"):
-		return "it accepts only requests for localhost: start it with --admin-token-file and add token-file to its pool line. " +
-			"If the indexer is on this machine, you can use 127.0.0.1 in that line instead"
+		return Denial{"the assigner's token has only viewer rights",
+			"set token-file in the indexer's pool line to a file with an operator's token"}
+	case status == nil, status.Kind == httpheader.KindUnauthorized:
+		return Denial{"it rejects the assigner's token",
+			"set token-file in its pool line to a copy of the token from the indexer's --admin-token-file"}
+	case status.Kind == httpheader.KindOtherUser:
+		return Denial{"it accepts only its own user",
+			"start it with --admin-token-file and add token-file to its pool line, or run both daemons as the same user"}
+	case status.Kind == httpheader.KindNotLocalhost:
+		return Denial{"it accepts only requests for localhost", "start it with --admin-token-file and add token-file to its pool line. " +
+			"If the indexer is on this machine, you can use 127.0.0.1 in that line instead"}
 	}
-	return fmt.Sprintf("a proxy or firewall in front of the indexer responds with %d %s: allow the assigner to access %s",
-		status.Status, http.StatusText(status.Status), status.URL)
+	return Denial{
+		fmt.Sprintf("a proxy or firewall in front of the indexer responds with %d %s", status.Status, http.StatusText(status.Status)),
+		"allow the assigner to access " + status.URL,
+	}
 }

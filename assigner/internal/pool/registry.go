@@ -155,6 +155,9 @@ func (reg *Registry) snapshot(n *Member, now time.Time) Seen {
 	switch {
 	case n.poll.err != nil:
 		s.Error = n.poll.err.Error()
+		if s.State == StateRefusing {
+			s.Denial = denialOf(n.poll.err)
+		}
 	case n.unwritable() && s.State != StateCrashing:
 		s.Error = unwritableText
 	case s.State == StateCrashing || s.State == StateLost:

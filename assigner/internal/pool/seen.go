@@ -31,6 +31,7 @@ type Seen struct {
 	// Missing is true if the member is down, restarting, unwritable or in a crash loop.
 	Missing bool
 	Error   string    // why it is unhealthy; empty if it is healthy
+	Denial  Denial    // set in StateRefusing
 	Failing time.Time // when its polls started to fail; zero if the last one succeeded
 	ReadAt  time.Time // end of the last successful poll
 	LostAt  time.Time // when its publishers were or will be reassigned; zero if it is healthy

@@ -3,6 +3,7 @@ package intake
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/signpost-index/signpost/announce/message"
@@ -27,7 +28,8 @@ func (in *Receiver) Probe(ctx context.Context, a message.Announce) (any, error) 
 	verdict := in.cfg.Client.Probe(ctx, a.Publisher)
 	in.probeLimits.refund(ctx, a.Publisher, verdict)
 	if remarks := in.probeRemarks(a, verdict); len(remarks) > 0 {
-		if !strings.HasPrefix(verdict.Summary, "all is well") {
+		isFaulty := func(at ipnihttp.AddressVerdict) bool { return !at.OK || at.Head != verdict.Head }
+		if slices.ContainsFunc(verdict.Addresses, isFaulty) {
 			remarks = append(remarks, verdict.Summary)
 		}
 		verdict.Summary = strings.Join(remarks, "; ")

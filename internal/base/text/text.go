@@ -79,12 +79,9 @@ func Some[T any](list []T, limit int, separator string) string {
 }
 
 var (
-	// locationPattern matches a URL, path or ID that shows where an operation failed. This and the following patterns
+	// locationPattern matches a URL, path or ID that shows where an operation failed. This and the following pattern
 	// apply to one layer of a wrapped error, which is the text between two colons.
 	locationPattern = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
-	// requestPattern matches a layer of a wrapped error that consists of an optional operation and a URL or file path.
-	// It captures the URL's scheme and host, or the file path.
-	requestPattern = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
 	// stepPattern matches a layer of a wrapped error that only names a step of a request, without describing the
 	// problem.
 	stepPattern = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|` +
@@ -94,6 +91,9 @@ var (
 // Cause shortens an error message to one sentence that starts with the root cause. For example, "fetch head of X: head
 // of X: fetch: Get URL: dial tcp ADDRESS: connect: connection refused" becomes "connection refused (URL)". Each line of
 // a joined error is shortened separately, and the results are separated by semicolons.
+//
+// Cause is for displaying errors that exist only as text, such as a publisher's last error in the store. It merely omits layers,
+// so a layer that it does not recognize makes the result longer. Use [Brief] for an error value.
 func Cause(err string) string {
 	var causes []string
 	for line := range strings.Lines(err) {
@@ -102,26 +102,6 @@ func Cause(err string) string {
 		}
 	}
 	return strings.Join(causes, "; ")
-}
-
-// Once removes redundant layers, which are the parts between colons, from each line of an error message. A layer is
-// redundant if it only names a step of a request, or repeats a server or file from earlier in the line. The last layer
-// is always kept.
-func Once(err string) string {
-	lines := strings.Split(err, "\n")
-	for i, line := range lines {
-		layers := strings.Split(line, ": ")
-		kept := layers[:0:0]
-		for n, l := range layers {
-			at := requestPattern.FindStringSubmatch(l)
-			known := at != nil && slices.ContainsFunc(kept, func(k string) bool { return strings.Contains(k, at[1]) })
-			if n == len(layers)-1 || !known && !stepPattern.MatchString(l) {
-				kept = append(kept, l)
-			}
-		}
-		lines[i] = strings.Join(kept, ": ")
-	}
-	return strings.Join(lines, "\n")
 }
 
 func cause(err string) string {

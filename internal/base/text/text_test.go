@@ -34,18 +34,6 @@ func TestErrorsStartWithCause(t *testing.T) {
 	}
 }
 
-func TestErrorsDoNotRepeatThemselves(t *testing.T) {
-	for in, want := range map[string]string{
-		"publish ./s2: publish ./s2: no such file": "publish ./s2: no such file",
-		"ask http://a:3004: unavailable: Get \"http://a:3004/signpost/v1/pool\": dial tcp 127.0.0.1:3004: connect: connection refused; is it running?": "ask http://a:3004: connection refused; is it running?",
-		"--listen: listen tcp :3001: bind: address already in use":                                                                                     "--listen: listen tcp :3001: bind: address already in use",
-		"Get \"http://a:1/x\": EOF":                                   "Get \"http://a:1/x\": EOF",
-		"restore: open /tmp/none: stat /tmp/none: no such file\nb: c": "restore: open /tmp/none: no such file\nb: c",
-	} {
-		check(t, Once, in, want)
-	}
-}
-
 func TestShortIDsKeepTheirEnds(t *testing.T) {
 	check(t, Short, "ad "+ad+" of "+id+", from http://a:3, is applied", "ad bagu…razjiq of 12D3…9HyQ6X, from http://a:3, is applied")
 	check(t, Short, "12D3…9HyQ6X is short", "12D3…9HyQ6X is short")

@@ -7,39 +7,15 @@ package rejected
 
 import (
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/internal/base/userinput"
 )
 
 // ByPolicy stands for all advertisements that the policy had rejected and now allows, in the list of advertisements of a
 // reprocessing request. It is not the CID of any advertisement.
 var ByPolicy = cid.NewCidV1(cid.Raw, []byte("\x00\x06policy")) // an identity multihash
-
-// NoContent ends the stored reason of a rejected removal or metadata update.
-const NoContent = " (it adds no content)"
-
-// GivenUp and Skipped start the stored reasons of advertisements whose blocks the indexer could not fetch. It gave up on them
-// automatically, or at an operator's request.
-const (
-	GivenUp = "given up after "
-	Skipped = "skipped on request: "
-)
-
-// Entries is part of the stored reason of a failure that concerns an advertisement's entries, and not the advertisement itself.
-const Entries = "entries: "
-
-// ConcernsEntries reports whether the stored reason of a failure contains Entries. The advertisement is then known not to be a removal.
-func ConcernsEntries(reason string) bool { return strings.Contains(reason, Entries) }
-
-// WasGivenUp reports whether a stored reason starts with GivenUp or Skipped. The advertisement may be valid.
-func WasGivenUp(reason string) bool {
-	return strings.HasPrefix(reason, GivenUp) || strings.HasPrefix(reason, Skipped)
-}
 
 // Cause is a class of rejections.
 type Cause struct {
@@ -49,27 +25,6 @@ type Cause struct {
 	Actor, Provider peer.ID
 	IsSigner        bool // Actor is the signer
 	NoContent       bool // the advertisements are removals or metadata updates
-}
-
-// CauseOf classifies the reason in a ledger entry. The texts that it matches are stored on disk, and must not change.
-func CauseOf(reason string) (c Cause) {
-	reason, c.NoContent = strings.CutSuffix(reason, NoContent)
-	rest, ok := strings.CutPrefix(reason, "signed by ")
-	isSigner := ok
-	if !ok {
-		rest, ok = strings.CutPrefix(reason, "published by ")
-	}
-	if !ok {
-		return c
-	}
-	actorText, providerText, _ := strings.Cut(rest, ", which may not publish for provider ")
-	actor, actorErr := userinput.StoredPeerID(actorText)
-	provider, providerErr := userinput.StoredPeerID(providerText)
-	if actorErr == nil && providerErr == nil {
-		c.Policy, c.Actor, c.Provider = true, actor, provider
-		c.IsSigner = isSigner
-	}
-	return c
 }
 
 // Lifted reports whether the policy caused the rejections in a publisher's chain, and is known to allow them now.

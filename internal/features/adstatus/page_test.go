@@ -21,7 +21,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/content/rejected"
 )
 
 // one is a Finder with a single provider, which has a single CID.
@@ -194,20 +193,6 @@ func TestPageOpensWhileIndexerHangs(t *testing.T) {
 type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
-
-// TestRefusalsAreRecognised checks that each phrase in refusalRemedies occurs in the indexer's rejection messages. The page searches a
-// rejection message for these phrases to choose a remedy.
-func TestRefusalsAreRecognised(t *testing.T) {
-	code, err := os.ReadFile("../../../ingest/apply.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, r := range refusalRemedies {
-		if !strings.Contains(string(code)+rejected.GivenUp, r.words) {
-			t.Errorf("no advertisement is refused with %q", r.words)
-		}
-	}
-}
 
 // TestPageHasRemedyForEachProblem checks that the page has a remedy for every problem that a probe can report.
 func TestPageHasRemedyForEachProblem(t *testing.T) {

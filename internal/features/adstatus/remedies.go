@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/content/rejected"
 )
 
 // remedies maps each kind of problem to advice for the publisher.
@@ -41,18 +42,15 @@ var remedies = map[string]string{
 	"connection-failed": "The connection was interrupted. Check the publisher, and any proxy or firewall in front of it.",
 }
 
-// refusalRemedies holds advice for rejected advertisements, selected by a substring of the rejection reason.
-var refusalRemedies = []struct{ words, remedy string }{
-	{"may not publish for", "Publish with the provider's own key, or ask the operator of the pool."},
-	{"verify: ", "Publish the content again, with the key of the provider."},
-	{"given up after", "The publisher's server lacked the entries. Restore its datastore, or publish the content again."},
-}
-
+// refusalRemedy returns advice for an advertisement that was rejected with the given stored reason.
 func refusalRemedy(reason string) string {
-	for _, r := range refusalRemedies {
-		if strings.Contains(reason, r.words) {
-			return r.remedy
-		}
+	switch {
+	case rejected.ConcernsPolicy(reason):
+		return "Publish with the provider's own key, or ask the operator of the pool."
+	case rejected.ConcernsSignature(reason):
+		return "Publish the content again, with the key of the provider."
+	case rejected.WasGivenUp(reason) && !rejected.WasSkipped(reason):
+		return "The publisher's server lacked the entries. Restore its datastore, or publish the content again."
 	}
 	return "Correct the cause and publish the content again, or ask the operator of the pool to retry the advertisement."
 }

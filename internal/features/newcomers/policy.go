@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 // This file decides who is tried first, who is refused, and who is forgotten.
@@ -46,6 +47,7 @@ var ErrCrowded = &message.UnavailableError{
 	Text: "announce refused: too many new publishers at the announced address have not served an advertisement: " +
 		"check that the address is reachable, keep the publisher's key across restarts, and announce again later",
 	RetryAfter: RetryAfter,
+	Kind:       httpheader.KindCrowded,
 }
 
 func (r *Roster) crowded() bool { return len(r.members) > Room }

@@ -15,6 +15,8 @@ import (
 	"slices"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 	maxRemembered = 256
 )
 
-// ErrOtherUser is the cause of all refusals. Its text is also the start of the body of a refusal.
+// ErrOtherUser is the cause of all refusals.
 var ErrOtherUser = errors.New("this address answers only to the user who owns the data")
 
 var errNoSocket = errors.New("no process on this machine has the connection")
@@ -72,6 +74,7 @@ func (u *Users) Check(r *http.Request) error {
 func (u *Users) Guard(h http.Handler, remedy string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := u.Check(r); err != nil {
+			w.Header().Set(httpheader.ErrorKind, httpheader.KindOtherUser)
 			http.Error(w, err.Error()+": "+remedy, http.StatusForbidden)
 			return
 		}

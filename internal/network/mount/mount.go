@@ -16,9 +16,6 @@ const VacantHeader = "X-Signpost-Vacant"
 // PublicHeader is set in a request that a member passes on from its public port, so that the request does not get the member's rights.
 const PublicHeader = "X-Signpost-Public"
 
-// NoAssigner is the body of such a response at the place of an assigner, for clients that do not see the header.
-const NoAssigner = "no assigner is running on this machine"
-
 // Listener is a listener that takes a handler instead of returning connections.
 type Listener interface {
 	net.Listener

@@ -37,7 +37,7 @@ func (m *Member) IndexerIsServing() bool {
 
 // serve serves the pool port until Close.
 func (m *Member) serve(ctx context.Context) {
-	const noIndexer, noAssigner = "no indexer is running on this machine", mount.NoAssigner
+	const noIndexer, noAssigner = "no indexer is running on this machine", "no assigner is running on this machine"
 	addr := m.cfg.Listener.Addr()
 	m.points = map[Service]*mount.Point{
 		Admin: mount.NewPoint(addr, noIndexer), Find: mount.NewPoint(addr, noIndexer), Ingest: mount.NewPoint(addr, noIndexer),

@@ -21,13 +21,13 @@ import (
 func File(name string) (*Conversion, error) {
 	raw, err := userinput.ReadFile(name, storetheindex.MaxConfigBytes)
 	if err != nil {
-		return nil, settings.Misused("%v", err)
+		return nil, settings.Misused("%w", err)
 	}
 	var tree map[string]any
 	treeErr := json.Unmarshal(raw, &tree)
 	cfg, err := storetheindex.ParseConfig(raw)
 	if err != nil || treeErr != nil {
-		return nil, settings.Misused("%s: %v; want the JSON configuration of storetheindex or its assigner", name, cmp.Or(treeErr, err))
+		return nil, settings.Misused("%s: %w; want the JSON configuration of storetheindex or its assigner", name, cmp.Or(treeErr, err))
 	}
 	known, isAssigner := false, false
 	for key := range tree {

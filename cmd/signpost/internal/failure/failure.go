@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os/user"
 	"strings"
 	"syscall"
@@ -40,22 +41,22 @@ func Report(err error, setup advice.Setup, stderr io.Writer) int {
 	return DefaultCode
 }
 
-// Text formats err for users. If the error contains a self-contained message from a server, Text omits the
+// Text formats err for users. If a server has named the kind of the error, its message is self-contained, and Text omits the
 // request and the HTTP status. It adds hints for common TLS and permission errors.
 func Text(err error) string {
 	said := plainMessage(err)
-	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
+	if status, ok := errors.AsType[*api.StatusError](err); ok && status.Kind != "" {
 		said = strings.Replace(said, status.Error(), status.Body, 1)
 	}
-	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
+	if refused, ok := errors.AsType[*message.StatusError](err); ok && refused.Kind != "" {
 		said = strings.Replace(said, refused.Error(), api.PlainText(refused.Body, 0), 1)
 	}
-	said = settings.HideSecrets(text.Once(said))
-	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
+	said = settings.HideSecrets(said)
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		said += "; if you trust that certificate authority, give its certificate with --" + cliflag.TLSRoots
 	}
-	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
-		if !strings.Contains(said, "bind: ") {
+	if errors.Is(err, syscall.EACCES) { // a service often runs as a different user
+		if _, isNetwork := errors.AsType[*net.OpError](err); !isNetwork {
 			said += "; if sudo has left files of root in a data directory, give them back with chown -R"
 		}
 		if u, err := user.Current(); err == nil {
@@ -70,7 +71,7 @@ func Text(err error) string {
 func plainMessage(err error) string {
 	said := err.Error()
 	if !strings.Contains(said, "\n") {
-		return said
+		return text.Brief(err)
 	}
 	switch wrapper := err.(type) {
 	case interface{ Unwrap() []error }:
@@ -88,7 +89,7 @@ func plainMessage(err error) string {
 			}
 		}
 	}
-	return oneLine(said)
+	return oneLine(text.Brief(err))
 }
 
 func oneLine(s string) string { return strings.ReplaceAll(s, "\n", " ") }

@@ -19,7 +19,7 @@ func TestPermissionErrorNamesUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = settings.Misused("--%s: %v", cliflag.IndexSecret, &os.PathError{Op: "open", Path: "/etc/signpost/index-secret", Err: syscall.EACCES})
+	err = settings.Misused("--%s: %w", cliflag.IndexSecret, &os.PathError{Op: "open", Path: "/etc/signpost/index-secret", Err: syscall.EACCES})
 	if got := Text(err); !strings.HasSuffix(got, "as user "+u.Username) {
 		t.Error(got)
 	}

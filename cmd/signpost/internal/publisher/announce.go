@@ -18,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 )
@@ -133,8 +132,7 @@ func ExplainAnnounceError(to string, err error) error {
 	case errors.Is(err, redirect.ErrElsewhere):
 		return fmt.Errorf("not announced: %w", err)
 	case !errors.As(err, &status):
-		return fmt.Errorf("not announced: %s; is an assigner or indexer running there? signpost serve accepts announces at port 3000",
-			text.Cause(err.Error()))
+		return fmt.Errorf("not announced: %w; is an assigner or indexer running there? signpost serve accepts announces at port 3000", err)
 	case status.Code == http.StatusNotFound || status.Code == http.StatusMethodNotAllowed:
 		return fmt.Errorf(
 			"not announced: %s does not accept announces; give the URL of an assigner (port 3001), or of an indexer's --%s",

@@ -121,7 +121,7 @@ func (w *IndexWatch) tryLookUp(
 // address that clients can use.
 func whyNotFound(key multihash.Multihash, query selection.Query, batch find.Batch, err error) error {
 	if err != nil {
-		return fmt.Errorf("%w: %s", errInconclusive, text.Cause(err.Error()))
+		return fmt.Errorf("%w: %s", errInconclusive, text.Brief(err))
 	}
 	isKey := func(other multihash.Multihash) bool { return string(other) == string(key) }
 	isOwn := func(r find.ProviderResult) bool { return r.Provider.ID == query.Provider } // a server may ignore the query

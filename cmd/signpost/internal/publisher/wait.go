@@ -68,7 +68,7 @@ func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexW
 		hc := uncached(hc)
 		client, err := find.NewClient(strings.TrimSpace(url), hc)
 		if err != nil {
-			return nil, settings.Misused("--%s: %v", cliflag.Find, err)
+			return nil, settings.Misused("--%s: %w", cliflag.Find, err)
 		}
 		url = userinput.URL(url)
 		all = append(all, &IndexWatch{
@@ -130,7 +130,7 @@ func (w *IndexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 		return nil, fmt.Errorf("clients do not find this provider at %s: %w", w.Client, denied)
 	}
 	if info == nil && !errors.Is(err, find.ErrNotFound) {
-		return nil, fmt.Errorf("--%s %s did not report the status: %s", cliflag.Find, w.Client, text.Cause(err.Error()))
+		return nil, fmt.Errorf("--%s %s did not report the status: %w", cliflag.Find, w.Client, err)
 	}
 	return info, nil
 }

@@ -32,7 +32,7 @@ func CheckGiven(c *cli.Context, args []string) error {
 				return Misused("--%s needs a value, but %s follows it", name, strings.SplitN(value, "=", 2)[0])
 			}
 			if err := checkLiteral(f, value, fromCommandLine); err != nil {
-				return Misused("--%s: %v", name, err)
+				return Misused("--%s: %w", name, err)
 			}
 		}
 		if err := checkRepetition(c.App.ErrWriter, f, values); err != nil {

@@ -76,7 +76,7 @@ type fileValue struct {
 func (rs Roles) ReadFile(path string) (*File, error) {
 	raw, text, err := readText(path)
 	if err != nil {
-		return nil, Misused("--%s: %v", FlagConfig, err)
+		return nil, Misused("--%s: %w", FlagConfig, err)
 	}
 	roots, err := parseDocuments(text)
 	if err != nil {

@@ -66,7 +66,7 @@ func checkVariable(f cli.Flag) error {
 		return nil
 	}
 	if err := checkLiteral(f, os.Getenv(name), fromEnvironment); err != nil {
-		return Misused("%s: %v", name, err)
+		return Misused("%s: %w", name, err)
 	}
 	return nil
 }

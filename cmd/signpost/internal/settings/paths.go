@@ -31,7 +31,7 @@ func ExpandPaths(c *cli.Context) error {
 	for _, f := range c.Command.Flags {
 		if pathPlaceholder.MatchString(usageOf(f)) {
 			if err := expandFlag(c, f); err != nil {
-				return Misused("--%s: %v", f.Names()[0], err)
+				return Misused("--%s: %w", f.Names()[0], err)
 			}
 		}
 	}
