@@ -11,6 +11,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -138,7 +139,7 @@ func TestParseMultihash(t *testing.T) {
 			t.Errorf("%s: got %v, %v", s, mh, err)
 		}
 	}
-	for _, s := range []string{"", "zzz", "multihash", hexText[2:], hexText + "00", hexText[:66], "0", strings.Repeat("1", maxText+1), strings.Repeat("00", maxText)} {
+	for _, s := range []string{"", "zzz", "multihash", hexText[2:], hexText + "00", hexText[:66], "0", strings.Repeat("1", userinput.MaxKeyText+1), strings.Repeat("00", userinput.MaxKeyText)} {
 		if mh, err := ParseMultihash(s); err == nil {
 			t.Errorf("%q: got %v, want an error", s, mh)
 		}
@@ -157,7 +158,7 @@ func FuzzParseMultihash(f *testing.F) {
 			return
 		}
 		again, err := ParseMultihash(mh.B58String())
-		if len(mh) < maxText/2 && (err != nil || again.HexString() != mh.HexString()) {
+		if len(mh) < userinput.MaxKeyText/2 && (err != nil || again.HexString() != mh.HexString()) {
 			t.Fatalf("%q is %s, in base58 %s, %v", s, mh, again, err)
 		}
 	})

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/base/userinput"
 	"github.com/signpost-index/signpost/internal/base/webui"
 )
 
@@ -282,10 +283,10 @@ func TestHandlerRejectsInvalidRequests(t *testing.T) {
 		frontendText string
 	}{
 		{name: "CID without path", path: "/cid/", indexer: 400, indexerText: "invalid cid: ", frontend: 400, frontendText: "invalid cid: invalid cid: "},
-		{name: "CID too long", path: "/cid/b" + strings.Repeat("a", maxText), indexer: 400, indexerText: "invalid cid: too long", frontend: 400, frontendText: "invalid cid: "},
-		{name: "multihash too long", path: "/multihash/" + strings.Repeat("1", maxText+1), indexer: 400, indexerText: "find: input is not", frontend: 400, frontendText: "invalid multihash: input"},
+		{name: "CID too long", path: "/cid/b" + strings.Repeat("a", userinput.MaxKeyText), indexer: 400, indexerText: "invalid cid: too long", frontend: 400, frontendText: "invalid cid: "},
+		{name: "multihash too long", path: "/multihash/" + strings.Repeat("1", userinput.MaxKeyText+1), indexer: 400, indexerText: "find: input is not", frontend: 400, frontendText: "invalid multihash: input"},
 		{name: "zero-length digest", path: "/cid/bafkqaaa", indexer: 200, indexerText: "{", frontend: 400, frontendText: "bad multihash: zero-length digest"},
-		{name: "peer ID too long", path: "/providers/" + strings.Repeat("1", maxText+1), indexer: 400, indexerText: "cannot decode provider id: ", frontend: 400, frontendText: "cannot decode provider id: "},
+		{name: "peer ID too long", path: "/providers/" + strings.Repeat("1", userinput.MaxKeyText+1), indexer: 400, indexerText: "cannot decode provider id: ", frontend: 400, frontendText: "cannot decode provider id: "},
 		{name: "no peer ID", path: "/providers/", indexer: 400, indexerText: "cannot decode provider id: ", frontend: 400, frontendText: "cannot decode provider id: "},
 		{name: "providers as NDJSON", path: "/providers", accept: "application/x-ndjson", indexer: 406, indexerText: "accept: application/json, */*", frontend: 200, frontendText: "[]"},
 		{name: "stats as nonsense", path: "/stats", accept: "a b", indexer: 406, indexerText: "invalid accept header: mime: ", frontend: 200, frontendText: "{"},

@@ -32,11 +32,6 @@ func ParseMultihash(s string) (multihash.Multihash, error) {
 	if err := userinput.CheckLength(len(s), userinput.MaxKeyText, "characters"); err != nil {
 		return nil, fmt.Errorf("%w: %w", errBadMultihash, err)
 	}
-	if b := decodeShortBase58(s); b != nil {
-		if mh, err := multihash.Cast(b); err == nil {
-			return mh, nil
-		}
-	}
 	if mh, err := userinput.Base58Multihash(s); err == nil {
 		return mh, nil
 	}

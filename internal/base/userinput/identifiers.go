@@ -8,6 +8,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/mr-tron/base58"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/multiformats/go-multihash"
 )
@@ -111,7 +112,11 @@ func Base58Multihash(text string) (multihash.Multihash, error) {
 	if err := CheckLength(len(text), MaxKeyText, "characters"); err != nil {
 		return nil, fmt.Errorf("multihash is %w", err)
 	}
-	return multihash.FromB58String(text)
+	b, err := base58.Decode(text) // multihash.FromB58String uses a much slower decoder
+	if err != nil {
+		return nil, err
+	}
+	return multihash.Cast(b)
 }
 
 // MultihashFromBytes parses a binary multihash. The result aliases b.
