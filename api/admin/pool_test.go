@@ -174,6 +174,7 @@ func TestPoolFilesAreReadInAnyTextFormat(t *testing.T) {
 			"CR":                  strings.ReplaceAll(text, "\n", "\r"),
 			"non-breaking spaces": strings.ReplaceAll(text, " ", "\u00a0"),
 			"tabs":                strings.ReplaceAll(text, " ", "\t"),
+			"UTF-16":              "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00",
 			"spaces at the end":   strings.ReplaceAll(text, "\n", " \n"),
 			"capitals":            strings.NewReplacer("find=", "Find=", "standby", "Standby", "operator", "OPERATOR", "token=", "Token=").Replace(text),
 		} {
@@ -185,9 +186,6 @@ func TestPoolFilesAreReadInAnyTextFormat(t *testing.T) {
 			if err != nil || !reflect.DeepEqual(got, want) {
 				t.Errorf("%s, %.20q: got %v, %v, want %v", name, text, got, err, want)
 			}
-		}
-		if _, err := read(callersFile(t, "\xff\xfe"+strings.Join(strings.Split(text, ""), "\x00")+"\x00")); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
-			t.Errorf("UTF-16, %.20q: %v", text, err)
 		}
 	}
 }

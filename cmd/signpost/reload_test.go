@@ -90,7 +90,7 @@ func TestReloadIgnoresInvalidFile(t *testing.T) {
 		"indexer:\n  data: d\n  topic: b\n  freeze-at: 101\n":          "give a percentage above 0",
 		"indexer:\n  data: d\n  topic: b\n  freeze-at: lots\n":         "FILE:4: indexer.freeze-at",
 		"indexer:\n  topic: b\n":                                       "--data is required",
-		"indexer:\n  topic: b\n  data: [\n":                            "FILE, near line ",
+		"indexer:\n  topic: b\n  data: [\n":                            "FILE: yaml: line ",
 		"indexer:\n  data: d\n  topic: b\nfrontend:\n  no-such-key: 1": "FILE:5: unknown key",
 	} {
 		got := x.with(text)

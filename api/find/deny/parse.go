@@ -78,7 +78,7 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	}
 	limited := &io.LimitedReader{R: r, N: limits.bytes + 1}
 	hash := sha256.New()
-	lines := bufio.NewScanner(io.TeeReader(limited, hash))
+	lines := bufio.NewScanner(userinput.Decode(io.TeeReader(limited, hash)))
 	lines.Split(scanLines)
 	lines.Buffer(make([]byte, 0, maxEntry), maxLine+2)
 	// headerErr holds the parse error of a line that may start a YAML header. The error is discarded if the header ends before the
@@ -88,14 +88,10 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	for lines.Scan() {
 		n++
 		read += len(lines.Bytes())
-		line, err := userinput.Clean(lines.Bytes())
-		if err != nil {
-			return nil, fmt.Errorf(":%d: %w", n, err)
-		}
 		if headerErr != nil && read-from > maxHeader {
 			return nil, headerErr
 		}
-		text := strings.TrimRight(string(line), " \n")
+		text := strings.TrimRight(string(userinput.Clean(lines.Bytes())), " \n")
 		if text == headerEnd {
 			headerErr = nil
 			continue
@@ -103,7 +99,7 @@ func parse(r io.Reader, limits limits) (*set, error) {
 		if err := checkVersion(text); err != nil {
 			return nil, fmt.Errorf(":%d: %w", n, err)
 		}
-		err = p.parseLine(n, strings.TrimSpace(text))
+		err := p.parseLine(n, strings.TrimSpace(text))
 		isEntry := err == nil && text != "" && text[0] != ' ' && text[0] != '#'
 		if isEntry && headerErr != nil {
 			return nil, headerErr

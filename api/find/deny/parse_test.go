@@ -231,16 +231,13 @@ func TestParseAcceptsAnyTextFormat(t *testing.T) {
 		"non-breaking spaces": strings.ReplaceAll(text, " ", "\u00a0"),
 		"tabs":                strings.ReplaceAll(text, " ", "\t"),
 		"capitals":            strings.ReplaceAll(text, "provider", "Provider"),
+		"UTF-16":              "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00",
 		"no last line end":    strings.TrimSuffix(text, "\n"),
 	} {
 		got := parsed(t, saved)
 		if got.counts() != want.counts() || !slices.Equal(got.reasons, want.reasons) || got.matchKey(mhOf("a")) == nil {
 			t.Errorf("%s: %v, %q; want %v, %q", name, got.counts(), got.reasons, want.counts(), want.reasons)
 		}
-	}
-	wide := "\xff\xfe" + strings.Join(strings.Split(text, ""), "\x00") + "\x00"
-	if _, err := parse(strings.NewReader(wide), fileLimits); err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
-		t.Errorf("UTF-16: %v", err)
 	}
 }
 

@@ -295,7 +295,6 @@ func TestIntentsFileIsRejectedIfHostile(t *testing.T) {
 		"late policy":        {head + "except " + id + "\npolicy deny", "line 3: policy: the policy line must come before"},
 		"long line":          {head + strings.Repeat("x", MaxLine+1), "line 2: longer than"},
 		"binary":             {"\xff\x01\x00", "line 1:"},
-		"UTF-16":             {"\xff\xfe#\x00 \x00", "save it as UTF-8"},
 		"long peer ID":       {head + "drain " + strings.Repeat("1", 512+1), "want a peer ID: failed to parse peer ID: too long"},
 		"remove of none":     {head + "remove since=2026-01-01T00:00:00Z", "line 2: remove:"},
 		"proposal of nobody": {head + "proposal k3 ask=x since=2026-01-01T00:00:00Z", "line 2: proposal: want an ID"},

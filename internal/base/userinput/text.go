@@ -5,18 +5,18 @@ package userinput
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"net/netip"
 	"os"
 	"slices"
 	"strings"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-var errUTF16 = errors.New("it is UTF-16 or binary: save it as UTF-8")
-
-// ReadFile reads a text file and normalizes it with [Clean]. It fails if the file is larger than limit bytes. Its
+// ReadFile reads a text file and normalizes it like [ReadAll]. It fails if the file is larger than limit bytes. Its
 // errors include the path.
 func ReadFile(path string, limit int64) ([]byte, error) {
 	f, err := os.Open(path)
@@ -31,7 +31,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	return text, nil
 }
 
-// ReadAll reads all of r and normalizes it with [Clean]. It fails if there are more than limit bytes.
+// ReadAll reads all of r and normalizes it with [Decode] and [Clean]. It fails if there are more than limit bytes.
 func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	text, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(text)) > limit {
@@ -40,22 +40,19 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return Clean(text)
+	text, err = io.ReadAll(Decode(bytes.NewReader(text)))
+	return Clean(text), err
 }
+
+// Decode converts text that starts with a byte-order mark to UTF-8 without that mark. It leaves other text unchanged.
+func Decode(r io.Reader) io.Reader { return transform.NewReader(r, unicode.BOMOverride(transform.Nop)) }
 
 // whitespaceReplacer normalizes the line endings and whitespace that different editors write.
-var whitespaceReplacer = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", " ")
+var whitespaceReplacer = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", " ", "\ufeff", "")
 
-// Clean removes a UTF-8 byte-order mark, converts line endings to LF, and replaces tabs and non-breaking spaces with
-// spaces. It returns an error for UTF-16 text.
-func Clean(text []byte) ([]byte, error) {
-	// UTF-16 text starts with a byte-order mark, or has a zero in its first two bytes if it starts with ASCII.
-	if len(text) > 1 && (text[0] == 0 || text[1] == 0) || bytes.HasPrefix(text, []byte{0xff, 0xfe}) ||
-		bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
-		return nil, errUTF16
-	}
-	return []byte(whitespaceReplacer.Replace(strings.TrimPrefix(string(text), "\ufeff"))), nil
-}
+// Clean converts line endings to LF, and replaces tabs and non-breaking spaces with spaces. It also removes the byte-order marks that
+// remain where files were concatenated.
+func Clean(text []byte) []byte { return []byte(whitespaceReplacer.Replace(string(text))) }
 
 // Words splits a line into words and drops any comment. A # starts a comment only at the start of a word.
 func Words(line string) []string {

@@ -22,7 +22,18 @@ var saved = map[string]string{
 	"CR":                  strings.ReplaceAll(clean, "\n", "\r"),
 	"non-breaking spaces": strings.ReplaceAll(clean, " ", "\u00a0"),
 	"tabs":                strings.ReplaceAll(clean, " ", "\t"),
+	"UTF-16LE":            toUTF16(binary.LittleEndian, clean),
+	"UTF-16BE":            toUTF16(binary.BigEndian, clean),
 	"all of them":         "\ufeff" + strings.NewReplacer("\n", "\r\n", "  ", "\t\u00a0").Replace(clean),
+}
+
+// toUTF16 encodes text with a byte-order mark.
+func toUTF16(order binary.AppendByteOrder, text string) string {
+	var b []byte
+	for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+		b = order.AppendUint16(b, unit)
+	}
+	return string(b)
 }
 
 func TestTextIsNormalized(t *testing.T) {
@@ -39,20 +50,6 @@ func TestTextIsNormalized(t *testing.T) {
 				t.Errorf("file over the limit: %v", err)
 			}
 		})
-	}
-}
-
-func TestUTF16IsRefusedByName(t *testing.T) {
-	for _, mark := range []string{"", "\ufeff"} {
-		for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
-			var text []byte
-			for _, unit := range utf16.Encode([]rune(mark + "find=a")) {
-				text = order.AppendUint16(text, unit)
-			}
-			if got, err := userinput.Clean(text); len(got) > 0 || err == nil || !strings.Contains(err.Error(), "save it as UTF-8") {
-				t.Errorf("%v with mark %q: got %q, %v", order, mark, got, err)
-			}
-		}
 	}
 }
 

@@ -114,7 +114,7 @@ func spoolCIDs(spool io.Writer, file string, stdin io.Reader) error {
 // usually means that the command that should have printed it has failed.
 func copyCIDs(w io.Writer, r io.Reader, maxLines int) error {
 	out := bufio.NewWriter(w)
-	lines := bufio.NewScanner(r)
+	lines := bufio.NewScanner(userinput.Decode(r))
 	lines.Buffer(nil, maxCIDLineBytes+len("\r\n"))
 	lines.Split(scanAnyLines)
 	line, count := 0, 0
@@ -163,10 +163,7 @@ var unpinnedStatuses = []string{"queued", "pinning", "failed"}
 // parseCIDLine returns the multihashes to advertise for one line of a list. It omits identity multihashes, because they
 // contain their block.
 func parseCIDLine(line []byte) (hashes []multihash.Multihash, err error) {
-	if line, err = userinput.Clean(line); err != nil {
-		return nil, err
-	}
-	words := userinput.Words(string(line))
+	words := userinput.Words(string(userinput.Clean(line)))
 	switch {
 	case len(words) >= 2 && slices.Contains(pinTypes, words[1]):
 		words = words[:1]

@@ -62,7 +62,7 @@ func TestCIDListRejectsInvalidInput(t *testing.T) {
 		{"/ipfs/$A/photo.jpg\n", "a path below a CID"},
 		{"12D3KooWGBQWXP5ozntxe3GfzV2Su5zhVJjWScznAcGCCYsVxwNK\n", "a peer ID"},
 		{cid.NewCidV1(cid.Raw, long).String(), "line 1: the digest has 129 bytes"},
-		{"\xff\xfeQ\x00m\x00", "line 1: it is UTF-16"},
+		{"\xff\xfeQ\x00m\x00", `line 1: "Qm"`},
 		{"$A\n" + strings.Repeat("x", 2*maxCIDLineBytes), "line 2 is longer than 4096 bytes"},
 		{strings.Repeat("$A\n", 6), "more than 5 lines"},
 	} {

@@ -71,16 +71,20 @@ type fileValue struct {
 	shownAsDefault bool
 }
 
+// syntaxRemedy follows an error of the YAML parser, which often reports the first line of the enclosing section.
+const syntaxRemedy = `the mistake may be in a later line: indent with spaces only, quote strings that begin with [ { * & ! | > % @ ` +
+	`or contain ": ", and save the file as UTF-8`
+
 // ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose
 // sections are combined. The error lists the first problems, each with its line.
 func (rs Roles) ReadFile(path string) (*File, error) {
-	raw, text, err := readText(path)
+	text, err := userinput.ReadFile(path, MaxFileBytes)
 	if err != nil {
 		return nil, Misused("--%s: %w", FlagConfig, err)
 	}
 	roots, err := parseDocuments(text)
 	if err != nil {
-		return nil, Misused("%v", syntaxError(path, raw, text))
+		return nil, Misused("%s: %w; %s", path, err, syntaxRemedy)
 	}
 	f := &File{path: path, roles: rs, lines: strings.Split(string(text), "\n"), sections: make(map[string]map[string]fileValue)}
 	var found problems
@@ -94,19 +98,21 @@ func (rs Roles) ReadFile(path string) (*File, error) {
 	return f, nil
 }
 
-// readText returns the content of a file, both as it was saved and after userinput.Clean.
-func readText(path string) (raw, text []byte, err error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, nil, err
+// parseDocuments returns the root node of each YAML document in text.
+func parseDocuments(text []byte) ([]*yaml.Node, error) {
+	var roots []*yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	for {
+		var doc yaml.Node
+		err := decoder.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			return roots, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		roots = append(roots, doc.Content...)
 	}
-	defer file.Close()
-	var saved bytes.Buffer
-	text, err = userinput.ReadAll(io.TeeReader(file, &saved), MaxFileBytes)
-	if err != nil {
-		return nil, nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return saved.Bytes(), text, nil
 }
 
 // plainTags are the YAML tags that do not change the meaning of what follows them.

@@ -79,7 +79,7 @@ func TestFileIsNeverPartlyIgnored(t *testing.T) {
 	for name, test := range map[string]struct{ text, want string }{
 		"section in two documents":  {"indexer:\n  data: a\n---\nindexer:\n  data: b\n", `f.yaml:4: section indexer appears twice`},
 		"typo in a second document": {"indexer:\n  data: a\n---\nfrontnd:\n  pool: p\n", `f.yaml:4: unknown section "frontnd"`},
-		"broken second document":    {"indexer:\n  data: a\n---\nfrontend:\n  pool: a: b\n", `near line 5: `},
+		"broken second document":    {"indexer:\n  data: a\n---\nfrontend:\n  pool: a: b\n", `line 5: `},
 		"duplicate key":             {"indexer:\n  data: a\n  Data: b\n", `f.yaml:3: indexer.data appears twice`},
 		"empty value":               {"indexer:\n  data:\n", `f.yaml:2: indexer.data: has no value`},
 		"bare tilde":                {"indexer:\n  data: ~\n", `f.yaml:2: indexer.data: has no value.*~/`},
@@ -101,34 +101,18 @@ func TestFileIsNeverPartlyIgnored(t *testing.T) {
 	}
 }
 
-func TestSyntaxErrorsGiveTheLine(t *testing.T) {
-	for name, test := range map[string]struct {
-		text, line string
-		tabs       bool
-	}{
-		"tab after spaces":    {"indexer:\n  data: d\n  peer: a\n\ttopic: t\n", "4", true},
-		"spaces after a tab":  {"indexer:\n\tdata: d\n    topic: t\n", "3", true},
-		"tab and a later bug": {"indexer:\n  data: d\n\ttopic: t\n  peer: a: b\n", "3", true},
-		"harmless tabs":       {"indexer:\n\tdata: d\n\ttopic: a: b\n", "3", false},
-		"first line":          {"indexer: data: d\n", "1", false},
-		"less indentation":    {"# c\nindexer:\n    data: d\n    peer: a\n\n  topic: t\n", "6", false},
-		"IPv6 address":        {"indexer:\n  data: d\n  peer: [::]:3000\n  topic: t\n", "3", false},
-		"unclosed quote":      {"indexer:\n  data: \"d\n  topic: t\n  peer: a\n", "2", false},
-		"unclosed list":       {"indexer:\n  data: d\n  peer: [a, b\n  topic: t\n", "3", false},
-		"after a long list":   {"indexer:\n  peer: [\n    a,\n    b,\n    c]\n  topic: a: b\n", "6", false},
-		"unknown anchor":      {"indexer:\n  data: d\n  topic: *t\n", "3", false},
-		"control character":   {"indexer:\n  data: d\n  topic: \x1b\n", "3", false},
-		"Latin-1":             {"indexer:\n  data: d\n  topic: caf\xe9\n", "3", false},
-		"CR line ends":        {"indexer:\r  data: d\r  topic: a: b\r", "3", false},
+func TestSyntaxErrorsNameTheCause(t *testing.T) {
+	for name, test := range map[string]struct{ text, want string }{
+		"tab after spaces":  {"indexer:\n  data: d\n  peer: a\n\ttopic: t\n", "indent with spaces only"},
+		"IPv6 address":      {"indexer:\n  data: d\n  peer: [::]:3000\n  topic: t\n", "quote strings"},
+		"colon in a value":  {"indexer:\r  data: d\r  topic: a: b\r", "line 3: "},
+		"unknown anchor":    {"indexer:\n  data: d\n  topic: *t\n", "unknown anchor 't'"},
+		"control character": {"indexer:\n  data: d\n  topic: \x1b\n", "control characters"},
+		"Latin-1":           {"indexer:\n  data: d\n  topic: caf\xe9\n", "UTF-8 octet"},
 	} {
 		_, _, err := resolveText(t, test.text)
-		if err == nil {
-			t.Errorf("%s: no error", name)
-			continue
-		}
-		_, message, _ := strings.Cut(err.Error(), "f.yaml")
-		if !strings.Contains(message, "line "+test.line+":") || strings.Contains(message, "tabs") != test.tabs {
-			t.Errorf("%s: got %q, want line %s; mention of tabs: %v", name, message, test.line, test.tabs)
+		if err == nil || !strings.Contains(err.Error(), "f.yaml: ") || !strings.Contains(err.Error(), test.want) {
+			t.Errorf("%s: got %v, want the file's name and %q", name, err, test.want)
 		}
 	}
 }

@@ -45,10 +45,10 @@ func TestSettingsAreReadInAnyTextFormat(t *testing.T) {
 		}
 	}
 	for name, text := range map[string]string{
-		"UTF-16":    "\xff\xfei\x00n\x00",
-		"code page": strings.ReplaceAll(clean, "ü", "\xfc"),
+		"UTF-16 without a mark": "i\x00n\x00",
+		"code page":             strings.ReplaceAll(clean, "ü", "\xfc"),
 	} {
-		if _, err := read(text); err == nil || !strings.Contains(err.Error(), path+": ") || !strings.Contains(err.Error(), "save it as UTF-8") {
+		if _, err := read(text); err == nil || !strings.Contains(err.Error(), path+": ") || !strings.Contains(err.Error(), "save the file as UTF-8") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
