@@ -37,17 +37,18 @@ func (g *Node) keepPeers(peers []peer.AddrInfo, every time.Duration) {
 // keepConnected redials a peer whenever it is disconnected, until g.ctx is done. It logs only changes of state.
 func (g *Node) keepConnected(id peer.ID, every time.Duration) {
 	connected, unreachable := false, false // the most recently logged state
-	for pause := every / 2; g.ctx.Err() == nil; {
+	dials := 0                             // since the last check that found the peer connected
+	for g.ctx.Err() == nil {
 		if connected && g.host.Network().Connectedness(id) != network.Connected {
 			connected = false
 			g.metrics.losses.Inc()
 			g.log.Warn("gossip peer lost", "peer", id)
 		}
 		if connected {
-			pause = every / 2
+			dials = 0
 		} else {
 			err := g.dial(id)
-			pause = min(2*pause, mostPause*every)
+			dials++
 			switch {
 			case g.ctx.Err() != nil:
 				return
@@ -62,7 +63,7 @@ func (g *Node) keepConnected(id peer.ID, every time.Duration) {
 				unreachable = true
 			}
 		}
-		wait.For(g.ctx, max(pause, every))
+		wait.For(g.ctx, wait.Backoff(dials, every, mostPause*every))
 	}
 }
 

@@ -103,7 +103,7 @@ const (
 // run keeps the indexer's fingerprint set up to date until ctx is done, and starts a new session whenever one fails.
 // Between sessions, and while the fingerprints are being downloaded, lookups query the indexer without filtering.
 func (f *Filter) run(ctx context.Context) {
-	retry, distrust := minBackoff, time.Duration(0)
+	failures, distrust := 0, time.Duration(0)
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := f.session(ctx)
@@ -112,10 +112,10 @@ func (f *Filter) run(ctx context.Context) {
 			return
 		}
 		if time.Since(began) > time.Minute {
-			retry = minBackoff
+			failures = 0
 		}
-		pause := retry
-		retry = min(2*retry, maxBackoff)
+		failures++
+		pause := wait.Backoff(failures, minBackoff, maxBackoff)
 		status := fetch.StatusOf(err)
 		switch {
 		case errors.Is(err, errReconfigured):
