@@ -37,10 +37,6 @@ const freeBytes = 64 << 10
 //
 // This is an implementation detail of Signpost.
 type Budget struct {
-	*budgetState // a pointer, because Budget must stay comparable
-}
-
-type budgetState struct {
 	mu            sync.Mutex // guards the fields below, and those of all reservations
 	common, free  int64      // the size of the common part, and how much of it is not reserved
 	overflowTaken bool
@@ -59,7 +55,7 @@ const usualStep = 1 << 20
 // This is an implementation detail of Signpost.
 func NewBudget(bytes int64) *Budget {
 	common := max(bytes-schema.MaxBlockBytes, 0)
-	return &Budget{&budgetState{common: common, free: common}}
+	return &Budget{common: common, free: common}
 }
 
 // Used returns the number of bytes currently reserved.

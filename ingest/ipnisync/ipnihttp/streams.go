@@ -34,10 +34,6 @@ var errNoStreamHTTP = errors.New("publisher serves no " + Path +
 
 // Streams is the transport that reaches publishers over libp2p streams. Use Open in package streams to create one.
 type Streams struct {
-	*streamFuncs // a pointer keeps Streams comparable
-}
-
-type streamFuncs struct {
 	dial  DialStream
 	close func() error
 }
@@ -52,7 +48,7 @@ type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at m
 //
 // This is an implementation detail of Signpost.
 func NewStreams(dial DialStream, close func() error) *Streams {
-	return &Streams{&streamFuncs{dial, close}}
+	return &Streams{dial, close}
 }
 
 // Close closes all connections.

@@ -51,7 +51,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	case c != ad:
 		return fmt.Errorf("%w: first block is %s", ErrCorrupt, c)
 	}
-	e.ad = string(block)
+	e.ad = block
 	return checkBlock(c, block)
 }
 

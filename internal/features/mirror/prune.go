@@ -28,7 +28,7 @@ func (p prunable) Read(ctx context.Context, ad cid.Cid) (mirrorprune.File, error
 		return mirrorprune.File{}, err
 	}
 	defer f.Close()
-	return mirrorprune.File{Name: f.name, Ad: []byte(f.ad), HasEntries: len(f.blocks.Roots) > 1}, nil
+	return mirrorprune.File{Name: f.name, Ad: f.ad, HasEntries: len(f.blocks.Roots) > 1}, nil
 }
 
 // WriteBare implements mirrorprune.Files. Unlike Writer.Commit, it replaces a file that has entries.

@@ -23,7 +23,7 @@ func (m *Mirror) Ad(ctx context.Context, ad cid.Cid) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return []byte(f.ad), nil
+	return f.ad, nil
 }
 
 // openAd is like open, but usually fetches little more than the advertisement.
@@ -44,7 +44,7 @@ func (m *Mirror) Entries(ctx context.Context, ad cid.Cid) (*Entries, error) {
 // Entries reads the blocks of an advertisement's entries sequentially, in file order. It cannot seek backward.
 type Entries struct {
 	name   string
-	ad     string            // the advertisement's block, as a string so that the struct stays comparable
+	ad     []byte            // the advertisement's block
 	raw    *source           // nil when closed
 	left   *io.LimitedReader // the decompressed stream; a file that reaches the limit is too large
 	zip    *gzip.Reader      // nil if the file is uncompressed
