@@ -261,16 +261,12 @@ func preferReadError(readErr, decodeErr error) error {
 	return decodeErr
 }
 
-// Providers returns all providers that the server knows. The records may share memory.
+// Providers returns all providers that the server knows.
 func (c *Client) Providers(ctx context.Context) ([]ProviderInfo, error) {
-	var records []json.RawMessage
-	err := c.getJSON(ctx, maxProvidersBytes, &records, "providers")
-	infos, decodeErr := unmarshalProviders(records)
-	if decodeErr != nil {
-		return nil, fmt.Errorf("providers of %s: %w: %w", c, ErrMalformed, decodeErr)
-	}
-	if errors.Is(err, ErrNotFound) {
-		err = fmt.Errorf("providers of %s: %w", c, err)
+	var infos []ProviderInfo
+	err := c.getJSON(ctx, maxProvidersBytes, &infos, "providers")
+	if errors.Is(err, ErrNotFound) || errors.Is(err, ErrMalformed) {
+		return nil, fmt.Errorf("providers of %s: %w", c, err)
 	}
 	return infos, err
 }

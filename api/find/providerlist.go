@@ -2,6 +2,7 @@ package find
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"sync/atomic"
@@ -85,7 +86,10 @@ func encodeList(ctx context.Context, f Finder) *encodedList {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return &encodedList{Answer: answer.Answer{Err: ctx.Err()}}
 	}
-	body, encodeErr := marshalProviders(infos)
+	if infos == nil {
+		infos = []ProviderInfo{} // encoded as [], not as null
+	}
+	body, encodeErr := json.Marshal(infos)
 	if encodeErr != nil {
 		return &encodedList{Answer: answer.Answer{Err: encodeErr}}
 	}

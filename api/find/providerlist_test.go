@@ -3,11 +3,9 @@ package find
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -107,39 +105,4 @@ func TestProviderListThatTimesOutIsNotRetriedForEachRequest(t *testing.T) {
 		time.Sleep(maxFailedListAge)
 		expect(http.StatusOK)
 	})
-}
-
-func TestProviderListCodecMatchesEncodingJSON(t *testing.T) {
-	infos := numberedProviders(12)
-	infos[1].AddrInfo.Addrs = nil
-	infos[3].LastError = `"]}<`
-	infos[4].LastError = infos[3].LastError
-	infos[5].Publisher = nil
-	infos[6].ExtendedProviders = &ExtendedProviders{Providers: []peer.AddrInfo{infos[0].AddrInfo}}
-	infos[7].Replica = &ReplicaProgress{Replicas: 2}
-	for _, n := range []int{8, 9} {
-		infos[n].AddrInfo.Addrs = []multiaddr.Multiaddr{multiaddr.StringCast(`/dns/a]}"b/tcp/1`)}
-	}
-	want, err := json.Marshal(infos)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := marshalProviders(infos); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("got %s, %v\nwant %s", got, err, want)
-	}
-
-	indented, _ := json.MarshalIndent(infos, "", " ")
-	withoutID := bytes.Replace(want, []byte(infos[2].AddrInfo.ID.String()), nil, 1)
-	for _, list := range [][]byte{want, indented, withoutID, []byte("null"), []byte("[]"), []byte("[null]")} {
-		var want []ProviderInfo
-		wantErr := json.Unmarshal(list, &want)
-		var records []json.RawMessage
-		if err := json.Unmarshal(list, &records); err != nil {
-			t.Fatal(err)
-		}
-		got, err := unmarshalProviders(records)
-		if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %v, %v\nwant %v, %v", list, got, err, want, wantErr)
-		}
-	}
 }
