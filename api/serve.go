@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/base/userinput"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/network/fair"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
@@ -79,7 +80,7 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 func serve(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger, capacity int) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if shared, ok := ln.(mount.Listener); ok {
-		serveMounted(ctx, draining, shared, h, log)
+		serveMounted(ctx, draining, shared, h, log) // the server of the shared port checks the protocol number
 		return nil
 	}
 	// Requests outlive ctx by the grace period, so they need a separate context.
@@ -96,7 +97,7 @@ func serve(ctx context.Context, draining <-chan struct{}, ln net.Listener, h htt
 			log.Warn("too many connections; closing some to make room", "listener", ln.Addr(), "client", client, "connections", left)
 		})
 	})
-	h = fair.LimitStreams(logPanics(closeWhenDraining(h, draining), log), capacity)
+	h = fair.LimitStreams(logPanics(closeWhenDraining(protocol.Handler(h), draining), log), capacity)
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
 	srv := &http.Server{
 		Handler:           fair.MarkBusy(trackRunning(h, &running)),

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
@@ -53,7 +54,8 @@ func (a *Assigner) handler() http.Handler {
 			}
 			status, text := http.StatusOK, "assigner ready"
 			if api.Draining(r.Context()) {
-				status, text = http.StatusServiceUnavailable, delivery.Leaving
+				fetch.ShuttingDown.Set(w)
+				status, text = http.StatusServiceUnavailable, "assigner shutting down"
 			} else if !a.active() {
 				text = "assigner standing by"
 			}

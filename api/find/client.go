@@ -21,6 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/features/answer"
 )
@@ -348,7 +349,8 @@ func (c *Client) newRequest(ctx context.Context, method, accept string, body []b
 		req.Header.Set("Content-Type", api.MediaJSON)
 	}
 	req.Header.Set("Accept", accept)
-	req.Header.Set("User-Agent", "signpost")
+	req.Header.Set("User-Agent", protocol.UserAgent)
+	req.Header.Set(protocol.Header, protocol.Number)
 	req.Header.Set(HeaderPosition, "1")
 	return req, nil
 }

@@ -322,7 +322,8 @@ func (h *handler) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	ready, text := true, ""
 	if api.Draining(r.Context()) {
-		ready, text = false, string(fetch.ShuttingDown)
+		fetch.ShuttingDown.Set(w)
+		ready, text = false, "shutting down"
 	} else if h.cfg.Health != nil {
 		ready, text = h.cfg.Health()
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/base/userinput"
-	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/content/selection"
 	"github.com/signpost-index/signpost/internal/network/httpheader"
 )
@@ -83,8 +83,9 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		outbox:    outbox{to: conn, maxBacklog: backlog},
 	}
 	response := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n"
-	if id := w.Header().Get(process.Header); id != "" {
-		response += process.Header + ": " + id + "\r\n"
+	response += protocol.Header + ": " + protocol.Number + "\r\n"
+	if id := w.Header().Get(protocol.ProcessHeader); id != "" {
+		response += protocol.ProcessHeader + ": " + id + "\r\n"
 	}
 	l.send([]byte(response + "\r\n"))
 	// At shutdown, stop reading. Lookups that were already read are still answered.
@@ -114,7 +115,7 @@ type servedLine struct {
 	finds   sync.WaitGroup
 	// anonymous is set if the client has not presented the token.
 	anonymous bool
-	// The heartbeats flag is set once the client has sent a heartbeat. Clients of earlier releases send none.
+	// The heartbeats flag is set once the client has sent a heartbeat.
 	heartbeats atomic.Bool
 	outbox
 }

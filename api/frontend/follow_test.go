@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // TestMembershipQueriesNewMemberBeforeRelease checks that the frontend promptly starts to query an indexer that joins the pool. This
@@ -30,14 +31,14 @@ func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	members := make(chan string, 1)
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
 	reports := make(chan string, 100)
-	asn := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	asn := httptest.NewServer(protocol.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if report := r.Header.Get(checkin.Header); report != "" {
 			reports <- report
 		}
 		now := <-members
 		members <- now
 		fmt.Fprint(w, now)
-	}))
+	})))
 	defer asn.Close()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

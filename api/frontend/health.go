@@ -31,7 +31,13 @@ func (f *Frontend) newBoard() *health.Board {
 		if !least(len(names), all) || now.Sub(f.started) < startupGrace {
 			return ""
 		}
-		return fmt.Sprintf("%d of %d did not answer: %s", len(names), all, strings.Join(names[:min(len(names), maxNamedIndexers)], ", "))
+		detail := fmt.Sprintf("%d of %d did not answer: %s", len(names), all, strings.Join(names[:min(len(names), maxNamedIndexers)], ", "))
+		for _, name := range names {
+			if err := f.processes.Server(name).Mismatch(); err != nil {
+				return fmt.Sprintf("%s; %s: %v", detail, name, err)
+			}
+		}
+		return detail
 	}
 	checks := []health.Check{
 		{Code: health.LookupsFailing, Look: f.failingLookups},

@@ -123,9 +123,6 @@ func (s *Standby) recordCheck(healthy bool) (changed bool) {
 	return true
 }
 
-// Leaving is the body of the 503 response to /health while an assigner is shutting down.
-const Leaving = "assigner " + string(fetch.ShuttingDown)
-
 // CutOffHeader is the header that an assigner sets in its response to /health if it cannot reach any indexer.
 const CutOffHeader = "X-Signpost-Cut-Off"
 

@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/cluster/httpclients/redirect"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // Server is a client for one HTTP server. It is safe for concurrent use.
@@ -86,9 +87,9 @@ func (s *Server) Do(ctx context.Context, a Ask, answer any) (http.Header, error)
 	case http.StatusOK, http.StatusAccepted, http.StatusNoContent:
 	default:
 		if s.Refused != nil {
-			return nil, s.Refused(resp)
+			return nil, withRefusal(s.Refused(resp), resp)
 		}
-		return nil, api.ReadStatusError(resp)
+		return nil, withRefusal(api.ReadStatusError(resp), resp)
 	}
 	b, err := api.ReadBody(resp.Body, a.Limit)
 	if err != nil {
@@ -120,7 +121,8 @@ func (a Ask) request(ctx context.Context, u string) (*http.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("User-Agent", "signpost")
+	req.Header.Set("User-Agent", protocol.UserAgent)
+	req.Header.Set(protocol.Header, protocol.Number)
 	if body != nil && !isText {
 		req.Header.Set("Content-Type", api.MediaJSON)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 	"github.com/signpost-index/signpost/internal/network/clienttls"
 	"github.com/signpost-index/signpost/internal/network/deadconn"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
@@ -29,7 +30,8 @@ const (
 func Direct() *http.Client { return clientWith(newTransport(nil)) }
 
 // Member is like Direct, for requests between the daemons of a pool. Its connections fail after a few seconds without a TCP
-// acknowledgement, which would be too strict for a command that runs on an operator's laptop.
+// acknowledgement, which would be too strict for a command that runs on an operator's laptop. It returns an error instead of a
+// response from a server with another protocol number.
 func Member(h host.Host) *http.Client {
 	t := newTransport(nil)
 	if h.DialPool != nil {
@@ -37,7 +39,26 @@ func Member(h host.Host) *http.Client {
 	}
 	t.DialContext = fastpath.RawDial(deadconn.Probe(h.Network().Dialer(dialTimeout)))
 	t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
-	return clientWith(t)
+	return &http.Client{Timeout: requestTimeout, Transport: sameProtocol{plainHost{t, deadconn.NewGuard(t)}}}
+}
+
+// sameProtocol is a RoundTripper that sends the protocol number, and checks that of each response.
+type sameProtocol struct{ plainHost }
+
+func (s sameProtocol) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Header.Get(protocol.Header) != protocol.Number {
+		r = r.Clone(r.Context()) // a RoundTripper must not modify the request
+		r.Header.Set(protocol.Header, protocol.Number)
+	}
+	resp, err := s.plainHost.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	if err := protocol.Check(r.URL.Path, resp); err != nil {
+		_ = resp.Body.Close() // the response is discarded
+		return nil, err
+	}
+	return resp, nil
 }
 
 // Outside returns a client for servers outside the pool. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY. Call it after api.UseTLS.

@@ -6,6 +6,7 @@ package process
 
 import (
 	"crypto/rand"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
@@ -14,19 +15,23 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/base/wait"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
-// Header is the response header that carries the ID of the server's process. Older releases do not send it.
-const Header = "X-Signpost-Process"
+// Header is the response header that carries the ID of the server's process.
+const Header = protocol.ProcessHeader
 
 // notifyEvery limits the rate of notifications, because two processes behind one URL look like continual restarts.
 const notifyEvery = time.Second
 
-// Handler adds Header, with one random ID, to all responses of h.
+// Handler adds Header, with one random ID, to all responses of h. It also adds the protocol number, because a cache may pass the response
+// to any client on to a member.
 func Handler(h http.Handler) http.Handler {
 	id := []string{rand.Text()[:12]}
+	number := []string{protocol.Number}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()[Header] = id
+		w.Header()[protocol.Header] = number
 		h.ServeHTTP(w, r)
 	})
 }
@@ -35,7 +40,8 @@ func Handler(h http.Handler) http.Handler {
 type Server struct {
 	path string // of the base URL, with a trailing slash
 
-	id atomic.Pointer[string] // read for each result of a lookup
+	id       atomic.Pointer[string] // read for each result of a lookup
+	mismatch atomic.Pointer[error]  // the last protocol mismatch; nil once the server has sent the right number
 
 	mu       sync.Mutex
 	changed  chan struct{}
@@ -51,6 +57,17 @@ func (s *Server) ID() string {
 		return *id
 	}
 	return ""
+}
+
+// Mismatch returns an error if the server has another protocol number. It returns nil if s is nil.
+func (s *Server) Mismatch() error {
+	if s == nil {
+		return nil
+	}
+	if err := s.mismatch.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // Notify makes s signal the channel, without blocking, when one ID replaces another.
@@ -112,14 +129,25 @@ func (t *Tracker) Set(urls []string) map[string]*Server {
 	return byURL
 }
 
+// Server returns the server with a base URL, or nil if it is not in the set.
+func (t *Tracker) Server(url string) *Server {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.byURL[url]
+}
+
 // RoundTrip implements http.RoundTripper. It records the ID before it returns the response.
 func (t *Tracker) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := t.next.RoundTrip(r)
 	if err != nil {
+		if s := t.serverOf(r.URL); s != nil && errors.Is(err, protocol.ErrMismatch) {
+			s.mismatch.Store(new(err))
+		}
 		return nil, err
 	}
 	if id := resp.Header.Get(Header); id != "" {
 		if s := t.serverOf(r.URL); s != nil {
+			s.mismatch.Store(nil)
 			s.observe(id)
 		}
 	}

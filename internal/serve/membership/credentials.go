@@ -21,7 +21,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/host"
 )
@@ -43,7 +42,7 @@ var (
 	errOlderToken = errors.New("its join token has been replaced; it needs the current file " + TokenFile)
 	errWrongToken = errors.New("it has a different join token")
 	errWasRemoved = errors.New("it was removed from the pool")
-	errDisplaced  = errors.New(string(fetch.Displaced))
+	errDisplaced  = errors.New("another machine has taken its address, and its join token has been replaced")
 	errOtherIndex = errors.New("it has the secret of another index")
 	errClockSkew  = errors.New("the clocks of the two machines differ by several days")
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/cluster/protocol"
 )
 
 // This file has both sides of the exchange of directories.
@@ -99,6 +100,9 @@ func post(ctx context.Context, hc *http.Client, address, path string, body, answ
 	}
 	return ErrRemoved
 }
+
+// isMismatch reports whether an exchange has failed because the other machine has another protocol number.
+func isMismatch(err error) bool { return errors.Is(err, protocol.ErrMismatch) }
 
 // serveMembers handles a request.
 func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {

@@ -81,7 +81,7 @@ func (m *Member) explainWait(replies []reply, waited time.Duration) (final bool,
 	for _, r := range replies {
 		status := fetch.StatusOf(r.err)
 		switch {
-		case isDistrust(r.err) || status != 0 && status != http.StatusServiceUnavailable:
+		case isDistrust(r.err) || isMismatch(r.err) || status != 0 && status != http.StatusServiceUnavailable:
 			refused = append(refused, r)
 		case r.err != nil:
 			unreached = append(unreached, r)

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/network/fastpath"
 	"github.com/signpost-index/signpost/internal/network/mount"
 	"github.com/signpost-index/signpost/internal/serve/checkpoints"
@@ -83,6 +84,9 @@ func (m *Member) membersOnly(h http.Handler) http.Handler {
 		status := http.StatusForbidden
 		if errors.Is(err, errWasRemoved) || errors.Is(err, errDisplaced) {
 			status = http.StatusGone
+		}
+		if errors.Is(err, errDisplaced) {
+			fetch.Displaced.Set(w)
 		}
 		w.Header().Set(mount.VacantHeader, "true") // a machine that forwards the request must not pass the refusal on
 		w.Header().Set("Connection", "close")      // the client's next connection may have a new certificate

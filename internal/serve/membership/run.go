@@ -36,7 +36,7 @@ func (m *Member) Run(ctx context.Context) error {
 }
 
 func (m *Member) runExchanges(ctx context.Context) error {
-	var saveErrors, refusals wait.Streak
+	var saveErrors, refusals, mismatches wait.Streak
 	var wantedRounds int // the number of consecutive rounds in which this machine could have claimed a role
 	for range wait.Ticks(ctx, exchangeEvery) {
 		m.reloadToken()
@@ -46,6 +46,11 @@ func (m *Member) runExchanges(ctx context.Context) error {
 			m.cfg.Log.Log(ctx, refusals.Fail(slog.LevelError), "cannot talk to the pool", "address", partners[i].Address, "err", errs[i])
 		} else if slices.Contains(errs, nil) {
 			refusals.End()
+		}
+		if i := slices.IndexFunc(errs, isMismatch); i >= 0 {
+			m.cfg.Log.Log(ctx, mismatches.Fail(slog.LevelError), "cannot talk to a member", "address", partners[i].Address, "err", errs[i])
+		} else {
+			mismatches.End()
 		}
 		err := m.persist()
 		if level := saveErrors.Level(err, slog.LevelWarn); err != nil {
