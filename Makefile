@@ -23,11 +23,9 @@ FLAGS   ?=
 SYSTEMS ?= serve,serve3,reference,floor
 # The number of records of the large provider in scale.
 RECORDS ?= 5000000
-# The commit that rollback goes back to: a release with the previous store format.
-OLDER   ?= ccc7b2d7
-# The commit that upgrade starts from. The default does not repair replicas, so they still differ at the upgrade.
-# With ccc7b2d7, it also tests pools that have outgrown their machines.
-FROM    ?= b0803ca
+# The commit that upgrade starts from. With b0803ca, replicas still differ at the upgrade. With ccc7b2d7 and 79d0f24d, it also tests
+# pools that have outgrown their machines.
+FROM    ?= 1093accc
 # The commit that operations upgrades from: the first release with signpost serve.
 FIRST_SERVE ?= 3c4fbf1b
 # The store benchmarks of bench and bench-long, as KIND/SIZE[/MEMORY[/WRITERS]].
@@ -50,7 +48,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale rollback upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit unit-long real-time race checks simulator simulator-long histories single-fault-histories overlapping-histories life-histories processes lint tidy fuzz bench side-by-side transports capacity rehearsal growth aging crowd scale upgrade operations bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -114,7 +112,7 @@ CPUS = $(shell getconf _NPROCESSORS_ONLN)
 #   - With -trimpath, the cache also serves other clones.
 #   - Version control stamps are off because git refuses to read another user's checkout.
 SAME_FLAGS = build std quick lint unit unit-long race checks simulator simulator-long single-fault-histories overlapping-histories \
-  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal crowd rollback upgrade operations
+  life-histories processes e2e kubernetes debian interop golden scale side-by-side rehearsal crowd upgrade operations
 $(SAME_FLAGS): export CGO_ENABLED := 0
 $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath -gcflags=all=-dwarf=false
 race: export CGO_ENABLED := 1
@@ -299,13 +297,9 @@ cd bin/older && GOWORK=off $(GO) build -ldflags '-s -w' -o ../signpost-older ./c
 rm -rf bin/older
 endef
 
-rollback: ## test rolling a pool back to the commit OLDER, as doc/reference/versions.md describes
-	$(call build-older,$(OLDER))
-	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -parallel 4 -run '^TestRollback'
-
-upgrade: ## test upgrading pools of the commit FROM whose replicas differ, and their repair
+upgrade: ## test upgrading pools of the commit FROM: stop all, upgrade, start all
 	$(call build-older,$(FROM))
-	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgradeRepairsReplicas$$'
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgrade(Refuses|Repairs)'
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older SIGNPOST_OLDER_COMMIT=$$(git rev-parse '$(FROM)^{commit}') \
 	  $(GO) test -C e2e -count 1 -timeout 30m -parallel 5 -run '^TestUpgradeRecovers'
 
@@ -326,8 +320,8 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
 	cd e2e && $(TEST) -count 1 -timeout 1h -run TestScripts ./sim -script 'testdata/soak/*.txt'
 	@$(MAKE) histories
-	@$(MAKE) rollback
 	@$(MAKE) upgrade
+	@$(MAKE) upgrade FROM=b0803ca
 	@$(MAKE) upgrade FROM=ccc7b2d7
 	@$(MAKE) upgrade FROM=79d0f24d
 	@$(MAKE) operations

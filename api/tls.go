@@ -118,6 +118,9 @@ func (t *TLS) Roots() *x509.CertPool {
 	return t.roots.Get()
 }
 
+// ListenHTTP2 is [TLS.Listen] without client certificates.
+func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.Listen(ln, false) }
+
 // Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If acceptClientCerts is true,
 // clients may authenticate with a certificate, but are not required to. The listener offers HTTP/2, HTTP/1.1 and HTTP/1.0.
 func (t *TLS) Listen(ln net.Listener, acceptClientCerts bool) net.Listener {

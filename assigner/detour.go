@@ -15,7 +15,7 @@ const detourAfter = time.Second
 type sendFunc = func(ctx context.Context, url string, an message.Announce) error
 
 // withDetour returns a function that also sends an announce through a third machine if the receiver does not respond. It ignores the
-// errors of that machine, which may be too old to offer a detour.
+// errors of that machine.
 func withDetour(h host.Host, send sendFunc) sendFunc {
 	if h.Detour == nil {
 		return send

@@ -20,7 +20,7 @@ import (
 const lastWithoutForgetting = "79d0f24d"
 
 // TestUpgradeRecoversGrownPools lets an older release grow a pool through three generations of frozen machines, and leaves the pool in a
-// state that the older release cannot repair. After a rolling upgrade, the operator only adds the machines that health asks for. All
+// state that the older release cannot repair. After the upgrade, the operator only adds the machines that health asks for. All
 // content must then be findable and replicated, and a frozen machine must be replaceable. No lookup may get a wrong answer.
 func TestUpgradeRecoversGrownPools(t *testing.T) {
 	t.Parallel()
@@ -58,7 +58,7 @@ func TestUpgradeRecoversGrownPools(t *testing.T) {
 	// The owners delete the publisher's content, the frozen machines only hide it, and all keep their ranges.
 	t.Run("expired", func(t *testing.T) {
 		t.Parallel()
-		p := startOutgrownPool(t, older, 2, "--away-for", "30s", // a planned restart takes longer, so versions are mixed for longer
+		p := startOutgrownPool(t, older, 2,
 			"--poll-interval", "2s", "--poll-retry", "1s", "--deactivate-after", "10s", "--remove-after", "15s")
 		departed := harness.NewLedger(t, "departed")
 		for range 3 {
@@ -118,7 +118,7 @@ func (p *outgrownPool) fork(n int) {
 func (p *outgrownPool) upgradeAndDrain(drained *smallMachine) {
 	load, stopLookups := p.startLookups()
 	p.endPhase(load, "before the upgrade")
-	p.upgradeAll(load)
+	p.upgradeAll()
 	p.endPhase(load, "during the upgrade")
 	p.followHealth()
 	p.endPhase(load, "during the recovery")

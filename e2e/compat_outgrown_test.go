@@ -45,7 +45,7 @@ func TestUpgradeRecoversOutgrownPools(t *testing.T) {
 			state.create(p)
 			load, stopLookups := p.startLookups()
 			p.endPhase(load, "before the upgrade")
-			p.upgradeAll(load)
+			p.upgradeAll()
 			p.endPhase(load, "during the upgrade")
 			p.followHealth()
 			p.endPhase(load, "during the recovery")
@@ -140,18 +140,15 @@ func skipWithEqualReplicas(p *outgrownPool) {
 	p.awaitAnyFrozen(p.machines)
 }
 
-// upgradeAll restarts one machine after the other with the current binary.
-func (p *outgrownPool) upgradeAll(load *auditedLoad) {
+// upgradeAll stops all machines, and starts them with the current binary.
+func (p *outgrownPool) upgradeAll() {
 	p.older = ""
+	var daemons []*harness.Process
 	for _, m := range p.machines {
 		m.member.HTTP.CloseIdleConnections()
-		m.Stop()
-		load.lookUpDead()
-		m.Prepare = nil
-		m.Launch()
-		m.AwaitReady()
-		p.await(m.Name+" is healthy", func() error { return harness.CheckHealthy(m.HTTP) })
+		daemons = append(daemons, m.Process)
 	}
+	upgradeTogether(daemons...)
 }
 
 // followHealth adds the machines that health asks for, until all content is findable and replicated.

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/ipfs/go-cid"
-
 	"github.com/signpost-index/signpost/e2e/internal/harness"
 )
 
 const (
+	// olderEnv is the environment variable that holds the path of an older binary. "make upgrade" sets it.
+	olderEnv = "SIGNPOST_OLDER_BINARY"
 	// normalWithin is how long lookups may fail after an indexer is killed. It is far below the assigner's grace period, so no
 	// publisher moves in that time.
 	normalWithin = 20 * time.Second
@@ -24,8 +24,7 @@ const (
 )
 
 // TestUpgradeRepairsReplicas starts pools with an older binary, makes their replicas differ, takes the publishers offline, and then
-// upgrades the pools. The replicas must become equal without an operator's help. No lookup may get a wrong answer, except as described at
-// difference.looksEqual.
+// upgrades the pools. The replicas must become equal without an operator's help. No lookup may get a wrong answer.
 //
 // Each kind of difference is first tested in a separate pool, and then all are tested together. In a shared pool, one difference can
 // hide a wrong 404 that another causes: while an indexer with unique content restarts, all misses are inconclusive.
@@ -55,15 +54,14 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	}
 	for _, c := range chains {
 		harness.Within(t, harness.Indexing, "the older pool reports "+c.name, func() error { return load.checkReported(c.stored()) })
-		if repairsReplicas(c.behind) {
-			c.looksEqual = c.looksEqual && checkOwners(p.Pool, c.Ledger) != nil // a chain that is already repaired excuses no wrong answer
-		} else if err := c.checkReplicas(); err != nil {
+		if err := c.checkReplicas(); err != nil && !repairsReplicas(c.behind) {
 			t.Fatalf("before the upgrade, %s: %v", c.name, err)
 		}
 	}
 	load.endPhase("before the upgrade")
 
-	p.upgradeAll(load, chains)
+	p.upgradeAll()
+	load.endPhase("during the upgrade")
 
 	upgraded, repaired := time.Now(), true
 	for _, c := range chains {
@@ -143,29 +141,28 @@ func repairsReplicas(ix *harness.Indexer) bool {
 	return err == nil && strings.Contains(string(metrics.Body), "signpost_indexer_recent_bytes")
 }
 
-// upgradeAll restarts each daemon with the current binary, following "Install another version" in doc/manual/upgrade.md.
-func (p *olderPool) upgradeAll(load *auditedLoad, chains []*unequalChain) {
-	replace := func(daemon *harness.Process, url string) {
-		daemon.Stop()
-		load.lookUpDead()
-		daemon.Prepare = nil
-		daemon.Launch()
-		daemon.AwaitReady()
-		harness.Eventually(p.t, daemon.Name+" is healthy", func() error { return harness.CheckHealthy(url) })
-		load.lookUpDead()
-		load.endPhase("during the upgrade of " + daemon.Name)
-	}
+// upgradeAll stops all daemons, and starts them with the current binary. The frontend stops first, because it would report misses that
+// only the older release gets wrong.
+func (p *olderPool) upgradeAll() {
+	daemons := []*harness.Process{p.frontendProcess, p.Assigner}
 	for _, ix := range p.Indexers {
-		var overlooked []cid.Cid
-		for _, c := range chains {
-			overlooked = append(overlooked, c.overlookedOn(ix)...)
-		}
-		load.excuseMisses(overlooked)
-		replace(ix.Process, ix.Find)
-		load.excuseMisses(nil)
+		daemons = append(daemons, ix.Process)
 	}
-	replace(p.frontendProcess, p.Frontend)
-	replace(p.Assigner, p.Announce)
+	upgradeTogether(daemons...)
+}
+
+// upgradeTogether follows "When the protocol has changed" in doc/manual/upgrade.md.
+func upgradeTogether(daemons ...*harness.Process) {
+	for _, d := range daemons {
+		d.Stop()
+	}
+	for _, d := range daemons {
+		d.Prepare = nil
+		d.Launch()
+	}
+	for _, d := range daemons {
+		d.AwaitReady()
+	}
 }
 
 // checkActive returns an error unless the assigner lists an indexer as active.

@@ -19,10 +19,6 @@ import (
 type difference struct {
 	name   string
 	create func(c *unequalChain)
-	// looksEqual is true if the older binary reports the same progress for both replicas, although their content differs. While one of the
-	// two indexers restarts, the older frontend then wrongly returns 404 for content that only this indexer has. That happens even if no
-	// daemon has been upgraded yet.
-	looksEqual bool
 }
 
 // differences lists the cases to test. Their create functions rely on two behaviors of the older binary. An announce that is sent
@@ -31,8 +27,8 @@ var differences = []difference{
 	{name: "missed", create: missChanges},
 	{name: "unfinished", create: interruptFirstSync},
 	{name: "gap", create: interruptFirstWalk},
-	{name: "skipped", create: skipAtOneReplica, looksEqual: true},
-	{name: "crossed", create: applyDifferentAds, looksEqual: true},
+	{name: "skipped", create: skipAtOneReplica},
+	{name: "crossed", create: applyDifferentAds},
 }
 
 // missChanges makes one replica miss two additions, an update and a removal.
@@ -94,7 +90,6 @@ func applyDifferentAds(c *unequalChain) {
 type unequalChain struct {
 	*harness.Ledger
 	name          string
-	looksEqual    bool
 	pool          *harness.Pool
 	source        *withholder
 	aheadFirst    bool // whether the indexer c.ahead is upgraded before the indexer c.behind
@@ -104,7 +99,6 @@ type unequalChain struct {
 
 func newUnequalChain(t *testing.T, p *harness.Pool, d difference, aheadFirst bool) *unequalChain {
 	c := &unequalChain{name: d.name + ", behind first", pool: p, aheadFirst: aheadFirst, has: make(map[*harness.Indexer][]int)}
-	c.looksEqual = d.looksEqual
 	if aheadFirst {
 		c.name = d.name + ", ahead first"
 	}
@@ -217,17 +211,6 @@ func (c *unequalChain) repaired() (ads []int) {
 func (c *unequalChain) stored() (ads []cid.Cid) {
 	for _, n := range slices.Concat(c.has[c.ahead], c.has[c.behind]) {
 		ads = append(ads, c.Ads[n].CID)
-	}
-	return ads
-}
-
-// overlookedOn returns the advertisements for which the older frontend wrongly returns 404 while ix is down. These are the
-// advertisements that only ix has, in a chain whose replicas report the same progress (see difference.looksEqual).
-func (c *unequalChain) overlookedOn(ix *harness.Indexer) (ads []cid.Cid) {
-	for _, n := range c.has[ix] {
-		if c.looksEqual && slices.Contains(c.has[c.ahead], n) != slices.Contains(c.has[c.behind], n) {
-			ads = append(ads, c.Ads[n].CID)
-		}
 	}
 	return ads
 }

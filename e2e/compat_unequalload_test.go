@@ -55,8 +55,8 @@ type auditedLoad struct {
 	dead     []*auditedContent // the content of the offline publishers, which were passed to track
 	live     []*auditedContent
 	reported map[cid.Cid]time.Time // when the frontend first reported each ad as indexed; zero if it has not
-	missable []cid.Cid             // ads for whose content a 404 is tolerated; see excuseMisses
-	streak   int                   // consecutive lookups with a complete answer
+
+	streak int // consecutive lookups with a complete answer
 
 	// These fields describe the current phase of the test, which is the time since the last call to endPhase.
 	began           time.Time
@@ -192,13 +192,6 @@ func (l *auditedLoad) endExcuses() {
 	}
 }
 
-// excuseMisses allows 404s for the content of the given advertisements, until the next call.
-func (l *auditedLoad) excuseMisses(ads []cid.Cid) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.missable = ads
-}
-
 // pick chooses random content to look up. It may belong to an offline or a healthy publisher, or may never have been published.
 func (l *auditedLoad) pick() *auditedContent {
 	l.mu.Lock()
@@ -244,7 +237,7 @@ func (l *auditedLoad) lookUp(c *auditedContent) {
 // judge returns what is wrong with an answer, or "". The caller must hold l.mu.
 func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a harness.Answer) string {
 	wasReported := func(ad cid.Cid) bool { return !l.reported[ad].IsZero() && l.reported[ad].Before(sent) }
-	if a.Status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() && !slices.Contains(l.missable, c.addition) {
+	if a.Status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() {
 		return "404 for " + c.name + ", which was reported as indexed"
 	}
 	if a.Status != http.StatusOK {

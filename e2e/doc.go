@@ -12,7 +12,7 @@
 //	advice_    suggested commands and remedies, run as printed under signpost serve and with separate daemons
 //	alerts_    alert rules and health conditions, checked on daemons with real faults
 //	assigner_  failover of assigners, with signals and alerts
-//	compat_    data of earlier releases, upgrades and rollbacks
+//	compat_    data of earlier releases, and upgrades
 //	deploy_    release artifacts, the Debian package, the Kubernetes manifests and the Helm chart
 //	docs_      the commands in README.md and doc, run as written
 //	faults_    crashes, hangs, full disks and network failures

@@ -38,7 +38,7 @@ func TestOperations(t *testing.T) {
 		defer p.report()
 		p.run(phase{name: "grow, older release", mayFailFor: throughout}, p.grow)
 		p.binary = harness.Binary
-		p.run(phase{name: "upgrade", mayFailFor: throughout}, p.restartAll)
+		p.run(phase{name: "upgrade", mayFailFor: throughout}, p.upgradeAll)
 		p.run(phase{name: "restart"}, p.restartAll)
 		p.run(phase{name: "reinstall"}, p.reinstall)
 		p.run(phase{name: "replace"}, p.replace)
@@ -150,6 +150,19 @@ func (p *operatedPool) restartAll() {
 	for _, d := range p.frontends() {
 		p.stop(d)
 		p.start(d)
+	}
+}
+
+// upgradeAll stops all machines before it starts any.
+func (p *operatedPool) upgradeAll() {
+	for _, d := range p.frontends() {
+		p.stop(d)
+	}
+	for _, d := range p.frontends() {
+		p.launch(d)
+	}
+	for _, d := range p.frontends() {
+		p.awaitStatus(d, "/health", http.StatusOK)
 	}
 }
 

@@ -30,7 +30,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          fetch-depth: 0 # make rollback and make upgrade build older commits.
+          fetch-depth: 0 # make upgrade and make operations build older commits.
       - uses: actions/setup-go@v7
         with:
           go-version-file: go.mod

@@ -42,7 +42,7 @@ type Coverage struct {
 	// Coverage lists it. A frontend may therefore keep using this Coverage when the indexer stops responding.
 	Replicas   int                `json:",omitzero"`
 	Publishers []CoveredPublisher // sorted by publisher
-	// Cursor identifies the list of publishers, and the process that reported it. Older releases omit it.
+	// Cursor identifies the list of publishers, and the process that reported it.
 	Cursor string `json:",omitempty"`
 	// Since is set only if the response is a delta, and is then the cursor in the request. Publishers then lists only the
 	// entries that have changed since that cursor, and Removed lists the publishers that no longer have an entry. Removed
@@ -83,7 +83,7 @@ type CoveredPublisher struct {
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
 	// GapOffsets has an element for each of the first Gaps: the number of ads that the indexer has read after Mark, up to and including
-	// that one. It is 0 for a missing section. Older releases omit the list.
+	// that one. It is 0 for a missing section.
 	GapOffsets []uint64 `json:",omitempty"`
 	// Above, AboveHeight, BeyondGap and Unsure are the same as in PublisherRole.
 	Above       uint64 `json:",omitzero"`

@@ -76,11 +76,8 @@ type NodeStatus struct {
 	// Damaged is true if the store is known to have damage that is not repaired yet.
 	Damaged bool `json:",omitzero"`
 	// Compares is true if the indexer compares the ads that it has given up with other members; see PublisherRole.GivenUp.
+	// That requires an index secret.
 	Compares bool `json:",omitzero"`
-	// Fills is true if the indexer can store single ranges of a chain; see PublisherRole.Spans.
-	Fills bool `json:",omitzero"`
-	// FillsOffChain is true if such a range can be an off-chain part.
-	FillsOffChain bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is
@@ -113,7 +110,7 @@ type NodeStatus struct {
 	StoredBytes int64
 	QuotaBytes  int64 `json:",omitzero"`
 	// QuotaUsage is the usage of the quota that is compared with FreezePercent. It includes the space that is reserved for
-	// compactions. Older releases omit it.
+	// compactions.
 	QuotaUsage float64 `json:",omitzero"`
 	// LargestProviders lists the few providers with the most content on this indexer, the largest first. It is set only while the
 	// indexer is frozen for lack of space, or NearFreeze is true.
@@ -140,7 +137,7 @@ type NodeStatus struct {
 	Copies []Copy `json:",omitempty"`
 	// Following describes the upstream indexes whose publishers the indexer also ingests (--follow).
 	Following []Followed `json:",omitempty"`
-	// Rules describes the policy and the denylist in effect. Older releases omit it, and do not apply the pool's policy.
+	// Rules describes the policy and the denylist in effect.
 	Rules *Rules `json:",omitempty"`
 	// Conditions are the conditions of GET /signpost/v1/health, the most severe first.
 	Conditions []health.Condition `json:",omitempty"`

@@ -43,7 +43,7 @@ type MappedMember struct {
 	HeldUntil time.Time `json:",omitzero"`
 	// AwayUntil is the time, by the assigner's clock, at which a restarting indexer expects to be back. See NodeStatus.AwaySeconds.
 	AwayUntil time.Time `json:",omitzero"`
-	// Replicas is the same as in Coverage. Older releases omit it.
+	// Replicas is the same as in Coverage.
 	Replicas int `json:",omitzero"`
 	// Zone is the same as in NodeStatus.
 	Zone string `json:",omitempty"`

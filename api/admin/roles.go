@@ -98,7 +98,7 @@ type PublisherRole struct {
 	// Borrowed lists the parts of an owner's open range whose content it leaves to other indexers. Above includes their ads. The open
 	// range counts toward a replica only if other indexers have all of them.
 	Borrowed []Range `json:",omitempty"`
-	// Layout is normally nil for an owner that ingests without errors. Older releases omit it.
+	// Layout is normally nil for an owner that ingests without errors.
 	Layout *Layout `json:",omitempty"`
 	// UnfilledTo is the end of a range for which the indexer has recently had no room, and UnfilledBytes is its estimated size.
 	UnfilledTo    string `json:",omitempty"`
@@ -246,8 +246,6 @@ type Offer struct {
 	Spans []Range `json:",omitempty"`
 	// SilentSeconds is how long the publisher has been unresponsive. The next owner continues to count from there.
 	SilentSeconds float64 `json:",omitzero"`
-	// Applied is always empty, and is ignored in offers from older indexers.
-	Applied []string `json:",omitempty"`
 	// Providers lists the publisher's providers, in the format of GET /providers.
 	Providers []json.RawMessage `json:",omitempty"`
 	// Forbidden lists those of the publisher and its providers whose new ads the indexer's policy rejects. The next owner accepts their
@@ -298,8 +296,8 @@ type RoleKeeper interface {
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
 	//
-	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
-	// only sets that field. A call within the next 15 seconds then waits for the rest of that time, in any pool.
+	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. After a notice
+	// of the release, it waits only for the rest of that time, in any pool.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.
 	Coverage(ctx context.Context) (Coverage, error)
@@ -336,7 +334,7 @@ type ownShareUser interface {
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.
 //
 // The cursor is from an earlier response of the same kind. The result is a complete report if the cursor is empty, unknown or too
-// old, or if the indexer runs an older release. The indexer may return only the first page of the result (see Coverage.More).
+// old. The indexer may return only the first page of the result (see Coverage.More).
 // Client fetches all pages. If it fails, its next call with the same cursor continues where it stopped.
 //
 // This is an implementation detail of Signpost.

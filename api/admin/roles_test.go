@@ -205,10 +205,7 @@ func TestBatchesAreBounded(t *testing.T) {
 		many[i] = publisher
 	}
 	for i := range offers {
-		offers[i] = Offer{Publisher: publisher, Applied: make([]string, MaxOfferedAds)}
-		for k := range offers[i].Applied {
-			offers[i].Applied[k] = strings.Repeat("b", 61)
-		}
+		offers[i] = Offer{Publisher: publisher}
 	}
 	text := func(v any) []byte {
 		b, err := json.Marshal(v)
@@ -235,10 +232,6 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 	if code, body := post(takeOverPath, text(TakeOver{From: frozen, Offers: append(offers, offers[1])})); code != 400 {
 		t.Errorf("takeover of too many: %d %q", code, body)
-	}
-	offers[0].Applied = append(offers[0].Applied, "b")
-	if code, body := post(takeOverPath, text(TakeOver{From: frozen, Offers: offers[:1]})); code != 400 || !strings.Contains(body, "at most 1024") {
-		t.Errorf("takeover with too many ads: %d %q", code, body)
 	}
 	for path, method := range map[string]string{RolesPath: "POST", CoveragePath: "PUT", PoolMapPath: "POST", closePath: "GET", takeOverPath: "GET"} {
 		w := httptest.NewRecorder()

@@ -91,12 +91,4 @@ func checkBatch[T any](list []T) error {
 	return nil
 }
 
-func checkTakeOver(t TakeOver) error {
-	for _, o := range t.Offers {
-		if len(o.Applied) > MaxOfferedAds {
-			return fmt.Errorf("the request lists %d applied advertisements of %s, "+
-				"want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
-		}
-	}
-	return checkBatch(t.Offers)
-}
+func checkTakeOver(t TakeOver) error { return checkBatch(t.Offers) }

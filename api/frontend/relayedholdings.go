@@ -28,7 +28,7 @@ type relayedHoldings struct {
 
 // poolCoverage is the subset of an assigner's coverage response that the frontend uses.
 type poolCoverage struct {
-	Cursor  string // empty if the assigner runs an older release
+	Cursor  string
 	Members []coveredMember
 }
 

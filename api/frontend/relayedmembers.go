@@ -67,7 +67,7 @@ func (s *assignerSet) relayedMembers() memberList {
 }
 
 // askForMembers returns the members that a sample of the indexers names, and reports whether any of them responded.
-// storetheindex and older releases respond, but name no members.
+// storetheindex responds, but names no members.
 func (s *assignerSet) askForMembers(ctx context.Context) (members memberList, responded bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()

@@ -218,7 +218,7 @@ var definitions = []Definition{
 	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
 		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
 	{PolicyDiffers, Warning, "assigner", "the members of the pool apply different policies or denylists",
-		"repeat the rules of single indexers for the whole pool, give all members the same denylist, and upgrade older members"},
+		"repeat the rules of single indexers for the whole pool, and give all members the same denylist"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of the file that the detail names"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",

@@ -115,7 +115,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	}
 	var survival screen.Text
 	singleMachine := len(p.Members) == 1 && p.Vitals.Survival == judge.OneReplica
-	if p.Vitals.Survival != "" && !singleMachine { // an older assigner does not send it
+	if p.Vitals.Survival != "" && !singleMachine {
 		survival.Line("%s", p.Vitals.Survival)
 	}
 	return survival.String() +

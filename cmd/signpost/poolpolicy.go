@@ -144,7 +144,7 @@ func storedPoolPolicy(c *cli.Context) (*poolpolicy.Policy, error) {
 	}
 	stored, err := poolstate.Client{Server: server}.PollState(c.Context, poolstate.Poll{})
 	if fetch.StatusOf(err) == http.StatusNotFound {
-		err = nil // an older release
+		err = nil // storetheindex
 	}
 	return poolpolicy.Of(stored.Entries), err
 }

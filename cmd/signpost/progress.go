@@ -141,7 +141,7 @@ func (p indexerProgress) text(now time.Time) string {
 
 func fetchProgress(ctx context.Context, client *admin.Client, standings statesClient, publisher peer.ID) (p indexerProgress, err error) {
 	p.Progress, err = client.Progress(ctx, publisher)
-	entries, _ := standings.list(ctx, statelist.All, publisher) // earlier releases do not have this route
+	entries, _ := standings.list(ctx, statelist.All, publisher) // the state only adds to the progress
 	if len(entries) == 1 && entries[0].Standing.Finds != judge.All {
 		if errors.Is(err, admin.ErrNotFound) {
 			p.Progress, err = admin.Progress{Publisher: publisher, NeverFetched: true}, nil

@@ -274,7 +274,7 @@ func publishValues(c *cli.Context) (o publisher.Order, err error) {
 		Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
 		Find:    c.String(flagFind), List: c.Bool(flagList), Wait: c.Bool(flagWait), Limit: c.Duration(flagWaitLimit),
 		JSON: c.Bool(flagJSON),
-		// A list is checked before it is forwarded, and the running publisher of an earlier release would reject the field.
+		// A list is checked before it is forwarded.
 		AllowEmpty: c.Bool(flagAllowEmpty) && c.Args().Present(),
 	}
 	errs := [9]error{dataGiven(c)}

@@ -249,7 +249,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	if node, err := s.node.Node(c.Context); err == nil { // storetheindex does not have this route
 		r.Following = node.Following
 	}
-	entries, _ := s.states.list(c.Context, statelist.All, "") // storetheindex and earlier releases do not have this route
+	entries, _ := s.states.list(c.Context, statelist.All, "") // storetheindex does not have this route
 	r.Standings = make(map[judge.State]int)
 	for _, e := range entries {
 		r.Standings[e.Standing.State]++

@@ -402,7 +402,7 @@ groups:
           code: policy-differs
           doc: doc/reference/health.md#policy-differs
           summary: "the members of the pool apply different policies or denylists"
-          remedy: "repeat the rules of single indexers for the whole pool, give all members the same denylist, and upgrade older members"
+          remedy: "repeat the rules of single indexers for the whole pool, and give all members the same denylist"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m

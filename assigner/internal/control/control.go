@@ -311,9 +311,6 @@ func (ctl *Controller) catchUp(ctx context.Context) {
 // assigner would not learn of it.
 func (ctl *Controller) replicate(ctx context.Context) (note string, err error) {
 	stored := ctl.Pool.Replicator.Replicate(ctx)
-	if ctl.Pool.Replicator.NeedsMap() {
-		ctl.Pool.MapWriter.DistributeMap(ctx)
-	}
 	switch {
 	case stored > 0:
 		return "", nil
@@ -341,7 +338,7 @@ type IntentsPage struct {
 	Deleted     []peer.ID             `json:",omitempty"`
 	Delegations []admin.PublisherList `json:",omitempty"`
 	// Settings has the values that are in effect for the whole pool, by the names of their flags. A denylist is given as the start of
-	// its SHA-256. If the indexers differ, their values are joined by " or ". Older releases omit the field.
+	// its SHA-256. If the indexers differ, their values are joined by " or ".
 	Settings map[string]string `json:",omitempty"`
 	// Origins says which machine has set each of them, if the pool's machines have joined with a token.
 	Origins map[string]string `json:",omitempty"`

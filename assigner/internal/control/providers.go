@@ -153,7 +153,7 @@ func (ctl *Controller) awaitDeletions(ctx context.Context) error {
 	for range wait.Ticks(ctx, 100*time.Millisecond) {
 		pending = nil
 		for _, m := range ctl.Pool.Registry.Members(time.Now()) {
-			if !m.LostDisk && m.Moved == "" && !isOlderRelease(m) && !hasApplied(m, ctl.Requests.Policy()) {
+			if !m.LostDisk && m.Moved == "" && !ignoresPolicy(m) && !hasApplied(m, ctl.Requests.Policy()) {
 				pending = append(pending, m.Host())
 			}
 		}
@@ -165,16 +165,16 @@ func (ctl *Controller) awaitDeletions(ctx context.Context) error {
 		"pool, and try again", admin.ErrRefused, listHosts(pending))
 }
 
-// isOlderRelease reports whether a member responds, and does not support the pool's policy.
-func isOlderRelease(m pool.Seen) bool { return m.Up && m.Facts.Node.Rules == nil }
+// ignoresPolicy reports whether a member responds, and does not support the pool's policy, as with storetheindex.
+func ignoresPolicy(m pool.Seen) bool { return m.Up && m.Facts.Node.Rules == nil }
 
-// changeOwnRules applies a rule to the indexers' own policies where the replicated entry is not enough: older releases ignore the entry,
+// changeOwnRules applies a rule to the indexers' own policies where the replicated entry is not enough: storetheindex ignores the entry,
 // and lifting a rule must also lift the indexers' own. It returns a note for the operator, or "". Health reports what it has missed.
 func (ctl *Controller) changeOwnRules(ctx context.Context, rule providerRule) (note string) {
 	ctx, cancel := context.WithTimeout(ctx, ownRulesWithin)
 	defer cancel()
 	members := slices.DeleteFunc(ctl.Pool.Registry.Members(time.Now()), func(m pool.Seen) bool {
-		return m.LostDisk || m.Moved != "" || rule.value != "" && !isOlderRelease(m)
+		return m.LostDisk || m.Moved != "" || rule.value != "" && !ignoresPolicy(m)
 	})
 	_, errs := fetch.All(members, len(members), func(m pool.Seen) (struct{}, error) {
 		ix, ok := m.Client.(ownRules)
@@ -195,7 +195,7 @@ func (ctl *Controller) changeOwnRules(ctx context.Context, rule providerRule) (n
 	case rule.value == "":
 		return "a rule that was set only for " + listHosts(missed) + " would stay there; if there is one, repeat the command later"
 	}
-	return "not applied on " + listHosts(missed) + ", whose release does not support the pool's policy"
+	return "not applied on " + listHosts(missed) + ", which does not support the pool's policy"
 }
 
 func blockAndRemove(ctx context.Context, ix ownRules, provider peer.ID) error {

@@ -62,7 +62,7 @@ func (ctl *Controller) reindex(ctx context.Context, t Task, s TaskStep, now time
 	case m.Facts.Frozen:
 		return to(StepPending, "the indexer is frozen and cannot restore lost postings; unfreeze it")
 	case left == nil:
-		return to(StepFailed, "the indexer does not report re-index progress: it is not a Signpost indexer, or its version is too old")
+		return to(StepFailed, "the indexer does not report re-index progress: it is not a Signpost indexer")
 	case !asked:
 		s.Lost = m.Facts.Node.LostShare
 		return startReindex(ctx, m, s, t.Reindex.BackWithin, now)

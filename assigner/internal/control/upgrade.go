@@ -130,7 +130,7 @@ func (ctl *Controller) restartBlocker(m pool.Seen, set UpgradeSettings, now time
 	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
 	switch {
 	case m.Facts.Plain || m.Facts.Node.Started.IsZero():
-		return "the indexer does not support planned restarts: it is not a Signpost indexer, or its version is too old"
+		return "the indexer does not support planned restarts: it is not a Signpost indexer"
 	case err != nil:
 		return err.Error()
 	case len(others)+1 > most:

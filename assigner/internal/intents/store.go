@@ -232,8 +232,8 @@ func (s *Store) Identify() error {
 const reasonOfMap = "known from an indexer's pool map"
 
 // MergeMap merges the added members and the drains from a pool map. A pool map is a snapshot of the pool, which
-// assigners store at the indexers. Older releases do not replicate operator settings; the map is their only way to
-// share these two kinds of setting. A setting from a map has the lowest precedence, and is deleted if a later map omits
+// assigners store at the indexers. In the data of early releases, the map is the only replica of
+// these two kinds of setting. A setting from a map has the lowest precedence, and is deleted if a later map omits
 // it.
 //
 // tokenFile is the token file of the indexer that stored the map. If an added member names any other token file, that

@@ -14,7 +14,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/base/text"
-	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/features/poolpage"
 	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
@@ -126,7 +125,7 @@ func nodeOf(k pool.Seen, alone bool) poolpage.Node {
 	}
 	n.Version, n.FreezeAt, n.QuotaBytes, n.NearFull = f.Node.Version, max(f.Node.FreezePercent, 0), f.Node.QuotaBytes, f.Node.NearFreeze
 	n.Old = !k.Up
-	n.QuotaUsage = fullness.QuotaPercent(f.Node)
+	n.QuotaUsage = f.Node.QuotaUsage
 	if l := f.Node.Lookups; l != nil && k.Up {
 		n.Lookups, n.LookupSeconds = min(max(l.PerSecond, 0), 1e12), min(max(l.Seconds99, 0), 1e9)
 	}

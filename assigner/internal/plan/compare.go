@@ -13,7 +13,7 @@ import (
 
 // This file converts the indexers' reports for holdings.Compare, which decides whether other indexers have an indexer's content.
 
-// HeldOf converts a role that an indexer has reported. It sets neither Stale nor Hidden.
+// HeldOf converts a role that an indexer has reported. It sets neither Stale nor Earlier.
 func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 	return Held{
 		Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
@@ -32,17 +32,6 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		reading: r.Obstacles.Walking && r.Gaps == 0, following: r.Following,
 	}
 }
-
-// SetBranches records which indexers are known to be on the same branch of a chain as ix. Only indexers that are about to delete content
-// are compared with ix, so known covers only those. If SetBranches is not called, the planner assumes that all of them are on the branch
-// of ix. SetBranches is a function and not a field, because Indexer is part of the exported API.
-func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
-
-// SetEarlier attaches an earlier report to the holder's latest report h. The holder made the earlier report a few seconds ago, when it
-// had the same content. The holder may delete its replica if the owners have caught up with either report. A holder's checkpoint keeps
-// advancing, so if only the latest report counted, a busy publisher could keep the holder ahead of the owners and delay the deletion for
-// ever.
-func SetEarlier(h *Held, earlier Held) { h.earlier = &earlier }
 
 // ReplicaOf converts one of an indexer's roles. The result includes no information about branches.
 func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
@@ -84,12 +73,12 @@ func (t *tally) replicas(p peer.ID, omit *entry) []holdings.Replica {
 	return replicas
 }
 
-// addBranches sets Replica.Known of each replica to what SetBranches has recorded for its indexer.
+// addBranches sets Replica.Known of each replica to Indexer.Branches of its indexer.
 func (t *tally) addBranches(replicas []holdings.Replica) {
 	byID := func(e *entry, id peer.ID) int { return cmp.Compare(e.ID, id) }
 	for i := range replicas {
 		n, _ := slices.BinarySearchFunc(t.indexers, replicas[i].End.Indexer, byID)
-		replicas[i].Known = t.indexers[n].branches
+		replicas[i].Known = t.indexers[n].Branches
 	}
 }
 
@@ -113,10 +102,10 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 // If the comparison fails because the others lag behind c's latest report, it is repeated with c's earlier report; see SetEarlier.
 func (t *tally) compareForDeletion(c placement, others []holdings.Replica, acrossZones int) holdings.Result {
 	result := t.compareAllContent(c, others, acrossZones)
-	if result.Cause != holdings.Behind || c.reported.earlier == nil {
+	if result.Cause != holdings.Behind || c.reported.Earlier == nil {
 		return result
 	}
-	c.reported = c.reported.earlier
+	c.reported = c.reported.Earlier
 	if earlier := t.compareAllContent(c, others, acrossZones); earlier.Enough() {
 		return earlier
 	}
@@ -142,8 +131,8 @@ func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) hol
 	// Allow each other replica that has a checkpoint to lag by up to tolerance ads. The exception is a stalled replica: it catches up
 	// only through a repair, so the restart waits for that repair.
 	//
-	// That exception requires that both indexers take part in repairs, which an older release does not (Indexer.Compares is false).
-	// Otherwise the repair would never happen, and the restart that upgrades the older indexer would wait for ever.
+	// That exception requires that both indexers take part in repairs, which requires an index secret (Indexer.Compares).
+	// Otherwise the repair would never happen, and the restart would wait for ever.
 	repairable := c.on.Compares
 	for i := range others {
 		r := &others[i]
@@ -153,7 +142,7 @@ func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) hol
 		}
 	}
 	needed := c.replica()
-	// Ignore off-chain content that the pool will not replicate, either because the indexer is too old or because it hides the content.
-	needed.OffChain = needed.OffChain && repairable && !c.Hidden
+	// Ignore off-chain content that the pool will not replicate.
+	needed.OffChain = needed.OffChain && repairable
 	return holdings.Compare(others, needed, holdings.ConfirmedContent, copies)
 }

@@ -39,12 +39,8 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// mayStartCopy reports whether a copy of a publisher's content may start: no other copy is running, and no older release hides any of
-// the content (Held.Hidden).
-func mayStartCopy(cs []placement) bool { return !isFilling(cs) && !isHidden(cs) }
-
 // backfill appends the Backfill steps that restore missing replicas. Normally, it calls fillHoles, which restores one range at a time. If
-// some member is too old to fill single ranges, backfill instead tells owners that lack the start of the chain to fetch all older ads. It
+// storetheindex has a part of the chain, backfill instead tells owners that lack the start of the chain to fetch all older ads. It
 // tells only as many owners as are necessary to restore the replicas.
 func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
@@ -110,7 +106,7 @@ func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 func (t *tally) mergeSource(p peer.ID) *placement {
 	cs := t.placements[p]
 	i := slices.IndexFunc(cs, func(c placement) bool { return c.stranded && t.owns(c) })
-	if i < 0 || !mayStartCopy(cs) || t.lacksReplicas(p, 1) {
+	if i < 0 || isFilling(cs) || t.lacksReplicas(p, 1) {
 		return nil
 	}
 	applied := cs[i].Height

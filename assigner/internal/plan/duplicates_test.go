@@ -146,7 +146,7 @@ func TestRelocationNeedsRoomForTheReserve(t *testing.T) {
 	source, target := filler("A", 0, "..x"), filler("E", 1000, "x..")
 	source.Stored = 700
 	for used, want := range map[int64]bool{700: true, 1400: false} {
-		SetUsed(&source, used)
+		source.Used = used
 		if got := r.Fits(View{Indexers: []Indexer{source, target}, Replication: 1}); got != want {
 			t.Errorf("with %d bytes of the quota in use: got fits %t, want %t", used, got, want)
 		}

@@ -31,17 +31,12 @@ type Unfilled struct {
 	OtherZones []string
 }
 
-// SetFills records that an indexer can fill single ranges. refused lists the publishers for which the indexer has rejected the last fill
-// request. If some responding indexer cannot fill single ranges, owners copy whole chains instead. SetFills is a function and not a
-// field, because Indexer is part of the exported API.
-func SetFills(ix *Indexer, refused []peer.ID) { ix.fills, ix.refusedFills = true, refused }
-
 // FillOf returns the request of a Backfill step that asks for a single range or for skipping ahead, and nil for all other steps.
 func FillOf(s Step) *fill.Request { return s.fill }
 
 // fillsRanges reports whether publisher p is repaired one range at a time.
 func (t *tally) fillsRanges(p peer.ID) bool {
-	return t.allFill && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
+	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
 }
 
 // fillHoles appends a step that fills one hole of s's publisher. It appends nothing if the fills that are already running may restore all
@@ -203,7 +198,7 @@ func mostRoomFirst(a, b *entry) int {
 
 // canFill reports whether an indexer's state allows it to store another range of publisher p.
 func (t *tally) canFill(e *entry, p peer.ID) bool {
-	if !e.fills || !e.Reachable || !e.isActive() {
+	if e.Plain || !e.Reachable || !e.isActive() {
 		return false
 	}
 	return t.allowed(e, p) && (!e.NoNew || t.ownsNow(e, p))
@@ -214,7 +209,7 @@ func (t *tally) canFillNow(e *entry, p peer.ID) bool { return t.canFill(e, p) &&
 
 // refusesFill reports whether the indexer has recently rejected a step for publisher p.
 func (e *entry) refusesFill(p peer.ID) bool {
-	return e.refused[p] || slices.Contains(e.refusedFills, p)
+	return e.refused[p] || slices.Contains(e.RefusedFills, p)
 }
 
 // isRoomyFor reports whether the indexer has ample room for the given number of bytes, in addition to the ranges that this plan has
@@ -297,7 +292,7 @@ func (t *tally) strandedOwner(p peer.ID) *placement {
 		if !c.stranded || !t.owns(c) {
 			continue
 		}
-		if !c.on.Reachable || slices.Contains(c.on.refusedFills, p) || !t.fillsRanges(p) {
+		if !c.on.Reachable || slices.Contains(c.on.RefusedFills, p) || !t.fillsRanges(p) {
 			continue
 		}
 		isAhead := func(other placement) bool {
@@ -305,7 +300,7 @@ func (t *tally) strandedOwner(p peer.ID) *placement {
 			return other.Role == admin.RoleOwner && other.on.Reachable && hasHigherMark
 		}
 		prefersMerge := c.multihashes > 0 && t.mergeSource(p) != nil
-		if slices.ContainsFunc(cs, isAhead) && mayStartCopy(cs) && !prefersMerge {
+		if slices.ContainsFunc(cs, isAhead) && !isFilling(cs) && !prefersMerge {
 			return &cs[i]
 		}
 	}

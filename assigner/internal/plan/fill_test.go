@@ -14,8 +14,7 @@ import (
 // the publisher p: "a..b" is a range, "+a..b" a span, and "-a..b" a borrowed range. An indexer with content has stored 100 bytes.
 func filler(id string, room int64, content string) Indexer {
 	ix := Indexer{ID: peer.ID(id), Reachable: true, Frozen: room == 0, Room: room}
-	SetFrozenBy(&ix, admin.FrozenByQuota)
-	SetFills(&ix, nil)
+	ix.Full = ix.Frozen
 	if content == "" {
 		return ix
 	}

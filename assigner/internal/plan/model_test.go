@@ -136,8 +136,7 @@ func (p *modelPool) view() View {
 			ID: m.id, Zone: m.zone, Reachable: !m.lost, Lost: m.lost, Frozen: m.frozen, Draining: m.draining,
 			Stored: int64(m.stored() * modelAdBytes), Room: int64(max(m.capacity-m.stored(), 0) * modelAdBytes),
 		}
-		SetFrozenBy(&ix, admin.FrozenByQuota)
-		SetFills(&ix, nil)
+		ix.Full = ix.Frozen
 		if m.role != "" {
 			role := p.report(m)
 			ix.Held = []Held{HeldOf(&role, false)}

@@ -16,18 +16,7 @@ import (
 // indexers can get them only from each other.
 //
 // If such a part has a range, any indexer with room can fill it, just as it would fill a hole of the chain. A part without a range, such
-// as an import, is preferably copied by an owner, together with a backfill of the whole chain. If some member is too old to fill
-// off-chain parts, owners copy all parts by such backfills.
-
-// SetFillsOffChain records whether an indexer can fill off-chain parts. It is a function and not a field, because Indexer is part of the
-// exported API.
-func SetFillsOffChain(ix *Indexer, fills bool) { ix.fillsOffChain = fills }
-
-// fillsOffChain reports whether all responding indexers can fill the off-chain parts of publisher p.
-func (t *tally) fillsOffChain(p peer.ID) bool {
-	isOlder := func(e *entry) bool { return e.Reachable && !e.Plain && !e.fillsOffChain }
-	return t.fillsRanges(p) && !slices.ContainsFunc(t.indexers, isOlder)
-}
+// as an import, is preferably copied by an owner, together with a backfill of the whole chain.
 
 // lacksOffChainReplicas reports whether an indexer has to copy off-chain content of publisher p.
 func (t *tally) lacksOffChainReplicas(p peer.ID) bool {
@@ -86,11 +75,11 @@ func (t *tally) awaitsOffChainFill(c placement) bool {
 func (t *tally) findOffChainHoleOn(p peer.ID, selects func(placement) bool) *offChainHole {
 	cs := t.placements[p]
 	for i, c := range cs {
-		if !c.OffChain || !selects(c) || !t.fillsOffChain(p) {
+		if !c.OffChain || !selects(c) || !t.fillsRanges(p) {
 			continue
 		}
-		h := offChainHoleOf(cs, i, t.desiredOffChainReplicas(p), byIndexer)
-		if h == nil && t.usesZones(p) && !isHidden(cs) {
+		h := offChainHoleOf(cs, i, t.desiredReplicas(p), byIndexer)
+		if h == nil && t.usesZones(p) {
 			h = offChainHoleOf(cs, i, min(t.ownerDomains(p), t.desiredReplicas(p)), byZone)
 		}
 		if h != nil {
@@ -237,7 +226,7 @@ func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name 
 			continue
 		}
 		for _, name := range source.part().OffChain {
-			if _, isRange := holdings.OffChainRange(offChainParts(cs, byIndexer), name); isRange && t.fillsOffChain(p) {
+			if _, isRange := holdings.OffChainRange(offChainParts(cs, byIndexer), name); isRange && t.fillsRanges(p) {
 				continue
 			}
 			for i, c := range cs {
@@ -257,20 +246,11 @@ func (t *tally) canCopyOffChain(c placement) bool {
 		t.mayCopyAll(c)
 }
 
-// desiredOffChainReplicas returns the number of replicas that the off-chain parts of publisher p should have. It returns 1 while an
-// indexer of an older release hides some of p's content, because copying from that indexer is unsafe; see Held.Hidden.
-func (t *tally) desiredOffChainReplicas(p peer.ID) int {
-	if isHidden(t.placements[p]) {
-		return 1
-	}
-	return t.desiredReplicas(p)
-}
-
 // needsAnotherReplica reports whether too few indexers have the named off-chain part of source.
 func (t *tally) needsAnotherReplica(source placement, name string) bool {
 	cs := t.placements[source.Publisher]
 	i := slices.IndexFunc(cs, func(c placement) bool { return c.on == source.on })
-	_, isShort := holdings.FindOffChainHole(offChainParts(cs, byIndexer), i, name, t.desiredOffChainReplicas(source.Publisher))
+	_, isShort := holdings.FindOffChainHole(offChainParts(cs, byIndexer), i, name, t.desiredReplicas(source.Publisher))
 	return isShort
 }
 
@@ -285,10 +265,6 @@ func (t *tally) keepsOffChainReplicas(c placement, gone map[peer.ID]bool) bool {
 		}
 	}
 	return holdings.OffChainCopies(append(parts, c.part().OrderOnly()), len(parts), desired) == desired
-}
-
-func isHidden(cs []placement) bool {
-	return slices.ContainsFunc(cs, func(c placement) bool { return c.Hidden })
 }
 
 // hasOffChainPartIn reports whether an indexer in domain d is known to have the named off-chain part of source, and will keep it.

@@ -25,10 +25,6 @@ func TestOffChainContentIsReplicated(t *testing.T) {
 		ix.Reachable = false
 		return ix
 	}
-	hiding := func(ix Indexer) Indexer {
-		ix.Held[0].Hidden = true
-		return ix
-	}
 	filling := func(ix Indexer) Indexer {
 		ix.Held[0].Filling = true
 		return ix
@@ -44,7 +40,6 @@ func TestOffChainContentIsReplicated(t *testing.T) {
 		"a holder is a replica":    {[]Indexer{owner("A", "x"), holder("B", "x"), successor("C")}, ""},
 		"complete owner preferred": {[]Indexer{successor("A"), holder("B", "x"), owner("C")}, "C"},
 		"source down":              {[]Indexer{down(owner("A", "x")), owner("B")}, ""},
-		"hidden":                   {[]Indexer{owner("A", "x"), hiding(owner("B"))}, ""},
 		"copy in progress":         {[]Indexer{owner("A", "x"), filling(owner("B", "y"))}, ""},
 	} {
 		steps := Plan(View{Replication: 2, Indexers: tc.indexers})

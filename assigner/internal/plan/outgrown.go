@@ -7,7 +7,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
-	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // This file keeps the owners of a chain in separate zones when space is short: once the chain has outgrown an indexer, or while a zone is
@@ -18,38 +17,20 @@ import (
 //   - The publisher has no active owner, so waiting would stop its ingest.
 //   - All indexers in the zones without an owner are lost or draining, so there is nothing to wait for.
 
-// SetFrozenBy records why an indexer has frozen. Indexer.Room does not show whether the indexer was full, because a compaction can have
-// freed much space since the freeze. SetFrozenBy is a function and not a field, because Indexer is part of the exported API.
-func SetFrozenBy(ix *Indexer, cause admin.FrozenBy) {
-	ix.full = ix.Frozen && judge.IsOutOfSpace(cause)
-}
-
-// SetOwnOnly records that an indexer is full, except for the space that it has reserved for the pool's own publishers (see SetOwn). It
-// can become an owner only of those publishers, and is given no ranges to copy.
-func SetOwnOnly(ix *Indexer) {
-	ix.ownOnly = true
-	ix.full = true
-	ix.Room = 0
-}
-
-// SetOwn records which publishers of the view are the pool's own: they announce directly to this pool, whereas the others come from an
-// index that the pool follows. See package ownshare.
-func SetOwn(v *View, own map[peer.ID]bool) { v.own = own }
-
 // keepsZonesApart reports whether publisher p's replicas must wait for room in separate zones. That is the case if a zone is full, or if
 // one of p's indexers has frozen for lack of space.
 func (t *tally) keepsZonesApart(p peer.ID) bool {
 	if !t.usesZones(p) || t.pinned[p] {
 		return false
 	}
-	isOnFullIndexer := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.full })
+	isOnFullIndexer := slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Full })
 	return t.fillsRanges(p) && (t.hasFullZone || isOnFullIndexer)
 }
 
 // isInFullZone reports whether indexer e has frozen for lack of space, and no other indexer in its zone stores new content. It returns
 // false if e has no zone, or is lost or draining.
 func (t *tally) isInFullZone(e *entry) bool {
-	if !e.full || e.Zone == "" || e.Lost || e.Draining {
+	if !e.Full || e.Zone == "" || e.Lost || e.Draining {
 		return false
 	}
 	return !slices.ContainsFunc(t.indexers, func(other *entry) bool { return other.domain == e.domain && other.isActive() })

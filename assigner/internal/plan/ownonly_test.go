@@ -9,7 +9,7 @@ import (
 
 func TestFullIndexerGetsOnlyOwnPublishers(t *testing.T) {
 	full := Indexer{ID: "full", Reachable: true, Room: 10}
-	SetOwnOnly(&full)
+	full.OwnOnly, full.Full, full.Room = true, true, 0
 	roomy := Indexer{ID: "roomy", Reachable: true, Room: 1000}
 	for want, indexers := range map[string][]Indexer{
 		"map[own:2 public:1]": {full, roomy},
@@ -17,7 +17,7 @@ func TestFullIndexerGetsOnlyOwnPublishers(t *testing.T) {
 	} {
 		owners := make(map[string]int)
 		v := View{Indexers: indexers, Replication: 2, Wanted: []peer.ID{"own", "public"}}
-		SetOwn(&v, map[peer.ID]bool{"own": true})
+		v.Own = map[peer.ID]bool{"own": true}
 		for _, s := range Plan(v) {
 			owners[string(s.Publisher)]++
 		}

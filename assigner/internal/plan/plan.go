@@ -79,8 +79,8 @@ type View struct {
 	MaxStrangers int
 	// Moves limits the number of steps that balance load or spread replicas over the zones. A negative value means no limit.
 	Moves int
-
-	own map[peer.ID]bool // see SetOwn
+	// Own has the publishers that announce directly to this pool. The others come from an index that the pool follows.
+	Own map[peer.ID]bool
 }
 
 // Indexer is what the assigner knows about one indexer. An indexer stores its roles on disk, so an outage does not
@@ -143,18 +143,19 @@ type Indexer struct {
 	Exempt bool
 	// Lag is the number of ads that the indexer knows of but has not applied.
 	Lag int
-
-	branches branch.Known // see SetBranches
-	// full is true if the indexer has frozen for lack of space; see SetFrozenBy.
-	full bool
-	used int64 // see SetUsed
-
-	ownOnly bool // see SetOwnOnly
-
-	// See SetFills.
-	fills         bool
-	fillsOffChain bool
-	refusedFills  []peer.ID
+	// Branches records which indexers are known to be on the same branch of a chain as this one. It covers only the indexers that are
+	// about to delete content. If it is nil, the planner assumes that all of them are on the branch of this indexer.
+	Branches branch.Known
+	// Full is true if the indexer has frozen for lack of space, or if OwnOnly is true. Room does not show that, because a compaction can
+	// have freed much space since the freeze.
+	Full bool
+	// Used is the number of bytes in use, so that Used and Room add up to the capacity. Unlike Stored, it includes the reserve that a
+	// quota keeps for compactions.
+	Used int64
+	// OwnOnly is true if the indexer has room only for the publishers in View.Own. Its Room must be 0, so that it copies no ranges.
+	OwnOnly bool
+	// RefusedFills lists the publishers for which the indexer has rejected the last fill request.
+	RefusedFills []peer.ID
 }
 
 // Held describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer stores.
@@ -197,10 +198,9 @@ type Held struct {
 	// extraAds and hasExtraAds are the same as in admin.PublisherRole.
 	extraAds    string
 	hasExtraAds []string
-	// Hidden is true if the indexer runs an older release, and hides some of the content because its policy blocks it or because the
-	// publisher is inactive. Copying from such a release is unsafe: the copy can omit blocked content, or bring back expired content that
-	// other indexers have deleted. Hidden is false for a current release, whose hidden content is copied like any other.
-	Hidden bool
+	// Earlier is the holder's report of a few seconds ago, when it had the same content. The holder may delete its replica if the owners
+	// have caught up with either report. Otherwise a busy publisher could keep the holder's checkpoint ahead of the owners for ever.
+	Earlier *Held
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve
 	// hours that the measurement covers.
 	Load, Weight float64
@@ -227,8 +227,6 @@ type Held struct {
 	blocked bool
 	denied  bool
 	deleted bool
-
-	earlier *Held // see SetEarlier
 }
 
 // Kind is the type of a Step.
@@ -319,7 +317,7 @@ type Step struct {
 //     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
 //     once those in other zones have caught up.
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an indexer with room copies or fetches a missing
-//     range (fill.go). If some member is too old for that, an owner that lacks the start of the chain backfills all older ads instead.
+//     range (fill.go). If storetheindex has a part of the chain, an owner that lacks the start of the chain backfills all older ads instead.
 //     Content that the publisher no longer serves is also copied if it has too few replicas (offchain.go).
 //  6. A Release step is planned in only three cases: for a draining indexer, once the other indexers have enough complete
 //     replicas in different zones; for a publisher that never had an advertisement; and for one that has expired (expiry.go).

@@ -90,7 +90,6 @@ func (r Relocation) Plan(v View) RelocationPlan {
 		if s.fill != nil && r.fitsOn(t, s.Indexer) {
 			// Clear KeepsRoom, because fitsOn has already checked that the target will have room left for new advertisements. With
 			// KeepsRoom, the target would reserve that room a second time, and might copy only a part of a range that fits completely.
-			// The relocation could then stall, because a source that runs an older release may be unable to send the rest of the range.
 			s.fill.KeepsRoom = false
 		}
 		result.Steps = append(result.Steps, s)
@@ -143,13 +142,8 @@ func (r Relocation) fitsOn(t *tally, target peer.ID) bool {
 	return from != nil && to != nil && r.bytesAt(from) <= to.spareRoom()
 }
 
-// SetUsed records how many bytes of the indexer's capacity are in use, so that this figure and Indexer.Room add up to the capacity.
-// Unlike Indexer.Stored, the figure includes the reserve that a quota keeps for compactions. SetUsed is a function and not a field,
-// because Indexer is part of the exported API.
-func SetUsed(ix *Indexer, bytes int64) { ix.used = bytes }
-
 // usedSpace returns the space in use, measured in the same way as Room, so that the two add up to the capacity.
-func (ix *Indexer) usedSpace() int64 { return cmp.Or(ix.used, ix.Stored) }
+func (ix *Indexer) usedSpace() int64 { return cmp.Or(ix.Used, ix.Stored) }
 
 // bytesAt estimates the size of the content that is copied from the relocation's indexer.
 func (r Relocation) bytesAt(source *entry) float64 {
@@ -162,11 +156,11 @@ func (e *entry) spareRoom() float64 {
 }
 
 // mayRelocate reports whether the counts of publisher p's entries can be used to relocate or reclaim its content. p must have all of its
-// replicas and no hidden content. All of its indexers must be reachable, undamaged, staying in the pool, and able to fill single ranges.
+// replicas. All of its indexers must be reachable, undamaged, staying in the pool, and able to fill single ranges.
 func (t *tally) mayRelocate(p peer.ID) bool {
 	cs := t.placements[p]
 	unsettled := func(c placement) bool { return !c.on.Reachable || c.on.Damaged || !c.countsAsReplica() }
-	if isHidden(cs) || slices.ContainsFunc(cs, unsettled) {
+	if slices.ContainsFunc(cs, unsettled) {
 		return false
 	}
 	return t.fillsRanges(p) && !t.lacksReplicas(p, t.desiredReplicas(p))

@@ -133,7 +133,7 @@ func (t *tally) spreadingTarget(p peer.ID) *placement {
 	}
 	return t.findOffChainTarget(p, func(source placement, name string, target placement) bool {
 		has := func(c placement) bool { return c.countsAsReplica() && c.hasOffChainPart(source, name) }
-		return !isHidden(cs) && !t.hasOffChainPartIn(target.on.domain, source, name) && countDomains(cs, has) < t.ownerDomains(p)
+		return !t.hasOffChainPartIn(target.on.domain, source, name) && countDomains(cs, has) < t.ownerDomains(p)
 	})
 }
 

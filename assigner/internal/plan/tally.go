@@ -30,7 +30,6 @@ type tally struct {
 	zoned      bool             // some indexer has a zone
 	moves      int              // the number of moves that View.Moves still allows
 	moved      map[peer.ID]bool // the publishers for which this plan has a move
-	allFill    bool             // all responding indexers with the roles API can fill single ranges
 	unfilled   Unfilled
 	// hasFullZone is true if some zone stores no new content for lack of space; see isInFullZone.
 	hasFullZone bool
@@ -130,9 +129,6 @@ func newTally(v View) *tally {
 			t.pinnedTo[p] = append(t.pinnedTo[p], e)
 		}
 	}
-	fills := func(e *entry) bool { return e.fills }
-	isOlderRelease := func(e *entry) bool { return e.Reachable && !e.Plain && !e.fills }
-	t.allFill = slices.ContainsFunc(t.indexers, fills) && !slices.ContainsFunc(t.indexers, isOlderRelease)
 	t.hasFullZone = slices.ContainsFunc(t.indexers, t.isInFullZone)
 	t.setUnprovenQuota()
 	t.weigh()
@@ -168,7 +164,7 @@ func (ix *Indexer) acceptsPublishers() bool {
 // canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
 // without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
-	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) || e.ownOnly && !t.v.own[p] {
+	if !e.isCandidate() || e.refused[p] || !t.allowed(e, p) || e.OwnOnly && !t.v.Own[p] {
 		return false
 	}
 	isOwner := func(c placement) bool { return c.on == e && (c.Role == admin.RoleOwner || e.Plain) }

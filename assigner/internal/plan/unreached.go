@@ -80,7 +80,7 @@ func (t *tally) isQuiet(p peer.ID) bool {
 		return !c.on.Lost && !isCurrent
 	}
 	cs := t.placements[p]
-	mayFill := t.fillsRanges(p) && !isHidden(cs) && slices.ContainsFunc(cs, t.owns)
+	mayFill := t.fillsRanges(p) && slices.ContainsFunc(cs, t.owns)
 	return mayFill && t.v.Unread == 0 && !isFilling(cs) && !slices.ContainsFunc(cs, isUnknown)
 }
 

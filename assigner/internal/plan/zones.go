@@ -176,8 +176,6 @@ func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wante
 		return result
 	}
 	needed := c.replica()
-	// The pool does not replicate off-chain content while an indexer hides the publisher's content, so do not require replicas of it.
-	needed.OffChain = needed.OffChain && !isHidden(cs)
 	compareWithout := func(failed []holdings.Domain, wanted int) holdings.Result {
 		remaining := holdings.Without(others, func(r holdings.Replica) bool {
 			return slices.Contains(failed, holdings.DomainOf(r.End.Indexer, r.Zone))

@@ -25,8 +25,6 @@ type call struct {
 	From Client
 	// Handoff is the request that is sent if the previous or the new owner has no roles API.
 	Handoff admin.Handoff
-	// Lends is true if the new owner in a handoff may borrow ranges; see admin.Offer.Spans.
-	Lends bool
 }
 
 // Do executes the call. It returns one error per step, in order, with nil for success. The second result is an error
@@ -96,9 +94,6 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 			continue
 		}
 		offer := offers[slices.IndexFunc(offers, func(o admin.Offer) bool { return o.Publisher == id })]
-		if !c.Lends {
-			offer.Spans = nil
-		}
 		good = append(good, offer)
 	}
 	if len(good) == 0 {

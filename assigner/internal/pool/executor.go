@@ -38,8 +38,6 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			byID[n.facts.ID] = n
 		}
 	}
-	// Older members would count an owner's open range as complete although it has borrowed some of it.
-	lends := !slices.ContainsFunc(ex.registry.members, func(n *Member) bool { return n.up() && !n.facts.Plain && !n.facts.Node.Fills })
 	type group struct {
 		kind     plan.Kind
 		on, from peer.ID
@@ -68,7 +66,6 @@ func (ex *Executor) enqueue(steps []plan.Step, now time.Time) (moves int) {
 			}
 			n.steps.queued++
 			t = newCall(s, from)
-			t.Lends = lends
 			open[g] = t
 			calls = append(calls, t)
 		}

@@ -152,10 +152,8 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 		h := plan.HeldOf(r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
 		h.Stale = empty && now.Sub(since) > StaleAfter
-		// The releases that cannot fill off-chain parts are also those that cannot copy hidden content safely.
-		h.Hidden = HidesContent(r) && !f.Node.FillsOffChain
 		if earlier := f.earlierReport(r); earlier != nil {
-			plan.SetEarlier(&h, plan.HeldOf(earlier, f.Plain))
+			h.Earlier = new(plan.HeldOf(earlier, f.Plain))
 		}
 		hs = append(hs, h)
 	}

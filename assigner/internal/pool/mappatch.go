@@ -78,7 +78,7 @@ func (mw *MapWriter) newPatch(now time.Time) (patch admin.PoolMap, patchers []ad
 			return patch, nil, false // it has lost the map, or has another assigner's
 		}
 		patcher, ok := n.indexer.(admin.PoolMapPatcher)
-		if !ok || n.facts.cursor == "" { // patches and cursors are from the same release
+		if !ok {
 			return patch, nil, false
 		}
 		patchers = append(patchers, patcher)

@@ -3,7 +3,6 @@ package pool
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,9 +72,8 @@ type mapWriteProgress struct {
 
 // mapRecipient is a member to which the pool map is sent.
 type mapRecipient struct {
-	member     *Member
-	client     Client
-	oldRelease bool // the member runs an older release, which accepts only complete, uncompressed maps
+	member *Member
+	client Client
 }
 
 // encodedMap is a pool map together with its JSON encoding, which all recipients share. The map is either uncompressed,
@@ -105,7 +103,7 @@ func (e *encodedMap) sendable() error {
 }
 
 // encodeMapFor returns the variant of the pool map to send to each recipient. A small pool sends the uncompressed map
-// to all of them. In a large pool, the first mapKeepers recipients that support compression get the compressed map, and
+// to all of them. In a large pool, the first mapKeepers recipients get the compressed map, and
 // later ones get only a summary.
 func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	plain := encodeMap(m)
@@ -124,15 +122,10 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 		packed.err = fmt.Errorf("the map's uncompressed size is %d MiB, "+
 			"above the limit of %d MiB", len(plain.json)>>20, poolmap.MaxUnpackedBytes>>20)
 	}
-	keepers := 0
-	for i, t := range recipients {
-		switch {
-		case t.oldRelease:
-		case keepers < mapKeepers:
+	for i := range forms {
+		forms[i] = summary
+		if i < mapKeepers {
 			forms[i] = packed
-			keepers++
-		default:
-			forms[i] = summary
 		}
 	}
 	return forms
@@ -306,7 +299,7 @@ func (mw *MapWriter) NewMap(now time.Time) (m admin.PoolMap, written writtenMap,
 			continue
 		}
 		n.mapWrite.sentRoster = roster
-		t := mapRecipient{n, n.indexer, errors.Is(n.intents.err, errNoIntentStore)}
+		t := mapRecipient{n, n.indexer}
 		switch {
 		case n.mapWrite.failure.err != nil:
 			failing = append(failing, t)

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fullness"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
+	"github.com/signpost-index/signpost/internal/replicas/judge"
 )
 
 // joinTime is how long a new member may take to send its first response before the delay is reported as a fault.
@@ -180,29 +181,24 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Compares:  f.Node.Compares,
 	}
 	if volume, ok := fullness.Tightest(f.Node); ok {
-		plan.SetUsed(&ix, volume.IndexBytes)
+		ix.Used = volume.IndexBytes
 	}
 	if f.Resting(now, grace) {
 		ix.Frozen, ix.Reachable, ix.Resting = false, false, true
 	}
-	plan.SetFrozenBy(&ix, f.Node.FrozenBy)
+	ix.Full = ix.Frozen && judge.IsOutOfSpace(f.Node.FrozenBy)
 	ix.Crashing = n.crashes.Looping(now)
 	ix.Unwritable = n.up() && n.unwritable()
-	var refusedFills []peer.ID
 	for publisher, r := range n.steps.refused {
 		switch {
 		case !now.Before(r.until):
 		case r.onlyFills:
-			refusedFills = append(refusedFills, publisher)
+			ix.RefusedFills = append(ix.RefusedFills, publisher)
 		default:
 			ix.Refused = append(ix.Refused, publisher)
 		}
 	}
-	if _, ok := n.indexer.(rangeFiller); ok && f.Node.Fills {
-		slices.Sort(refusedFills)
-		plan.SetFills(&ix, refusedFills)
-		plan.SetFillsOffChain(&ix, f.Node.FillsOffChain)
-	}
+	slices.Sort(ix.RefusedFills)
 	for publisher, u := range n.steps.underway {
 		if plan.Gives(u.Kind) && !n.shouldStopWaiting(u, now) && !f.owns(publisher) {
 			ix.Expected = append(ix.Expected, publisher)

@@ -19,15 +19,8 @@ import (
 // duration of the previous request.
 const checkpointsPauseFactor = 20
 
-// RefreshFacts is the maximum age of the polled values that change continuously: the progress and load of publishers. A
-// change of roles is not delayed by this limit; the next poll reads it. The limit applies only to indexers of older releases, because
-// the others report their changes at each poll.
+// RefreshFacts is how long the pool allows for a change of a publisher's progress to show in its polls.
 const RefreshFacts = 15 * time.Second
-
-// refreshPerPublisher lowers the maximum age below RefreshFacts for an indexer with few publishers. The maximum age is
-// then this duration times the number of publishers. Reading the progress of a few publishers is cheap, and fresh
-// values let a new provider watch its first advertisement being indexed.
-const refreshPerPublisher = 2 * time.Millisecond
 
 // maxAccumulatedRoles is the number of roles above which a complete report is requested. Its size is limited, whereas a faulty indexer
 // could add roles with each delta.
@@ -84,14 +77,10 @@ func (rd *factsReader) readFacts(ctx context.Context, ix Client, old *Facts) (*F
 
 // readRoles sets the roles in f, and what belongs to them. old is the result of the previous poll of the same indexer, or nil.
 func (rd *factsReader) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
-	roles, err := requestRoles(ctx, ix, old, f)
+	roles, err := requestRoles(ctx, ix, old)
 	switch {
 	case err != nil:
 		return err
-	case roles == nil:
-		f.roleSet, f.version, f.rolesReadAt = old.roleSet, old.version, old.rolesReadAt
-		f.Unassigned, f.Preferred = old.Unassigned, old.Preferred
-		return nil
 	case roles.Since == "":
 		f.SetRoles(roles.Publishers)
 	case old == nil || roles.Since != old.cursor:
@@ -109,26 +98,18 @@ func (rd *factsReader) readRoles(ctx context.Context, ix Client, old, f *Facts) 
 	return nil
 }
 
-// requestRoles asks for the changes since the previous poll if possible. It returns nil if the previous roles are recent enough.
-func requestRoles(ctx context.Context, ix Client, old, f *Facts) (*admin.Roles, error) {
-	if deltas, ok := ix.(admin.DeltaReporter); ok && (old == nil || old.cursor != "") {
-		cursor := ""
-		if old != nil && len(old.Roles) <= maxAccumulatedRoles {
-			cursor = old.cursor
-		}
-		roles, err := deltas.RolesSince(ctx, cursor)
-		return &roles, err
+// requestRoles asks for the changes since the previous poll if possible.
+func requestRoles(ctx context.Context, ix Client, old *Facts) (*admin.Roles, error) {
+	deltas, ok := ix.(admin.DeltaReporter)
+	if !ok {
+		return ix.Roles(ctx, "")
 	}
-	version := ""
-	if old != nil && old.Frozen == f.Frozen &&
-		time.Since(old.rolesReadAt) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshPerPublisher) {
-		version = old.version
+	cursor := ""
+	if old != nil && len(old.Roles) <= maxAccumulatedRoles {
+		cursor = old.cursor
 	}
-	roles, err := ix.Roles(ctx, version)
-	if err == nil && roles == nil && version == "" {
-		err = errors.New("the indexer responded \"not modified\" to an unconditional request")
-	}
-	return roles, err
+	roles, err := deltas.RolesSince(ctx, cursor)
+	return &roles, err
 }
 
 // readPlain fetches the state of an indexer without the roles API.

@@ -108,10 +108,7 @@ func (ex *Executor) announceReleases(ctx context.Context, ix Client, member peer
 	}
 	ctx, cancel := context.WithTimeout(ctx, ex.cfg.CallTimeout)
 	defer cancel()
-	if err := nameReleases(ctx, ix, publishers); err != nil {
-		// An older indexer accepts only a notice without publishers. If that fails too, the member only waits for longer.
-		_, _ = ix.Release(ctx, []peer.ID{})
-	}
+	_ = nameReleases(ctx, ix, publishers) // without the notice, the member only waits for longer
 }
 
 // nameReleases sends the request of package releasing, in as many batches as necessary.

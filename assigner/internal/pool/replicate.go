@@ -231,16 +231,6 @@ func (rep *Replicator) CanReplicate() bool {
 	})
 }
 
-// NeedsMap reports whether the pool has a Signpost indexer that is too old to store operator settings. Such an indexer
-// stores only the added members and the drains, as part of the pool map.
-func (rep *Replicator) NeedsMap() bool {
-	rep.registry.mu.Lock()
-	defer rep.registry.mu.Unlock()
-	return slices.ContainsFunc(rep.registry.members, func(n *Member) bool {
-		return n.up() && !n.facts.Plain && errors.Is(n.intents.err, errNoIntentStore)
-	})
-}
-
 // identify creates the pool's random identity, once it is certain that no member already stores one. Saving the
 // identity also creates the intents file if it is missing. Without that file, the assigner would conclude at its next
 // start that the file was lost.

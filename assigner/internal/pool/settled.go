@@ -34,11 +34,11 @@ func isEmpty(v plan.View, d plan.Decision) bool {
 // outlineOf returns a view without the publishers, and without the figures that only affect where publishers are placed.
 func outlineOf(v plan.View) plan.View {
 	v.Wanted, v.Denied, v.Indexers = nil, nil, slices.Clone(v.Indexers)
-	plan.SetOwn(&v, nil)
+	v.Own = nil
 	for i := range v.Indexers {
 		ix := &v.Indexers[i]
 		ix.Held, ix.Room, ix.Stored, ix.Growth, ix.Lag = nil, 0, 0, 0, 0
-		plan.SetUsed(ix, 0)
+		ix.Used = 0
 		ix.Spent = slices.Sorted(slices.Values(ix.Spent))
 	}
 	return v

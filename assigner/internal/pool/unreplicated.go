@@ -32,9 +32,6 @@ const (
 	// unmarkAfter is how long the others must keep up with an indexer before its mark is deleted, if they are never level with it.
 	// It limits the rate of writes.
 	unmarkAfter = 30 * time.Second
-	// maxWatchedRoles is the number of publishers above which the progress of an indexer of an older release is read too rarely. It
-	// then keeps its mark.
-	maxWatchedRoles = int(holdings.UnreplicatedAfter / refreshPerPublisher)
 )
 
 // ReplicationMarks sets, deletes and interprets the marks of indexers with unreplicated content. Config.Requests stores them.
@@ -184,7 +181,7 @@ func watchReplication(previous map[peer.ID]*replicationWatch, compared, members 
 
 // canWatch reports whether the reports of an indexer can show that its content is replicated.
 func canWatch(f *Facts) bool {
-	return f.Replicas() >= 2 && (f.cursor != "" || len(f.Roles) <= maxWatchedRoles)
+	return f.Replicas() >= 2
 }
 
 // reachedTarget reports whether the others have the content of w.target. current is the state from which w.missing was derived.

@@ -70,10 +70,10 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		ix.Held = narrow(n.facts).Held(now)
 		p.registry.markDismissed(n.facts, ix.Held, now)
 		if n.up() {
-			plan.SetBranches(&ix, n.facts.branches)
+			ix.Branches = n.facts.branches
 		}
 		if n.facts.Node.OwnOnly {
-			plan.SetOwnOnly(&ix)
+			ix.OwnOnly, ix.Full, ix.Room = true, true, 0
 			hasOwnOnly = true
 		}
 		drain, drained := requests.DrainOf(ix.ID)
@@ -89,7 +89,7 @@ func (p *Planner) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *F
 		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby
 	}
 	if hasOwnOnly {
-		plan.SetOwn(&v, p.ownPublishersOf(v))
+		v.Own = p.ownPublishersOf(v)
 	}
 	addPublisherRequests(&v, requests)
 	addPolicy(&v, policy, outdated)

@@ -71,7 +71,6 @@ type Part struct {
 	WantsReadPoint bool
 	Landmarks      []cid.Cid
 	// Walked lists the ads that the target has read in a walk, newest first. If it is set, the source sets ReadPoint.Fork in its answer.
-	// Older releases ignore it.
 	Walked []cid.Cid
 
 	Offer *admin.Offer // how to resume the chain; set only if Top was undefined in the request
@@ -83,7 +82,7 @@ type Part struct {
 	Multihashes uint64
 	Read        uint64 // the number of the chain's ads that the source has read
 	// CatchingUp is true if the source has missed removals that the target has applied (ChainPart.Behind), but is still reading the chain,
-	// and so is expected to get them. Older releases omit the field.
+	// and so is expected to get them.
 	CatchingUp bool
 }
 
@@ -95,13 +94,13 @@ type Request struct {
 	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
 	// MapBytes limits the memory that the target needs to map the record IDs of this request (idMap). If MapBytes is not 0, it replaces
-	// the limit in Most. Older releases ignore it.
+	// the limit in Most.
 	MapBytes uint64
 	// Room limits the answer to the parts that fit into that many bytes; see measure.go. Zero means no limit. A nonzero value may be used
 	// only together with Ask.
 	Room int64
 	// KeepAlive is the interval at which the source sends empty frames while it makes progress with the Answer. Zero means that it sends
-	// none. A nonzero value may be used only together with Ask. Older releases ignore the field.
+	// none. A nonzero value may be used only together with Ask.
 	KeepAlive time.Duration
 	// Taken acknowledges an earlier copy of off-chain content (see Part.OnlyLeft). It maps each publisher to the position, in the source's
 	// store, up to which the target now has that content.
@@ -131,7 +130,7 @@ type Answer struct {
 	// Empty lists the requested publishers for which the source has nothing to copy, although the source's replica is up to date. Only the
 	// fields Publisher, Top and CurrentFor are set.
 	Empty []Part
-	// Bytes is the space that the source's whole store takes up. Older releases omit it and the following fields.
+	// Bytes is the space that the source's whole store takes up.
 	Bytes int64
 	// TooLarge has, by publisher, the estimated size in bytes of each available part that does not fit into Request.Room.
 	TooLarge   map[peer.ID]int64
@@ -146,7 +145,7 @@ type Answer struct {
 type ReadPoint struct {
 	Publisher peer.ID
 	Addrs     []string
-	Silent    time.Duration // how long the publisher has been unresponsive; older releases omit it
+	Silent    time.Duration // how long the publisher has been unresponsive
 	store.ReadPoint
 	Order store.Order // which of Part.Since and Part.Landmarks are older or newer than Part.Top
 	// Fork is the newest ad in Part.Walked that is older than the target's checkpoint (Part.Since). The chain has forked at that ad. Fork
@@ -164,7 +163,7 @@ type frame struct {
 	Records   []store.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records
-	EndID     uint64           // an upper bound of the source's record IDs; set with Until, except by older releases
+	EndID     uint64           // an upper bound of the source's record IDs; set with Until
 	Next      []byte           // the hash at which the postings of the next frame start
 	Postings  []byte           // a sequence of hashes, each followed by a big-endian 8-byte record ID
 }

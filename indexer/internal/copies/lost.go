@@ -2,7 +2,6 @@ package copies
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -48,11 +47,6 @@ func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) erro
 // indexer's find API.
 func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]store.RecordHashes) error) error {
 	return c.open(ctx, base, Request{Lost: &lost}, func(f frame) (bool, error) {
-		// An older release does not know Request.Lost. Its gob decoder ignores the field, so it answers as if this were a request for a
-		// copy.
-		if f.Has != nil {
-			return true, errors.New("the indexer runs an older release, which cannot send lost postings")
-		}
 		return f.End, restore(f.Hashes)
 	})
 }

@@ -65,8 +65,6 @@ const (
 // damagedSource is the value of MergeResult.Obstacle for a chain that the source has listed in mergeFrame.Withheld.
 const damagedSource = "the other replica is damaged, and may have lost some of the content that this one needs"
 
-var errOlderRelease = errors.New("the indexer runs an older release, which cannot merge replicas")
-
 // pacer returns a function that the caller calls after each page of a scan, and that pauses as scanRest requires.
 func pacer(ctx context.Context) func() error {
 	resumed := time.Now()
@@ -207,10 +205,6 @@ func (h *Handler) sendSelected(
 func (c *Client) request(ctx context.Context, base string, q MergeRequest, handle func(frame) error) (last mergeFrame, err error) {
 	err = c.open(ctx, base, Request{Merge: &q}, func(f frame) (bool, error) {
 		switch {
-		// An older release does not know Request.Merge. Its gob decoder ignores the field, so it answers as if this were a request for a
-		// copy.
-		case f.Has != nil:
-			return true, errOlderRelease
 		case f.End && f.Merge != nil:
 			last = *f.Merge
 			return true, nil
@@ -222,13 +216,9 @@ func (c *Client) request(ctx context.Context, base string, q MergeRequest, handl
 	return last, err
 }
 
-// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. If that indexer runs an
-// older release that cannot merge, the result is empty.
+// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API.
 func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]store.ChainSummary, error) {
 	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
-	if errors.Is(err, errOlderRelease) {
-		return nil, nil
-	}
 	return last.Summaries, err
 }
 
@@ -296,7 +286,7 @@ func (d *describedChains) add(f frame) error {
 	case part == nil:
 		return nil
 	case part.Chain != nil && d.asked[part.Chain.Publisher] != nil:
-		part.Chain.Target = *d.asked[part.Chain.Publisher] // an older release does not send Target
+		part.Chain.Target = *d.asked[part.Chain.Publisher]
 		delete(d.asked, part.Chain.Publisher)
 		d.chains = append(d.chains, *part.Chain)
 	case part.Chain != nil || len(d.chains) == 0:

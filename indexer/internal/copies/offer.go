@@ -125,8 +125,8 @@ func (h *Handler) selectPart(p Part) (_ store.ChainPart, ok bool, err error) {
 	bulk := h.Store.Bulk
 	if !p.OneRange && len(p.Stops) == 0 {
 		part, ok, err := bulk.PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft)
-		// If p.Pos is 0, the target runs an older release, or has not stored a backfill request yet. In both cases, the target cannot
-		// store the result of SectionTo, so it gets only the result of PartTo.
+		// If p.Pos is 0, the target has not stored a backfill request yet. It cannot store the result of SectionTo then, so it
+		// gets only the result of PartTo.
 		acceptsSections := !p.OnlyLeft && p.Pos != 0
 		if ok && !part.Branched || err != nil || !acceptsSections {
 			return part, ok, err

@@ -33,8 +33,6 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()
 	s.Damaged = o.cfg.Damage.Detail() != ""
 	s.Compares = o.cfg.Recent != nil
-	s.Fills = true
-	s.FillsOffChain = true
 	s.Rules = o.cfg.Rules()
 	s.Conditions = o.cfg.Board.Report().Conditions
 	left, passedOver, err := o.reindexing()

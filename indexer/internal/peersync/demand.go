@@ -17,7 +17,7 @@ const backlogAds = 256
 func (c *Config) workOf(publisher peer.ID) work {
 	at := c.Store.ProgressSummary(publisher)
 	role, _ := c.Store.Assignment(publisher)
-	w := work{Known: true, Pending: at.Pending, Gaps: len(at.Scans)}
+	w := work{Pending: at.Pending, Gaps: len(at.Scans)}
 	if w.Pending+w.Gaps > 0 {
 		w.Mark = at.Mark.Ad
 	}
@@ -55,7 +55,7 @@ func (r *Repairer) Demand(publisher peer.ID) recent.Demand {
 // needOf compares a responding member's report with this indexer's replica.
 func (r *Repairer) needOf(publisher peer.ID, theirs progress) recent.Need {
 	switch {
-	case !theirs.work.Known || theirs.work.Unable:
+	case theirs.work.Unable:
 		return recent.Needed
 	case !r.isBehind(publisher, theirs):
 		return recent.Unneeded

@@ -25,8 +25,8 @@ import (
 const (
 	// watchPause is the pause between two requests for changes, which limits their rate under continuous ingest.
 	watchPause = time.Second
-	// maxWatchBackoff limits the pause after a failed request. A member that refuses the request, for example because it runs
-	// an older release, is asked again after refusedPause.
+	// maxWatchBackoff limits the pause after a failed request. A member that refuses the request, because it has
+	// another index secret or none, is asked again after refusedPause.
 	maxWatchBackoff = 5 * time.Second
 	refusedPause    = time.Minute
 )
@@ -45,7 +45,7 @@ type member struct {
 	polls    uint64
 	failures failures  // the last that it has reported, even if it no longer responds
 	process  string    // empty while it does not respond
-	refuses  bool      // it runs an older release, or has another index secret
+	refuses  bool      // it has another index secret, or none
 	watched  time.Time // when it last asked for changes, and already had this indexer's current failures
 }
 
@@ -76,7 +76,7 @@ func (m *member) watch(ctx context.Context, log *slog.Logger, newBlocks, newFail
 				pause, refuses = refusedPause, true
 				level = refusals.Fail(slog.LevelWarn)
 			}
-			log.Log(ctx, level, "cannot repair replicas from another indexer; it needs the same index secret and a current release",
+			log.Log(ctx, level, "cannot repair replicas from another indexer; it needs the same index secret",
 				"from", m.id, "in", pause, "err", err)
 			next = changes{}
 		}

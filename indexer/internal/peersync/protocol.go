@@ -15,7 +15,7 @@
 //
 // # Protocol
 //
-// The endpoints are on the find listener, and require the same token as copies. Older releases respond with 404.
+// The endpoints are on the find listener, and require the same token as copies.
 //
 //	GET changes?process=P&version=N
 //		Waits up to a minute for publishers that have new blocks since the
@@ -107,7 +107,6 @@ type change struct {
 
 // work describes what a member has left to do for a chain. The others use it to decide which of their recent blocks to write.
 type work struct {
-	Known   bool    // false if the member runs an older release
 	Pending int     `json:",omitzero"` // advertisements
 	Gaps    int     `json:",omitzero"` // unfinished walks
 	Mark    cid.Cid `json:",omitzero"` // its checkpoint, if it has any of those

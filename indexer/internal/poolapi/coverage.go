@@ -148,7 +148,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	}
 	p.Also = text.All(st.Also())
 	if st.Role == store.RoleHolder && st.Filled && len(p.Also) == 0 {
-		p.Also = []string{p.Spans[0].To} // an older frontend would otherwise conclude that the holder has only its ranges
+		p.Also = []string{p.Spans[0].To} // the holder has more than its ranges
 	}
 	p.ExtraAds, p.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
 	if st.Role == store.RoleHolder {

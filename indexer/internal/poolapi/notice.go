@@ -158,9 +158,6 @@ func (k *Keeper) releaseWithNotice(ctx context.Context, publishers []peer.ID, re
 	}
 	k.cfg.Store.ChangeLog.Note(publishers...)
 	err := k.notice.during(ctx, holdings.ReleaseNoticeDelay, release)
-	if ctx.Err() != nil {
-		k.notice.give() // an older assigner announces nothing, and its timeout is shorter than the wait, so let its retry succeed
-	}
 	for _, id := range publishers {
 		k.notice.withdrawn.Delete(id)
 	}

@@ -170,13 +170,9 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 		return err
 	}
 	var err error
-	switch {
-	case len(publishers) == 0:
-		k.notice.give()
-	case k.cfg.PoolMap.Replicas() > 1, k.notice.isAnnounced():
-		// In an unreplicated pool, older assigners announce nothing, and would time out during the wait.
+	if k.cfg.PoolMap.Replicas() > 1 || k.notice.isAnnounced() {
 		err = k.releaseWithNotice(ctx, publishers, release)
-	default:
+	} else {
 		err = release()
 	}
 	if err != nil {

@@ -25,9 +25,6 @@ const (
 	// applies after a clean shutdown, and downRetention otherwise.
 	downRetention    = time.Hour
 	stoppedRetention = time.Minute
-	// legacyReportLifetime is how long a report stays valid if it comes from a frontend of an older release (see
-	// Report.ID). Such a frontend is never reported as down; its entry just expires.
-	legacyReportLifetime = 35 * time.Second
 	// maxKnown is the maximum number of listed frontends.
 	maxKnown = 100
 )
@@ -78,7 +75,7 @@ func (e entry) state(now time.Time) string {
 	switch {
 	case e.Stopped:
 		return Stopped
-	case e.ID != "" && now.Sub(e.last) > downAfter:
+	case now.Sub(e.last) > downAfter:
 		return Down
 	}
 	return Up
@@ -89,7 +86,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	report, ok := parseReport(r.Header.Get(Header))
 	machine := mount.Machine(r.Context())
 	host, _, err := net.SplitHostPort(cmp.Or(machine, r.RemoteAddr))
-	if err != nil || !ok {
+	if err != nil || !ok || report.ID == "" {
 		return
 	}
 	address := net.JoinHostPort(host, report.Port)
@@ -99,7 +96,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	rs.prune(now)
 	old, was := rs.known[key]
 	for other, e := range rs.known {
-		if e.ID != "" && e.ID == report.ID { // the same process, possibly at another of its addresses
+		if e.ID == report.ID { // the same process, possibly at another of its addresses
 			if e.Stopped { // this report was sent before the shutdown but arrived after it
 				return
 			}
@@ -152,7 +149,7 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 func (rs *Reports) prune(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)
-		if e.ID == "" && silent > legacyReportLifetime || e.Stopped && silent > stoppedRetention || silent > downRetention {
+		if e.Stopped && silent > stoppedRetention || silent > downRetention {
 			delete(rs.known, address)
 			continue
 		}

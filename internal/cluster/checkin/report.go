@@ -15,7 +15,7 @@ import (
 )
 
 // Header carries a frontend's report when it polls an assigner. The value is a list of words separated by spaces.
-// Only the first is required, and unknown words are ignored:
+// Only the port and the ID are required, and unknown words are ignored:
 //
 //	3000                          the port at which the frontend serves lookups
 //	lookups=12.5/0.042            lookups per second, and their p99 latency in seconds
@@ -71,12 +71,11 @@ func CompareIndexers(a, b Indexer) int {
 // Report is the status that a frontend sends to an assigner.
 type Report struct {
 	Port string
-	// ID identifies the process. It is empty for frontends of older releases, which report every 10 seconds and do not
-	// announce their shutdown.
+	// ID identifies the process.
 	ID string
 	// Age is the time since the process began to send reports, whether or not they arrived. It is 0 if unknown.
 	Age                       time.Duration
-	Denylist                  string // a result of DenylistID; empty for older releases
+	Denylist                  string // a result of DenylistID
 	Stopped                   bool
 	Codes                     []health.Code
 	PerSecond, Seconds99      float64
@@ -114,7 +113,7 @@ func (r Report) String() string {
 	if r.PerSecond > 0 {
 		words = append(words, fmt.Sprintf("lookups=%.4g/%.4g", r.PerSecond, r.Seconds99))
 	}
-	for _, code := range r.Codes { // codes come early, because older assigners read only 20 words
+	for _, code := range r.Codes {
 		words = append(words, string(code))
 	}
 	if r.ID != "" {

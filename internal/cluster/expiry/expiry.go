@@ -14,7 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// These are the votes in admin.PublisherRole.Expiry. A member that objects, or runs an older release, reports none.
+// These are the votes in admin.PublisherRole.Expiry. A member that objects reports none.
 const (
 	// Due means that the publisher has been unresponsive for long enough.
 	Due = "due"

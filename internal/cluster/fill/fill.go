@@ -21,8 +21,7 @@ type Request struct {
 	Height uint64 `json:",omitzero"`
 	// KeepsRoom is true if the pool needs the indexer for new advertisements, so the copy must not fill it.
 	KeepsRoom bool `json:",omitzero"`
-	// OffChain is true if the range is an off-chain part, which only another member can supply. Height is then 0. It requires
-	// admin.NodeStatus.FillsOffChain.
+	// OffChain is true if the range is an off-chain part, which only another member can supply. Height is then 0.
 	OffChain bool `json:",omitzero"`
 	// SkipsAhead asks an owner to continue from the highest checkpoint of another member instead, because the publisher is unavailable.
 	// The other fields are then empty. Later requests fill the range that it has skipped.

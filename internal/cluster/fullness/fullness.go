@@ -39,27 +39,11 @@ func Tightest(s admin.NodeStatus) (tightest Volume, ok bool) {
 		if limit < 0 {
 			limit = 100
 		}
-		size, percent := float64(s.QuotaBytes), QuotaPercent(s)
+		size, percent := float64(s.QuotaBytes), s.QuotaUsage
 		quota := Volume{Kind: Quota, Percent: percent, Size: bytes(size), IndexBytes: bytes(size * percent / 100)}
 		consider(quota, size*(limit-percent)/100)
 	}
 	return tightest, ok
-}
-
-// QuotaPercent returns the usage of the indexer's quota, including the space that is reserved for compactions. It returns 0 if there is
-// no quota. An older release reports that figure only while the quota is fuller than its disks; the size of its store is used otherwise.
-func QuotaPercent(s admin.NodeStatus) float64 {
-	switch {
-	case s.QuotaBytes <= 0:
-		return 0
-	case s.QuotaUsage > 0:
-		return s.QuotaUsage
-	}
-	stored := 100 * float64(s.StoredBytes) / float64(s.QuotaBytes)
-	if s.UsageOf() == Quota {
-		return max(s.Usage, stored)
-	}
-	return stored
 }
 
 // bytes converts a reported size to an integer that is neither negative nor close to overflowing.

@@ -1,7 +1,7 @@
 // Package lost converts between lost indexers and their form on the wire.
 //
 // A lost indexer has left the pool before other indexers had all of its content. It has no address, but lookups that find
-// nothing must fail until that content is back. Older releases have no such state. Pool maps and the assigner's API therefore
+// nothing must fail until that content is back. Pool maps, which are stored, and the assigner's API
 // list a lost indexer under a URL at which no server responds. That URL is only for the wire: it is never dialed or displayed.
 package lost
 
@@ -12,8 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// The top-level domain is reserved for names that do not exist (RFC 6761), and the final dot keeps the resolvers of older
-// releases from applying their search lists.
+// The top-level domain is reserved for names that do not exist (RFC 6761), and the final dot keeps resolvers from
+// applying their search lists.
 const (
 	urlPrefix = "http://"
 	urlSuffix = ".invalid."

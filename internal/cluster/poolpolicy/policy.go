@@ -10,8 +10,7 @@
 //	delegate PROVIDER   "to", followed by the publishers
 //	unselected ...      see UnselectedPrefix
 //
-// Older releases store and pass on the last three kinds without interpreting them. Those kinds are not lines of the intents file, because
-// an older assigner rejects a file with an unknown keyword.
+// The last three kinds are not lines of the intents file.
 //
 // Assigners send the entries to the indexers, which apply them. An indexer can miss a change, so frontends also remove blocked providers
 // from all results (see [Tracker]). A block is therefore in effect at a frontend if any daemon that it reaches knows of the block.

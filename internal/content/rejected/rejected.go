@@ -2,7 +2,7 @@
 //
 // The store's ledger has the outcome of every advertisement, but is keyed by CID. A Tally is an in-memory summary of the
 // ledger by publisher, which the store rebuilds when it opens. It needs no stored data of its own, so it is also correct
-// for stores of earlier releases, for restored snapshots, and after a rollback.
+// for stores of earlier releases, and for restored snapshots.
 package rejected
 
 import (

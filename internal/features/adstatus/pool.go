@@ -32,9 +32,6 @@ const (
 	hungTimeout = 250 * time.Millisecond
 	maxAnswer   = 8 << 20
 	askedAtOnce = 64
-	// maxSingleRequests limits the concurrent requests to an indexer that has no batch endpoint, where a batch is sent
-	// as one request per advertisement.
-	maxSingleRequests = 4
 	// maxPoolQueries limits the concurrent queries to the whole pool, because the API is public.
 	maxPoolQueries = 16
 	// probeTimeout is the timeout of a probe. It exceeds the 15 s that an indexer may take to probe a publisher. A
@@ -136,47 +133,19 @@ func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 // adsAt returns the status of each advertisement at one indexer.
 func (p *Pool) adsAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad, error) {
 	if len(ads) == 1 {
-		return p.adsSinglyAt(ctx, ix, ads)
+		var a Ad
+		err := p.status(ctx, ix, fetch.Ask{Path: adsPath + "/" + ads[0].String()}, &a)
+		return []Ad{a}, err
 	}
 	var all struct{ Statuses []Ad }
 	err := p.status(ctx, ix, fetch.Ask{Method: http.MethodPost, Path: adsPath, Body: map[string][]string{"Ads": text.All(ads)}}, &all)
-	if status := fetch.StatusOf(err); len(ads) > 0 && (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) {
-		return p.adsSinglyAt(ctx, ix, ads) // an older indexer may have no batch endpoint
+	if _, partial := errors.AsType[*find.PartialError](err); err != nil && !partial {
+		return nil, err
 	}
 	if len(all.Statuses) != len(ads) { // even a partial answer must have one status per advertisement
 		err = fmt.Errorf("%w: %d of %d advertisements: %v", find.ErrMalformed, len(all.Statuses), len(ads), err)
 	}
 	return all.Statuses, err
-}
-
-// adsSinglyAt is like adsAt, but sends one request per advertisement. ads must not be empty.
-func (p *Pool) adsSinglyAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad, error) {
-	ask := func(ad cid.Cid) (Ad, error) {
-		var a Ad
-		err := p.status(ctx, ix, fetch.Ask{Path: adsPath + "/" + ad.String()}, &a)
-		return withState(a), err
-	}
-	// Send the first request alone. If the indexer has no status API, that request fails and the others are not sent.
-	first, err := ask(ads[0])
-	if _, partial := errors.AsType[*find.PartialError](err); err != nil && !partial {
-		return nil, err
-	}
-	rest, errs := fetch.All(ads[1:], maxSingleRequests, ask)
-	return append([]Ad{first}, rest...), cmp.Or(cmp.Or(errs...), err)
-}
-
-// withState fills in State for a response from a release that does not send it.
-func withState(a Ad) Ad {
-	switch {
-	case a.State != "":
-	case a.Indexed:
-		a.State = Indexed
-	case a.Verdict == "pending":
-		a.State = Pending
-	case a.Verdict == "rejected":
-		a.State, a.Skipped, a.SkippedTime, a.SkipReason = Skipped, true, a.Time, a.Reason
-	}
-	return a
 }
 
 // Publisher returns the sync status from the indexer that synced the publisher most recently. The Readings field of the

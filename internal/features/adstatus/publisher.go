@@ -49,8 +49,7 @@ func (s syncStatus) lastRun() *run {
 	return s.Scan
 }
 
-// chainReadings returns the input of judge.Publisher for the queried peer. It completes the reports of storetheindex and
-// of earlier releases.
+// chainReadings returns the input of judge.Publisher for the queried peer. It completes the reports of storetheindex.
 func (s syncStatus) chainReadings(id peer.ID, info *find.ProviderInfo) []judge.Reading {
 	readings := slices.Clone(s.Readings)
 	if len(readings) == 0 && info != nil && !s.Admission.NoPublisher {

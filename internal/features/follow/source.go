@@ -135,7 +135,7 @@ func (s *source) pollFeed(ctx context.Context) (u update, pause time.Duration) {
 		return s.feedFailed(start, retryAfter)
 	}
 	u.live = true
-	echo := resp.Header.Get(queryHeader) // earlier releases do not send it
+	echo := resp.Header.Get(queryHeader) // the followed index can run any release
 	if echo != "" && echo != query || s.read(resp, &u) != nil {
 		// A proxy does not forward the feed's path, query or headers. Fall back to the provider list for a while.
 		s.feedAfter = time.Now().Add(feedRefusedIntervals * s.interval)

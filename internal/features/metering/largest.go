@@ -34,7 +34,7 @@ const (
 func FetchHead(ctx context.Context, server *fetch.Server) (*Report, error) {
 	var r Report
 	query := url.Values{limitParam: {strconv.Itoa(headLength)}}
-	_, err := server.Do(ctx, fetch.Ask{Path: Path, Query: query, Limit: maxMemberBytes}, &r) // an older release ignores the query
+	_, err := server.Do(ctx, fetch.Ask{Path: Path, Query: query, Limit: maxMemberBytes}, &r)
 	return &r, err
 }
 

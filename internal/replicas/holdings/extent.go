@@ -102,8 +102,7 @@ type lists struct {
 	givenUp, retried, tail string
 	// examined holds the digests of the other indexers' givenUp and retried lists that this indexer has examined. To examine a list, it
 	// looks up each listed advertisement in its ledger, and reports the content of those that it has as off-chain. The comparison of
-	// off-chain content then detects that the other indexer lacks them. canExamine is false if the indexer's release is too old to examine
-	// lists.
+	// off-chain content then detects that the other indexer lacks them. canExamine is false if the indexer has no index secret.
 	examined   []string
 	canExamine bool
 	// matched holds the digest (lists.tail) of each holder's tail that this indexer has applied completely.

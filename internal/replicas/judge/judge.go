@@ -124,8 +124,8 @@ type Judgement struct {
 	Whole int
 	// Cause is the last error of an indexer that is fetching from the publisher, if any.
 	Cause string `json:",omitempty"`
-	// Subjects provides the field At, which lists the indexers involved. Subjects is nil only in the zero Judgement.
-	*Subjects
+	// At lists the indexers that are ingesting the content, cannot ingest it, or are unresponsive, depending on the state.
+	At []peer.ID `json:",omitempty"`
 }
 
 // maxRanges limits the size of the input for one publisher. Each indexer report counts toward the limit, and so does
@@ -160,7 +160,7 @@ func Coverage(readings []Reading, numUnreported int) Judgement {
 	whole := func(parts []holdings.Part, most int) int {
 		return holdings.Copies(slices.Concat(parts, order), admin.Range{}, newest.height, most)
 	}
-	j := Judgement{Whole: whole(answering, len(answering)), Subjects: new(Subjects)}
+	j := Judgement{Whole: whole(answering, len(answering))}
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }
 	takers := indexersWhere(readings, func(r *Reading) bool { return taking(r) && !r.Silent })
 	offChain := unresponsiveWithOffChain(readings)

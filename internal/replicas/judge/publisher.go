@@ -132,7 +132,7 @@ func (j *Judgement) setComplete(readings []Reading, o admin.Obstacles) {
 
 // withoutChain returns the status of a peer whose chain no responding indexer has.
 func withoutChain(a Admission, numUnreported int) Judgement {
-	j := Judgement{State: Unfetched, Cause: a.Error, Unreachable: a.Error != "", Subjects: new(Subjects)}
+	j := Judgement{State: Unfetched, Cause: a.Error, Unreachable: a.Error != ""}
 	switch {
 	case a.Stored:
 		j.Finds = Some

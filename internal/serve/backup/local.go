@@ -64,7 +64,7 @@ func Local(ctx context.Context, indexer admin.Snapshotter, cfg Config) (taken sn
 	return taken, err
 }
 
-// localState reads the state of the pool from the indexer's data directory, which also works if the daemon is an older release.
+// localState reads the state of the pool from the indexer's data directory.
 func (cfg Config) localState(point admin.Checkpoint) (state []snapshot.StateFile, err error) {
 	intents, err := os.ReadFile(filepath.Join(point.DataDir, backupfile.Intents))
 	if err == nil {

@@ -2,7 +2,6 @@ package checkpoints
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -24,9 +23,6 @@ const (
 	retryPause    = time.Second
 )
 
-// ErrOldRelease means that a machine does not serve its checkpoints.
-var ErrOldRelease = errors.New("its release cannot send a snapshot to another machine; upgrade it, or take its snapshot there")
-
 // Client reads one checkpoint of another machine.
 type Client struct {
 	HTTP *http.Client
@@ -41,9 +37,6 @@ func (c Client) List(ctx context.Context) (files []File, err error) {
 		return nil, err
 	}
 	_, err = server.Do(ctx, fetch.Ask{Path: Path + c.ID, Limit: maxListBytes}, &files)
-	if fetch.StatusOf(err) == http.StatusNotFound {
-		return nil, ErrOldRelease
-	}
 	return files, err
 }
 

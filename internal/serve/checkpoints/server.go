@@ -40,8 +40,7 @@ func Handler(dataDir string) http.Handler {
 				err = serve(w, r, checkpoint)
 			}
 			if errors.Is(err, fs.ErrNotExist) {
-				// An older release responds with 404, and the client must be able to tell the difference.
-				api.Error(w, http.StatusConflict, "the checkpoint or its file does not exist")
+				api.Error(w, http.StatusNotFound, "the checkpoint or its file does not exist")
 			} else if err != nil {
 				api.Error(w, http.StatusInternalServerError, err.Error())
 			}

@@ -38,9 +38,9 @@ type ChainSummary struct {
 	Publisher peer.ID
 	// Stand is the advertisement up to which the store has content, and Mark the one up to which it has applied removals.
 	Stand, Mark    cid.Cid
-	Height         uint64 // the height of Mark; older releases omit it
+	Height         uint64 // the height of Mark
 	Above, Pending uint64 // the numbers of finished and unfinished advertisements beyond Mark
-	Gaps           uint64 // the number of unread sections beyond Mark; older releases omit it
+	Gaps           uint64 // the number of unread sections beyond Mark
 	Takes          bool   // the store accepts the publisher's content
 	Follows        bool   // it has yet to apply some removals below Mark
 	// Life changes when content disappears other than by an advertisement. Other is a digest of the remaining state that a
@@ -63,7 +63,7 @@ type Chain struct {
 	// remaining fields are set only with it.
 	Checkpoint   *Checkpoint
 	Floor        uint64    // the position of the target's checkpoint, or 0 if it has none
-	FloorContent uint64    // the highest position that the content up to Floor can have; 0 from an older release
+	FloorContent uint64    // the highest position that the content up to Floor can have
 	Passed       []ChainAd // the advertisements from Floor to Checkpoint, in no order and without CIDs
 	Applied      []uint64  // the first bytes of the keys of all advertisements that the source has applied, sorted
 	Lossless     bool      // it has applied every advertisement up to Checkpoint
