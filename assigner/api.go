@@ -13,31 +13,20 @@ import (
 
 // API types that describe the pool.
 type (
-	// PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.
-	PoolPage = monitor.PoolPage
-	// Member is one indexer of the pool.
-	Member = monitor.Member
-	// Placement is one row of GET /signpost/v1/assignments.
-	Placement = monitor.Placement
-	// Explanation describes which indexers have a publisher, why, and what the assigner will do next.
+	PoolPage    = monitor.PoolPage
+	Member      = monitor.Member
+	Placement   = monitor.Placement
 	Explanation = control.Explanation
-	// Place describes one indexer's role and progress for a publisher.
-	Place = control.Place
-	// PlanPage is the response to GET /signpost/v1/pool/plan. It lists the steps that the assigner would take now.
-	PlanPage = control.PlanPage
-	// PlannedStep is the API representation of a Step.
+	Place       = control.Place
+	PlanPage    = control.PlanPage
 	PlannedStep = control.PlannedStep
-	// Advice names an indexer that could be removed from the pool, and the cost of draining it.
-	Advice = plan.Advice
-	// State is the state of an indexer or of an assignment.
-	State = events.State
+	Advice      = plan.Advice
+	State       = events.State
 )
 
 const (
-	StateActive = pool.StateActive // accepts publishers
-	StateFrozen = pool.StateFrozen // keeps its content, but ingests no new content
-	// StateDown means that the last poll failed. The assigner still knows the indexer's roles, from an earlier poll or
-	// from the snapshot of the pool that other indexers store.
+	StateActive     = pool.StateActive // accepts publishers
+	StateFrozen     = pool.StateFrozen // keeps its content, but ingests no new content
 	StateDown       = pool.StateDown
 	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable
 	StateLost       = pool.StateLost       // down or crashing for longer than the grace period; publishers move
@@ -50,28 +39,20 @@ const (
 
 // Operator commands, and the settings (intents) that they change.
 type (
-	// Done is the response to a command.
-	Done = control.Done
-	// IntentsPage is the response to GET /signpost/v1/intents.
+	Done        = control.Done
 	IntentsPage = control.IntentsPage
-	// Intents is the state that operators have requested for the pool.
-	Intents = intents.Intents
-	// Drain is a request to move all publishers and content off an indexer.
-	Drain = intents.Drain
-	// Pin restricts a publisher to between 1 and 64 indexers.
-	Pin = intents.Pin
+	Intents     = intents.Intents
+	Drain       = intents.Drain
+	Pin         = intents.Pin
 	// Wish records who requested a change to the pool, when and why.
 	Wish = intents.Wish
 )
 
 // The event log.
 type (
-	// Event records an operator's command, a step of a plan, or a change of an indexer's state.
-	Event = events.Event
-	// EventQuery selects events.
+	Event      = events.Event
 	EventQuery = events.Query
-	// EventPage is the response to GET /signpost/v1/events.
-	EventPage = control.EventPage
+	EventPage  = control.EventPage
 )
 
 // Values of Event.Kind. Events about steps can have other values:
@@ -85,21 +66,13 @@ const (
 
 // Long-running tasks.
 type (
-	// Task is a long-running operation with one step per indexer.
-	Task = control.Task
-	// TaskStep is one indexer's part of a task.
-	TaskStep = control.TaskStep
-	// TasksPage is the response to GET /signpost/v1/pool/tasks.
-	TasksPage = control.TasksPage
-	// UpgradeSettings holds the safety limits of a rolling upgrade.
+	Task            = control.Task
+	TaskStep        = control.TaskStep
+	TasksPage       = control.TasksPage
 	UpgradeSettings = control.UpgradeSettings
-	// ReindexSettings configures a re-index.
 	ReindexSettings = control.ReindexSettings
-	// TaskKind is the type of a task.
-	TaskKind = control.TaskKind
-	// StepState is the state of a task step. A successful upgrade step goes through the states "pending", "ready",
-	// "away" (restarting), "thawing" (catching up) and "done".
-	StepState = control.StepState
+	TaskKind        = control.TaskKind
+	StepState       = control.StepState
 )
 
 const (
@@ -118,7 +91,6 @@ const (
 	StepFailed  = control.StepFailed
 	StepRunning = control.StepRunning
 
-	// Defaults of UpgradeSettings.
 	DefaultMaxDown    = control.DefaultMaxDown
 	DefaultMinCopies  = control.DefaultMinCopies
 	DefaultDownFor    = control.DefaultDownFor

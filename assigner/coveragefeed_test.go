@@ -68,7 +68,7 @@ func TestCoverageFeedSendsOnlyChanges(t *testing.T) {
 			cursor = got.Cursor
 		}
 
-		// A frontend of an older release sends no cursor.
+		// A script sends no cursor.
 		if got := string(feed.respond(coverageQuery{}, snapshot)); !strings.Contains(got, p.String()) || strings.Contains(got, "Cursor") {
 			t.Errorf("without the parameter: got %s, want the complete list and no cursor", got)
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/delivery"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
-	"github.com/signpost-index/signpost/internal/cluster/checkin"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/poolpolicy"
@@ -34,11 +33,6 @@ const (
 	IntentsPath     = control.IntentsPath
 	EventsPath      = control.EventsPath
 )
-
-// FrontendHeader is the request header that carries a frontend's status. The frontend sends it when it fetches the
-// pool's members. The value lists the frontend's lookup port, the codes of its health conditions, and its measurements,
-// separated by spaces. An example is "3000 backend-down".
-const FrontendHeader = checkin.Header
 
 // handler returns the public handler, which serves announces, /health, the read-only pages, and the paths for frontends.
 func (a *Assigner) handler() http.Handler {

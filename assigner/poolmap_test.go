@@ -1,20 +1,15 @@
 package assigner
 
 import (
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/control"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/monitor"
-	"github.com/signpost-index/signpost/internal/testutil/ownertest"
 )
 
 // TestPoolMapCannotLeakTokens checks the members that the assigner learns from an indexer's pool map. Such a member may use only the
@@ -51,32 +46,6 @@ func TestPoolMapCannotLeakTokens(t *testing.T) {
 func (s *story) poolPage() monitor.PoolPage {
 	s.assigner.pool.AwaitFirstPlan()
 	return s.assigner.monitor.Summary(time.Now(), false)
-}
-
-// TestPoolMapStoresIntentBeforeResponse uses indexers of an earlier release, which can store intents only in the pool map. The
-// assigner must write an intent to their pool maps before it responds to the operator.
-func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
-	inBubble(t, "", func(t *testing.T, s *story) {
-		s.ours = make(map[string]*oursIndexer)
-		s.pool("A ours\nB ours")
-		s.ours["A"].state, s.ours["B"].state = nil, nil
-		s.mustStart()
-		time.Sleep(time.Second)
-		added := admin.PoolLine{PoolMember: s.member([]string{"c", "ours"})}.String()
-		r := ownertest.NewRequest(http.MethodPost, "http://127.0.0.1"+control.MembersPath, strings.NewReader(added))
-		w := httptest.NewRecorder()
-		if s.assigner.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusOK {
-			t.Fatalf("%d %s", w.Code, w.Body)
-		}
-		for _, name := range []string{"A", "B"} {
-			indexer := s.ours[name]
-			indexer.set(func() {
-				if kept := indexer.poolMap; kept == nil || !slices.Equal(kept.Added, []string{added}) {
-					t.Errorf("indexer %s keeps %+v", name, kept)
-				}
-			})
-		}
-	})
 }
 
 // TestPoolMapIsAwaitedAfterIntentsAreLost restarts an assigner without its intents, so only one indexer's pool map still lists the

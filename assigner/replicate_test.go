@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -168,33 +167,6 @@ func TestAssignerMovesNothingWhenItsPartitionFromAllIndexersEnds(t *testing.T) {
 		time.Sleep(time.Minute)
 		if calls := s.calls(); calls != "none" {
 			t.Errorf("got calls\n%s\nwant none", calls)
-		}
-	})
-}
-
-// TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease covers a rolling upgrade. Indexers of an earlier release store no
-// intents, so the primary must learn from their pool maps which members the standby has added.
-func TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "intents")
-	withPool(t, "a ours", func(t *testing.T, s *story) {
-		s.stop()
-		s.member([]string{"b", "ours"})
-		s.intents, s.ours["a"].state, s.ours["b"].state = file, nil, nil
-		s.mustStart()
-		time.Sleep(time.Second)
-		s.stop()
-
-		standby := &story{t: t, fakes: s.fakes, ours: s.ours, members: s.members}
-		standby.announces.StandbyFor = "http://primary.example"
-		standby.primary = func(context.Context, string) error { return admin.ErrUnavailable }
-		standby.mustStart()
-		time.Sleep(5 * time.Second)
-		standby.add("b")
-		standby.stop()
-
-		s.mustStart()
-		if page := s.poolPage(); len(page.Members) != 2 || s.assigner.intents.Lost() {
-			t.Errorf("the primary has the members %+v, want both", page.Members)
 		}
 	})
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -45,12 +45,12 @@ func TestUnobtainableRangeIsAGapUntilSkipped(t *testing.T) {
 	}
 
 	// The first request ends at the gap. Like the assigner, the test then asks for the rest.
-	n.requestFill(fill.Request{Publisher: a.info.ID, Top: a.head.String(), Height: 3})
+	n.requestFill(roleops.Fill{Publisher: a.info.ID, Top: a.head.String(), Height: 3})
 	n.eventually("the first request ends", func() bool {
 		_, isBusy := n.ix.store.Bulk.TransferOf(a.info.ID)
 		return !isBusy
 	})
-	n.requestFill(fill.Request{Publisher: a.info.ID, Top: lost.String(), Height: 2})
+	n.requestFill(roleops.Fill{Publisher: a.info.ID, Top: lost.String(), Height: 2})
 	n.eventually("the range is unobtainable", func() bool { return len(unobtainable()) > 0 })
 
 	a.away.Store(true)
@@ -76,13 +76,13 @@ func TestUnobtainableRangeIsAGapUntilSkipped(t *testing.T) {
 }
 
 // requestFill asks the node to store a range, as the assigner would.
-func (n *node) requestFill(r fill.Request) {
+func (n *node) requestFill(r roleops.Fill) {
 	n.t.Helper()
-	request, err := json.Marshal([]fill.Request{r})
+	request, err := json.Marshal([]roleops.Fill{r})
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	status, _, body := n.call(http.MethodPost, n.admin+fill.Path, string(request))
+	status, _, body := n.call(http.MethodPost, n.admin+roleops.FillPath, string(request))
 	if status != http.StatusOK {
 		n.t.Fatalf("fill: got the status %d: %s", status, body)
 	}

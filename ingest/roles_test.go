@@ -85,7 +85,7 @@ func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
-	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: ads[2], Pos: positionStride}, Height: 3, Applied: []cid.Cid{ads[4]}}
+	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: ads[2], Pos: positionStride}, Height: 3}
 	if err := n.store.TakeOver([]store.Takeover{o})[0]; err != nil {
 		t.Fatal(err)
 	}

@@ -20,12 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/userinput"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
-	"github.com/signpost-index/signpost/internal/cluster/ownshare"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
-	"github.com/signpost-index/signpost/internal/cluster/releasing"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 const maxRequestBody = 1 << 20
@@ -169,23 +164,13 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))
 		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Backfill)}))
 		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
-		if a, ok := k.(releaseAnnouncer); ok {
-			mux.HandleFunc(releasing.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], a.AnnounceRelease)}))
-		}
-		if f, ok := k.(rangeFiller); ok {
-			mux.HandleFunc(fill.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[fill.Request], f.Fill)}))
-		}
-		if f, ok := k.(forgetter); ok {
-			mux.HandleFunc(expiry.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[expiry.Request], f.Forget)}))
-		}
-		if m, ok := k.(measurer); ok {
-			mux.HandleFunc(measure.Path, h.serve(methods{http.MethodPost: measureEndpoint(m)}))
-		}
-		if u, ok := k.(ownShareUser); ok {
-			mux.HandleFunc(ownshare.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], u.UseOwnShare)}))
-		}
-		if r, ok := k.(rangeReclaimer); ok {
-			mux.HandleFunc(reclaim.Path, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[reclaim.Request], r.Reclaim)}))
+		if r, ok := k.(RangeKeeper); ok {
+			mux.HandleFunc(roleops.ReleasingPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], r.AnnounceRelease)}))
+			mux.HandleFunc(roleops.FillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Fill], r.Fill)}))
+			mux.HandleFunc(roleops.ForgetPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Forget], r.Forget)}))
+			mux.HandleFunc(roleops.MeasurePath, h.serve(methods{http.MethodPost: measureEndpoint(r)}))
+			mux.HandleFunc(roleops.OwnSharePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], r.UseOwnShare)}))
+			mux.HandleFunc(roleops.ReclaimPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[roleops.Reclaim], r.Reclaim)}))
 		}
 	}
 	if cfg.PoolState != nil {

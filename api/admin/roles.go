@@ -7,9 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // Role is an indexer's role for a publisher.
@@ -306,28 +304,15 @@ type RoleKeeper interface {
 	SetPoolMap(ctx context.Context, m PoolMap) error
 }
 
-// releaseAnnouncer is a RoleKeeper that can tell frontends which publishers it is about to release; see package releasing.
-type releaseAnnouncer interface {
+// RangeKeeper is a RoleKeeper that serves the requests of package roleops, which describes them.
+//
+// This is an implementation detail of Signpost.
+type RangeKeeper interface {
 	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
-}
-
-// rangeFiller is a RoleKeeper that can store single ranges of a chain. The work runs in the background.
-type rangeFiller interface {
-	Fill(ctx context.Context, requests []fill.Request) ([]Outcome, error)
-}
-
-// forgetter is a RoleKeeper that can forget expired publishers; see package expiry.
-type forgetter interface {
-	Forget(ctx context.Context, requests []expiry.Request) ([]Outcome, error)
-}
-
-// rangeReclaimer is a RoleKeeper that can drop and extend empty ranges.
-type rangeReclaimer interface {
-	Reclaim(ctx context.Context, requests []reclaim.Request) ([]Outcome, error)
-}
-
-// ownShareUser is a RoleKeeper that keeps space for the pool's own content; see package ownshare.
-type ownShareUser interface {
+	Fill(ctx context.Context, requests []roleops.Fill) ([]Outcome, error)
+	Forget(ctx context.Context, requests []roleops.Forget) ([]Outcome, error)
+	Measure(ctx context.Context, request roleops.Measure) (roleops.Measurement, error)
+	Reclaim(ctx context.Context, requests []roleops.Reclaim) ([]Outcome, error)
 	UseOwnShare(ctx context.Context, own []peer.ID) ([]Outcome, error)
 }
 

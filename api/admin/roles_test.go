@@ -95,7 +95,7 @@ func testRoles() *fakeRoles {
 			Pending: 1, Gaps: 2, Filling: true, MultihashesPerSecond: 1.5, Multihashes: 9, LastError: "e",
 		}}},
 		offers: []Offer{{
-			Publisher: publisher, Addrs: []string{"/ip4/127.0.0.1"}, Mark: "m", Height: 5, Applied: []string{"x"},
+			Publisher: publisher, Addrs: []string{"/ip4/127.0.0.1"}, Mark: "m", Height: 5,
 			Providers: []json.RawMessage{json.RawMessage(`{"a":1}`)},
 		}},
 		covered: Coverage{ID: frozen, Version: "7", AsOf: at, Frozen: true, Publishers: []CoveredPublisher{{

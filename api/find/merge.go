@@ -93,27 +93,6 @@ func Unite(results []ProviderResult) []ProviderResult {
 	return united
 }
 
-// Newest tracks the greatest height seen for each provider, context ID and chain in a streamed response. It is not safe
-// for concurrent use.
-//
-// This is an implementation detail of Signpost.
-type Newest map[string]uint64
-
-// Outdated reports whether a newer version of the result r has been seen. If not, it records the height of r.
-func (n Newest) Outdated(r *ProviderResult) bool {
-	p := r.Position
-	if !p.isKnown() {
-		return false
-	}
-	key := append(append(make([]byte, 0, 160), p.Chain[:]...), p.extended())
-	key = append(appendBytes(key, r.ContextID), r.Provider.ID...)
-	if p.Height < n[string(key)] {
-		return true
-	}
-	n[string(key)] = p.Height
-	return false
-}
-
 // combine merges the second result into r. It adds the second result's addresses, and r stays unreachable only if both
 // results are unreachable. The provider of r is copied instead of modified.
 func combine(r, other *ProviderResult) {

@@ -57,7 +57,6 @@ var timerCoverage = map[string]coverage{
 	"internal/cluster/discovery.downRetention":         needsPoolDay,
 	"assigner/internal/control.ProposalAge":            needsTwoPeople,
 
-	"assigner/internal/plansim.fade":                   notSimulated,
 	"cmd/signpost/internal/publisher.unconfirmedLimit": notSimulated,
 	"indexer/internal/intake.registerExpiry":           notSimulated,
 	"indexer/internal/intake.registerWindow":           notSimulated,

@@ -113,7 +113,7 @@ func TestLookupsQueryOnlySufficientReplicas(t *testing.T) {
 		{name: "both replicas in one zone", zone: "y", replicas: 2, pool: []string{"x p r", "x q r", "y p", "y q"}, want: "acd bcd"},
 		{name: "a single zone", zone: "x", replicas: 2, pool: []string{"x p", "x p"}, want: "a b"},
 		{name: "another denylist", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "other" }, want: "abcd"},
-		{name: "an older release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "" }, want: "abcd"},
+		{name: "no reported rules", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "" }, want: "abcd"},
 		{name: "damage", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Damaged = true }, want: "abcd"},
 		{name: "a release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Releasing = true }, want: "abcd"},
 		{name: "one replica hides a publisher", replicas: 2, pool: twoZones, want: "abcd",

@@ -34,6 +34,7 @@ type UpgradeSettings struct {
 
 // Defaults of UpgradeSettings.
 const (
+	// Defaults of UpgradeSettings.
 	DefaultMaxDown    = "1"
 	DefaultMinCopies  = 1
 	DefaultDownFor    = 30 * time.Second

@@ -104,15 +104,6 @@ func (p Policy) Allows(publisher peer.ID) bool {
 // Drained reports whether a drain has been requested for the indexer.
 func (in Intents) Drained(indexer peer.ID) bool { return find(in.Drains, indexer) != nil }
 
-// CopiesOf returns the number of replicas that an operator has set for the publisher. If there is no such setting, it
-// returns the given default.
-func (in Intents) CopiesOf(publisher peer.ID, def int) int {
-	if c := find(in.Copies, publisher); c != nil {
-		return c.Copies
-	}
-	return def
-}
-
 // PinnedTo returns the indexers that the publisher is pinned to, or nil if it is not pinned. The caller must not modify
 // the slice.
 func (in Intents) PinnedTo(publisher peer.ID) []peer.ID {

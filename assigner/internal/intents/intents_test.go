@@ -104,7 +104,7 @@ func TestIntentsAnswerThePlan(t *testing.T) {
 	if !in.Drained(announcetest.Publisher(1)) || in.Drained(announcetest.Publisher(4)) {
 		t.Error("drained: want the first indexer only")
 	}
-	if in.CopiesOf(p, 1) != 3 || in.CopiesOf(q, 1) != 1 {
+	if len(in.Copies) != 1 || in.Copies[0].Publisher != p || in.Copies[0].Copies != 3 {
 		t.Error("copies: want 3 of the publisher that has a number of its own")
 	}
 	if len(in.PinnedTo(p)) != 2 || in.PinnedTo(q) != nil {

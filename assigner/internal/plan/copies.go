@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -90,7 +90,7 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
 	if c := t.strandedOwner(s.publisher); c != nil && !s.stale {
 		c.Filling = true
-		request := &fill.Request{Publisher: s.publisher, SkipsAhead: true}
+		request := &roleops.Fill{Publisher: s.publisher, SkipsAhead: true}
 		return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonHole, fill: request})
 	}
 	c := t.mergeSource(s.publisher)

@@ -30,7 +30,7 @@ func TestReleaseNeedsAReplicaThatIsKnownToBeComplete(t *testing.T) {
 		"gave up more since the comparison": {func(leaving, staying *Indexer) {
 			leaving.Held[0].Compared, staying.Held[0].GivenUp = []string{"x"}, "y"
 		}, false},
-		"an older release cannot compare": {func(leaving, staying *Indexer) {
+		"an indexer without a secret cannot compare": {func(leaving, staying *Indexer) {
 			leaving.Compares, staying.Held[0].GivenUp = false, "x"
 		}, true},
 	} {

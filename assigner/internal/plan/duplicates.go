@@ -8,7 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // This file finds the indexers on which only some of a publisher's content is redundant. Surplus cannot release the publisher from such
@@ -34,12 +34,12 @@ const maxCopiedPerFreed = 8
 
 // Counts holds the numbers of entries that indexers have counted. The outer key is the indexer, and the inner key is the part of a chain
 // that it was asked to count. An indexer has a count only for the parts that it stores completely.
-type Counts map[peer.ID]map[measure.Part]int64
+type Counts map[peer.ID]map[roleops.Part]int64
 
 // Survey describes which content the pool needs on each indexer.
 type Survey struct {
 	// Parts lists what each indexer should count.
-	Parts map[peer.ID][]measure.Part
+	Parts map[peer.ID][]roleops.Part
 
 	shares []share
 }
@@ -47,14 +47,14 @@ type Survey struct {
 // share is one indexer's content of one publisher. An owner's share ends at its checkpoint.
 type share struct {
 	on  *entry
-	all measure.Part
+	all roleops.Part
 	// These fields describe the content on this indexer that replicas depend on. That content differs before and after a cleanup has
 	// deleted the surplus replicas (see Surplus):
 	//   - share.needed lists the ranges that replicas depend on after that deletion. All other content counts as duplicates.
 	//   - share.moved lists the ranges that replicas depend on before that deletion. A relocation copies only these ranges to other
 	//     indexers. It runs while the surplus replicas still exist, so it need not copy what one of them already has.
 	//   - share.essential is the indexer's role, reduced to the ranges in share.moved.
-	needed, moved []measure.Part
+	needed, moved []roleops.Part
 	essential     Held
 }
 
@@ -66,14 +66,14 @@ func NewSurvey(v View) Survey {
 		surplus[s.Publisher] = append(surplus[s.Publisher], s.Indexer)
 		t.placements[s.Publisher] = slices.DeleteFunc(t.placements[s.Publisher], func(c placement) bool { return c.on.ID == s.Indexer })
 	}
-	s := Survey{Parts: make(map[peer.ID][]measure.Part)}
+	s := Survey{Parts: make(map[peer.ID][]roleops.Part)}
 	for _, p := range slices.Sorted(maps.Keys(t.placements)) {
 		if t.busy[p] || isFilling(t.placements[p]) || !t.mayRelocate(p) {
 			continue
 		}
 		t.dropUnneededRanges(p, nil)
 		withSurplus.dropUnneededRanges(p, surplus[p])
-		var ranges []measure.Part
+		var ranges []roleops.Part
 		for _, c := range t.placements[p] {
 			if c.part().HasPartsWithoutRange() || c.Role == admin.RoleOwner && c.Mark == "" {
 				// Ranges do not describe all of this indexer's content, so its duplicates cannot be computed from the sizes of its
@@ -130,12 +130,12 @@ func (t *tally) dropUnneededRanges(p peer.ID, exempt []peer.ID) {
 }
 
 func shareOf(c placement) share {
-	s := share{on: c.on, all: measure.Part{Publisher: c.Publisher, All: true}}
+	s := share{on: c.on, all: roleops.Part{Publisher: c.Publisher, All: true}}
 	if c.Role == admin.RoleOwner {
 		s.all.To = c.Mark
 	}
 	for _, r := range slices.Concat(c.Ranges, c.spans) {
-		part := measure.Part{Publisher: c.Publisher, From: r.From, To: cmp.Or(r.To, c.Mark)}
+		part := roleops.Part{Publisher: c.Publisher, From: r.From, To: cmp.Or(r.To, c.Mark)}
 		switch last := len(s.needed) - 1; {
 		case part.From == part.To, c.part().IsRewind(r):
 		case last >= 0 && s.needed[last].To == part.From && !slices.Contains(c.spans, r) && !c.OffChain:
@@ -197,7 +197,7 @@ func (c Counts) entriesOn(e *entry) int64 {
 }
 
 // size returns the number of entries in some ranges. It reports false if no indexer has counted one of them.
-func (c Counts) size(ranges []measure.Part) (entries int64, known bool) {
+func (c Counts) size(ranges []roleops.Part) (entries int64, known bool) {
 	for _, r := range ranges {
 		var all []int64
 		for _, counted := range c {

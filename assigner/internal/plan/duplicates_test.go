@@ -7,7 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 func summarize(steps []Step) string {
@@ -73,7 +73,7 @@ func TestSurveyFindsDuplicates(t *testing.T) {
 	} {
 		survey, answers := NewSurvey(View{Indexers: test.indexers, Replication: test.replicas}), make(Counts)
 		for id, parts := range survey.Parts {
-			answers[id] = make(map[measure.Part]int64)
+			answers[id] = make(map[roleops.Part]int64)
 			for _, part := range parts {
 				key := string(id)
 				if !part.All {

@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -32,7 +32,7 @@ type Unfilled struct {
 }
 
 // FillOf returns the request of a Backfill step that asks for a single range or for skipping ahead, and nil for all other steps.
-func FillOf(s Step) *fill.Request { return s.fill }
+func FillOf(s Step) *roleops.Fill { return s.fill }
 
 // fillsRanges reports whether publisher p is repaired one range at a time.
 func (t *tally) fillsRanges(p peer.ID) bool {
@@ -166,8 +166,8 @@ func (t *tally) fillStep(h hole, target *entry, why Reason) Step {
 	// content too.
 	lacksAll := len(stops) == 0 && t.ownsNow(target, p) && h.adjoins(target)
 	if !lacksAll || !target.isRoomyFor(bytes) {
-		step.fill = &fill.Request{
-			Publisher: p, Top: h.Top, Stops: stops[:min(len(stops), fill.MaxStops)], Height: h.maxHeight(),
+		step.fill = &roleops.Fill{
+			Publisher: p, Top: h.Top, Stops: stops[:min(len(stops), roleops.MaxStops)], Height: h.maxHeight(),
 			KeepsRoom: t.mustKeepRoom(target, p),
 		}
 	}
@@ -225,7 +225,7 @@ func (t *tally) hasRoomFor(e *entry, p peer.ID, tops ...string) bool {
 	return !hasFailed && (e.Room < 0 || e.Room > (e.Room+e.Stored)/minRoomDivisor)
 }
 
-// mustKeepRoom reports whether a fill of publisher p must leave room for new ads on its target e (fill.Request.KeepsRoom). That is the
+// mustKeepRoom reports whether a fill of publisher p must leave room for new ads on its target e (roleops.Fill.KeepsRoom). That is the
 // case if the fill is for a drain and the pool depends on e for ingest, because a drain must not stop ingest. A fill that restores a lost
 // replica is more urgent, and may use all of the room.
 func (t *tally) mustKeepRoom(e *entry, p peer.ID) bool {

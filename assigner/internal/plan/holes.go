@@ -163,7 +163,7 @@ func (h hole) mayBeIn(r admin.Range) bool {
 	return !isOrdered && !slices.ContainsFunc(h.placements, hasBoth)
 }
 
-// stopsFor returns the ads at which the target must stop when it fills the hole from the newest ad backward (fill.Request.Stops). The
+// stopsFor returns the ads at which the target must stop when it fills the hole from the newest ad backward (roleops.Fill.Stops). The
 // fill always stops at content that the target already has. If it adds a replica in a zone that lacks the hole's newest ad, it also stops
 // at content on the other indexers of that zone, so that the zone does not store that content twice.
 func (h hole) stopsFor(target *entry) []string {
@@ -174,7 +174,7 @@ func (h hole) stopsFor(target *entry) []string {
 	})
 }
 
-// maxHeight returns an upper bound of the height of the hole's newest ad, for fill.Request.Height. The bound is the lowest height of any
+// maxHeight returns an upper bound of the height of the hole's newest ad, for roleops.Fill.Height. The bound is the lowest height of any
 // owner that is known to have passed the hole. If there is no such owner, the bound is the largest number of ads that any indexer has
 // read.
 func (h hole) maxHeight() uint64 {

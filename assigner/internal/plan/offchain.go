@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/content/offchain"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
@@ -133,8 +133,8 @@ func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
 	if h.source.on.Draining {
 		why = ReasonLeft
 	}
-	request := &fill.Request{
-		Publisher: p, Top: h.Top, Stops: h.Stops[:min(len(h.Stops), fill.MaxStops)], KeepsRoom: t.mustKeepRoom(target, p), OffChain: true,
+	request := &roleops.Fill{
+		Publisher: p, Top: h.Top, Stops: h.Stops[:min(len(h.Stops), roleops.MaxStops)], KeepsRoom: t.mustKeepRoom(target, p), OffChain: true,
 	}
 	t.noteFilling(p, target)
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: why, fill: request})

@@ -45,7 +45,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -294,7 +294,7 @@ type Step struct {
 	From      peer.ID // for a Handoff, the previous owner; otherwise empty
 	Why       Reason
 
-	fill *fill.Request // see FillOf
+	fill *roleops.Fill // see FillOf
 }
 
 // Plan returns the steps that give every wanted publisher the configured number of owners and of complete replicas, and

@@ -8,12 +8,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // This file removes empty ranges: those whose content has all been removed. Every handoff adds a range, so a chain would otherwise
-// collect ever more of them. The goal is a number of ranges proportional to the number of ranges that have content; see package reclaim.
+// collect ever more of them. The goal is a number of ranges proportional to the number of ranges that have content; see package roleops.
 //
 // There are two kinds of changes: an indexer drops an empty range, or extends an empty range over older empty ones, which can then be
 // dropped. The planner tries each change on a copy of the placements, and requests the change only if the publisher would keep its
@@ -32,9 +31,9 @@ const (
 )
 
 // OldRanges returns the ranges whose entries each indexer should count for [Reclaim].
-func OldRanges(v View) map[peer.ID][]measure.Part {
+func OldRanges(v View) map[peer.ID][]roleops.Part {
 	t := newTally(v)
-	parts := make(map[peer.ID][]measure.Part)
+	parts := make(map[peer.ID][]roleops.Part)
 	for _, p := range t.reclaimable() {
 		for _, c := range t.placements[p] {
 			for _, r := range c.oldRanges() {
@@ -46,9 +45,9 @@ func OldRanges(v View) map[peer.ID][]measure.Part {
 }
 
 // Reclaim returns the requests for each indexer that reduce the number of empty ranges. counts has the answers to [OldRanges].
-func Reclaim(v View, counts Counts) map[peer.ID][]reclaim.Request {
+func Reclaim(v View, counts Counts) map[peer.ID][]roleops.Reclaim {
 	t := newTally(v)
-	requests := make(map[peer.ID][]reclaim.Request)
+	requests := make(map[peer.ID][]roleops.Reclaim)
 	for _, p := range t.reclaimable() {
 		r := reclaimer{t: t, publisher: p, reported: t.placements[p], counts: counts}
 		changes := r.drops()
@@ -56,7 +55,7 @@ func Reclaim(v View, counts Counts) map[peer.ID][]reclaim.Request {
 			changes = r.extensions()
 		}
 		for _, c := range changes {
-			requests[c.on.ID] = append(requests[c.on.ID], c.Request)
+			requests[c.on.ID] = append(requests[c.on.ID], c.Reclaim)
 		}
 	}
 	return requests
@@ -87,14 +86,14 @@ func (c placement) oldRanges() []admin.Range {
 	return slices.DeleteFunc(slices.Concat(c.Ranges[:lastRunStart(c.Ranges)], c.spans), c.isFromFork)
 }
 
-func oldPart(p peer.ID, r admin.Range) measure.Part {
-	return measure.Part{Publisher: p, From: r.From, To: r.To, Reclaimable: true}
+func oldPart(p peer.ID, r admin.Range) roleops.Part {
+	return roleops.Part{Publisher: p, From: r.From, To: r.To, Reclaimable: true}
 }
 
 // change is a request for one indexer.
 type change struct {
 	on *entry
-	reclaim.Request
+	roleops.Reclaim
 }
 
 // reclaimer chooses the changes for one publisher.
@@ -110,7 +109,7 @@ func (r reclaimer) emptyRanges(cs []placement) (drops []change) {
 	for _, c := range cs {
 		for _, old := range c.oldRanges() {
 			if entries, counted := r.counts[c.on.ID][oldPart(r.publisher, old)]; counted && entries == 0 {
-				drops = append(drops, change{c.on, reclaim.Request{Publisher: r.publisher, From: old.From, To: old.To}})
+				drops = append(drops, change{c.on, roleops.Reclaim{Publisher: r.publisher, From: old.From, To: old.To}})
 			}
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // agingPool models one chain whose advertisements are numbered. Each handoff moves an owner to another indexer after one advertisement.
@@ -92,7 +92,7 @@ func (m *agingPool) hasContent(from, to string) bool {
 func (m *agingPool) reclaim(t *testing.T) bool {
 	v, counts := m.view(), make(Counts)
 	for id, parts := range OldRanges(v) {
-		counts[id] = make(map[measure.Part]int64)
+		counts[id] = make(map[roleops.Part]int64)
 		for _, part := range parts {
 			counts[id][part] = 0
 			if m.hasContent(part.From, part.To) {

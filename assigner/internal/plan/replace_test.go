@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // dividedAds is the length of the chain of a dividedPool. Each advertisement has dividedAdBytes.
@@ -109,7 +109,7 @@ func (p *dividedPool) view() View {
 }
 
 // fill stores as much of a range as fits and as one source has, and returns the number of advertisements.
-func (p *dividedPool) fill(id peer.ID, r *fill.Request) int {
+func (p *dividedPool) fill(id peer.ID, r *roleops.Fill) int {
 	target := p.members[slices.IndexFunc(p.members, func(m *dividedMember) bool { return m.id == id })]
 	top, _ := strconv.Atoi(r.Top)
 	oldest := top

@@ -7,7 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 )
 
@@ -162,8 +162,8 @@ func (t *tally) fillUnreached(s *shortage, steps []Step) []Step {
 	})
 	target.promised += u.source.bytes()
 	s.stepped = true
-	request := &fill.Request{
-		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), fill.MaxStops)], Height: height, KeepsRoom: t.mustKeepRoom(target, p),
+	request := &roleops.Fill{
+		Publisher: p, Top: u.Top, Stops: u.Stops[:min(len(u.Stops), roleops.MaxStops)], Height: height, KeepsRoom: t.mustKeepRoom(target, p),
 	}
 	return append(steps, Step{Kind: Backfill, Publisher: p, Indexer: target.ID, Why: ReasonHole, fill: request})
 }

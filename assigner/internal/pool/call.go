@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // call is a batch of steps of one kind for one indexer. If the steps are handoffs, they all have the same source.
@@ -55,8 +55,8 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 		offers, err := ix.Close(ctx, ids)
 		return offerErrors(ids, offers), err
 	case plan.Backfill:
-		if filler, ok := ix.(rangeFiller); ok && plan.FillOf(c.Steps[0]) != nil {
-			requests := make([]fill.Request, len(c.Steps))
+		if filler, ok := ix.(admin.RangeKeeper); ok && plan.FillOf(c.Steps[0]) != nil {
+			requests := make([]roleops.Fill, len(c.Steps))
 			for n, s := range c.Steps {
 				requests[n] = *plan.FillOf(s)
 			}

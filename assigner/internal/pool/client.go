@@ -8,14 +8,9 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
-	"github.com/signpost-index/signpost/internal/cluster/ownshare"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
-	"github.com/signpost-index/signpost/internal/cluster/releasing"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/branch"
 )
 
@@ -60,75 +55,45 @@ func Connect(m admin.PoolMember, hc *http.Client, token string) (Client, error) 
 	return httpClient{a, branch.Client{Server: ingest}, poolstate.Client{Server: server}, f, server}, err
 }
 
-// rangeFiller is a Client that can ask its indexer for single ranges of chains.
-type rangeFiller interface {
-	Fill(ctx context.Context, requests []fill.Request) ([]admin.Outcome, error)
-}
-
-// measurer is a Client that can ask its indexer for the size of ranges.
-type measurer interface {
-	Measure(ctx context.Context, request measure.Request) (measure.Response, error)
-}
-
-// rangeReclaimer is a Client that can tell its indexer to drop and extend empty ranges.
-type rangeReclaimer interface {
-	Reclaim(ctx context.Context, requests []reclaim.Request) ([]admin.Outcome, error)
-}
-
-// ownShareUser is a Client that can tell its full indexer to store own content.
-type ownShareUser interface {
-	UseOwnShare(ctx context.Context, own []peer.ID) ([]admin.Outcome, error)
-}
-
-// releaseAnnouncer is a Client that can tell its indexer which publishers it is about to release.
-type releaseAnnouncer interface {
-	AnnounceRelease(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error)
-}
-
 // The pool finds these optional interfaces with type assertions.
 var (
-	_ branch.Witness   = httpClient{}
-	_ rangeFiller      = httpClient{}
-	_ measurer         = httpClient{}
-	_ forgetter        = httpClient{}
-	_ rangeReclaimer   = httpClient{}
-	_ ownShareUser     = httpClient{}
-	_ releaseAnnouncer = httpClient{}
+	_ branch.Witness    = httpClient{}
+	_ admin.RangeKeeper = httpClient{}
 )
 
-// Fill implements rangeFiller.
-func (c httpClient) Fill(ctx context.Context, requests []fill.Request) (done []admin.Outcome, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: fill.Path, Body: requests, Limit: 1 << 20}, &done)
+// Fill implements admin.RangeKeeper.
+func (c httpClient) Fill(ctx context.Context, requests []roleops.Fill) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.FillPath, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
 }
 
-// Forget implements forgetter.
-func (c httpClient) Forget(ctx context.Context, requests []expiry.Request) (done []admin.Outcome, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: expiry.Path, Body: requests, Limit: 1 << 20}, &done)
+// Forget implements admin.RangeKeeper.
+func (c httpClient) Forget(ctx context.Context, requests []roleops.Forget) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.ForgetPath, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
 }
 
-// Measure implements measurer.
-func (c httpClient) Measure(ctx context.Context, request measure.Request) (response measure.Response, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: measure.Path, Body: request, Limit: 1 << 20}, &response)
+// Measure implements admin.RangeKeeper.
+func (c httpClient) Measure(ctx context.Context, request roleops.Measure) (response roleops.Measurement, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.MeasurePath, Body: request, Limit: 1 << 20}, &response)
 	return response, err
 }
 
-// Reclaim implements rangeReclaimer.
-func (c httpClient) Reclaim(ctx context.Context, requests []reclaim.Request) (done []admin.Outcome, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: reclaim.Path, Body: requests, Limit: 1 << 20}, &done)
+// Reclaim implements admin.RangeKeeper.
+func (c httpClient) Reclaim(ctx context.Context, requests []roleops.Reclaim) (done []admin.Outcome, err error) {
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.ReclaimPath, Body: requests, Limit: 1 << 20}, &done)
 	return done, err
 }
 
-// UseOwnShare implements ownShareUser.
+// UseOwnShare implements admin.RangeKeeper.
 func (c httpClient) UseOwnShare(ctx context.Context, own []peer.ID) (closed []admin.Outcome, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: ownshare.Path, Body: own, Limit: 16 << 20}, &closed)
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.OwnSharePath, Body: own, Limit: 16 << 20}, &closed)
 	return closed, err
 }
 
-// AnnounceRelease implements releaseAnnouncer.
+// AnnounceRelease implements admin.RangeKeeper.
 func (c httpClient) AnnounceRelease(ctx context.Context, publishers []peer.ID) (done []admin.Outcome, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: releasing.Path, Body: publishers, Limit: 1 << 20}, &done)
+	_, err = c.server.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: roleops.ReleasingPath, Body: publishers, Limit: 1 << 20}, &done)
 	return done, err
 }
 

@@ -9,27 +9,22 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/base/userinput"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 )
 
-// This file has the assigner's side of package expiry: it tells members to forget publishers, and learns from them which have returned.
+// This file has the assigner's side of package roleops: it tells members to forget publishers, and learns from them which have returned.
 
 // maxReturned limits the returned publishers that are accepted from one poll.
 const maxReturned = 1024
 
-// forgetter is a Client that can tell its indexer to forget expired publishers.
-type forgetter interface {
-	Forget(ctx context.Context, requests []expiry.Request) ([]admin.Outcome, error)
-}
-
 // requestForget is the deletionRequest for expired publishers. Each request names the role that the member has reported.
 func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, error) {
-	client, ok := m.Client.(forgetter)
+	client, ok := m.Client.(admin.RangeKeeper)
 	if !ok {
 		return nil, admin.ErrNotSupported
 	}
-	requests := make([]expiry.Request, len(publishers))
+	requests := make([]roleops.Forget, len(publishers))
 	for i, id := range publishers {
 		requests[i].Publisher = id
 		if role := m.Facts.Role(id); role != nil {
@@ -41,7 +36,7 @@ func requestForget(ctx context.Context, m Seen, publishers []peer.ID) ([]error, 
 }
 
 // HasExpired reports whether an indexer has found a publisher to be unresponsive for so long that no lookup depends on its replica.
-func HasExpired(r *admin.PublisherRole) bool { return r.Expiry == expiry.Due }
+func HasExpired(r *admin.PublisherRole) bool { return r.Expiry == roleops.ExpiryDue }
 
 // hasExpiredInPool reports whether the members that keep a publisher respond and agree to forget it. It ignores lost members, which
 // cannot vote.
@@ -54,7 +49,7 @@ func hasExpiredInPool(members []Seen, publisher peer.ID) (expired bool) {
 		if role == nil {
 			continue
 		}
-		agrees := HasExpired(role) || role.Expiry == expiry.Empty
+		agrees := HasExpired(role) || role.Expiry == roleops.ExpiryEmpty
 		if !m.Up || !agrees {
 			return false
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
-// This file makes full indexers store the pool's own content; see package ownshare.
+// This file makes full indexers store the pool's own content; see package roleops.
 
 // ownShareInterval is the pause between two checks whether own publishers lack owners.
 const ownShareInterval = time.Second
@@ -56,7 +56,7 @@ func (p *Planner) ownPublishersOf(v plan.View) map[peer.ID]bool {
 	return own
 }
 
-// useOwnShares sends the requests of package ownshare when they are needed, until ctx is canceled.
+// useOwnShares sends the requests of package roleops when they are needed, until ctx is canceled.
 func (p *Planner) useOwnShares(ctx context.Context) {
 	var failures wait.Streak
 	for p.cfg.Own != nil && wait.For(ctx, ownShareInterval) {
@@ -98,7 +98,7 @@ func lacksOwners(own PublisherSet, members []Seen, homeless []peer.ID, replicati
 
 // requestOwnShare sends the request to one member. The planner reopens the own publishers that do not fit in it.
 func (p *Planner) requestOwnShare(ctx context.Context, m Seen, own PublisherSet) error {
-	user, ok := m.Client.(ownShareUser)
+	user, ok := m.Client.(admin.RangeKeeper)
 	if !ok {
 		return errors.ErrUnsupported
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/base/wait"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 	reclaimPauseFactor = 100
 )
 
-// reclaimRanges combines empty ranges until ctx is canceled; see package reclaim.
+// reclaimRanges combines empty ranges until ctx is canceled; see package roleops.
 func (p *Planner) reclaimRanges(ctx context.Context) {
 	for pause := reclaimInterval; wait.For(ctx, pause); {
 		started := time.Now()
@@ -58,7 +58,7 @@ func (p *Planner) reclaimOnce(ctx context.Context) error {
 
 // suspendPlanning keeps plans from changing the publishers of the requests. The returned function ends that once the members have reported
 // their new ranges. A plan that saw only one of two changes would fill an empty range.
-func (p *Planner) suspendPlanning(ctx context.Context, requests map[peer.ID][]reclaim.Request) (resume func()) {
+func (p *Planner) suspendPlanning(ctx context.Context, requests map[peer.ID][]roleops.Reclaim) (resume func()) {
 	var publishers []peer.ID
 	for _, batch := range requests {
 		for _, r := range batch {
@@ -83,8 +83,8 @@ func (p *Planner) suspendPlanning(ctx context.Context, requests map[peer.ID][]re
 }
 
 // sendReclaims sends requests to one member. It ignores their outcomes, because the next round starts from the member's report.
-func (p *Planner) sendReclaims(ctx context.Context, ix Client, requests []reclaim.Request) error {
-	r, ok := ix.(rangeReclaimer)
+func (p *Planner) sendReclaims(ctx context.Context, ix Client, requests []roleops.Reclaim) error {
+	r, ok := ix.(admin.RangeKeeper)
 	if !ok {
 		return errors.ErrUnsupported
 	}

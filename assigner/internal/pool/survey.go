@@ -9,9 +9,10 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 // Duplicates is the result of Planner.FindDuplicates.
@@ -29,9 +30,9 @@ func (p *Planner) FindDuplicates(ctx context.Context) Duplicates {
 }
 
 // count asks the members for the number of entries in their parts. The error names those that have not answered.
-func (p *Planner) count(ctx context.Context, parts map[peer.ID][]measure.Part) (plan.Counts, error) {
+func (p *Planner) count(ctx context.Context, parts map[peer.ID][]roleops.Part) (plan.Counts, error) {
 	members := slices.DeleteFunc(p.registry.Members(time.Now()), func(m Seen) bool { return len(parts[m.ID()]) == 0 })
-	answers, errs := fetch.All(members, max(len(members), 1), func(m Seen) (map[measure.Part]int64, error) {
+	answers, errs := fetch.All(members, max(len(members), 1), func(m Seen) (map[roleops.Part]int64, error) {
 		return countEntries(ctx, m.Client, parts[m.ID()])
 	})
 	counts := make(plan.Counts)
@@ -45,17 +46,17 @@ func (p *Planner) count(ctx context.Context, parts map[peer.ID][]measure.Part) (
 }
 
 // countEntries returns the number of entries in each of the parts that an indexer stores completely.
-func countEntries(ctx context.Context, ix Client, parts []measure.Part) (map[measure.Part]int64, error) {
-	m, ok := ix.(measurer)
+func countEntries(ctx context.Context, ix Client, parts []roleops.Part) (map[roleops.Part]int64, error) {
+	m, ok := ix.(admin.RangeKeeper)
 	if !ok {
 		return nil, errors.ErrUnsupported
 	}
-	counts := make(map[measure.Part]int64, len(parts))
+	counts := make(map[roleops.Part]int64, len(parts))
 	for _, part := range parts {
 		counts[part] = 0
 	}
-	for batch := range slices.Chunk(parts, measure.MaxParts) {
-		request := measure.Request{Parts: batch}
+	for batch := range slices.Chunk(parts, roleops.MaxParts) {
+		request := roleops.Measure{Parts: batch}
 		for more := true; more; more = request.Cursor != 0 {
 			response, err := m.Measure(ctx, request)
 			if err != nil {

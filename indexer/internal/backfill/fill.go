@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/internal/network/httpath"
 	"github.com/signpost-index/signpost/store"
@@ -27,7 +27,7 @@ import (
 
 // RequestFills stores the assigner's requests for ranges, and returns an error or nil for each publisher. If the indexer has no role for a
 // publisher, it becomes a holder of that publisher.
-func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[peer.ID]error {
+func (c *Copier) RequestFills(ctx context.Context, requests []roleops.Fill) map[peer.ID]error {
 	defer wait.Wake(c.wake)
 	var unknown []copies.Part
 	var stranded []peer.ID
@@ -42,7 +42,7 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 	}
 	offers := c.bestOffers(ctx, OpenTimeout, stranded)
 	for publisher, o := range offers {
-		if question, ok := c.orderQuestion(fill.Request{Publisher: publisher, Top: o.Mark}); ok {
+		if question, ok := c.orderQuestion(roleops.Fill{Publisher: publisher, Top: o.Mark}); ok {
 			unknown = append(unknown, question)
 		}
 	}
@@ -65,7 +65,7 @@ func (c *Copier) RequestFills(ctx context.Context, requests []fill.Request) map[
 // orderQuestion returns a query that asks other members where a requested range lies among the ads that this indexer knows. ok is false if
 // the publisher is available, because the indexer can then learn the order by reading the chain. ok is also false if the query cannot be
 // built.
-func (c *Copier) orderQuestion(r fill.Request) (question copies.Part, ok bool) {
+func (c *Copier) orderQuestion(r roleops.Fill) (question copies.Part, ok bool) {
 	request, err := parseFill(r)
 	// The parse error is dropped here, because requestFill parses the request again and reports the error.
 	if err != nil || !c.PublisherUnavailable(r.Publisher) {
@@ -105,7 +105,7 @@ func (c *Copier) furthestReadPoints(ctx context.Context, wanted []copies.Part) m
 
 // requestFill stores one request for a range. The argument from is the other members' answer about the chain. It gives the ad from which a
 // new holder starts to read, and the order of the range among the ads that this indexer knows.
-func (c *Copier) requestFill(r fill.Request, from copies.ReadPoint) error {
+func (c *Copier) requestFill(r roleops.Fill, from copies.ReadPoint) error {
 	request, err := parseFill(r)
 	if err != nil {
 		return err
@@ -163,7 +163,7 @@ func (c *Copier) mayReprocessingBlock(publisher peer.ID) bool {
 	return err != nil || request.Skipped || c.walkGap(publisher).Ad.Defined()
 }
 
-func parseFill(r fill.Request) (store.FillRequest, error) {
+func parseFill(r roleops.Fill) (store.FillRequest, error) {
 	var ads []cid.Cid
 	for _, name := range append(slices.Clip(r.Stops), r.Top) {
 		ad, err := adstatus.ParseAd(name)
@@ -179,7 +179,7 @@ func parseFill(r fill.Request) (store.FillRequest, error) {
 // errNotBehind rejects a request to skip ahead.
 var errNotBehind = fmt.Errorf("%w: no responding member has a higher checkpoint", admin.ErrBadRequest)
 
-// skipAhead continues a chain from another member's checkpoint; see fill.Request.SkipsAhead. o.Offer is nil if no member has offered a
+// skipAhead continues a chain from another member's checkpoint; see roleops.Fill.SkipsAhead. o.Offer is nil if no member has offered a
 // checkpoint.
 func (c *Copier) skipAhead(publisher peer.ID, o memberOffer, order store.Order) error {
 	own, _, err := c.cfg.Store.RoleState(publisher)

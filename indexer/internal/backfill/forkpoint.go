@@ -10,8 +10,8 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,7 +33,7 @@ func (c *Copier) FindFork(ctx context.Context, publisher peer.ID, ads []cid.Cid)
 	if !point.Ad.Defined() {
 		return cid.Undef
 	}
-	if newest := c.askForForkPoint(ctx, publisher, mark, ads[:min(len(ads), fill.MaxStops)]); newest.Ad.Defined() {
+	if newest := c.askForForkPoint(ctx, publisher, mark, ads[:min(len(ads), roleops.MaxStops)]); newest.Ad.Defined() {
 		point = newest
 	}
 	if err := c.cfg.Store.Bulk.AddForkPoint(publisher, point); err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/base/durable"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -42,7 +42,7 @@ const (
 
 // unobtainableRange is an entry of unobtainableFile.
 type unobtainableRange struct {
-	Request  fill.Request // the request with which the transfer is retried
+	Request  roleops.Fill // the request with which the transfer is retried
 	Lost     cid.Cid      // the advertisement that the publisher does not serve
 	Reason   string
 	Attempts int
@@ -192,8 +192,8 @@ func (c *Copier) giveUp(p copies.Part) error {
 }
 
 // requestFor returns the request with which the transfer of the range p can be retried later.
-func (c *Copier) requestFor(p copies.Part) fill.Request {
-	r := fill.Request{Publisher: p.Publisher, Top: p.Top.String(), Stops: text.All(p.Stops), KeepsRoom: p.KeepsRoom}
+func (c *Copier) requestFor(p copies.Part) roleops.Fill {
+	r := roleops.Fill{Publisher: p.Publisher, Top: p.Top.String(), Stops: text.All(p.Stops), KeepsRoom: p.KeepsRoom}
 	r.Height = math.MaxUint64
 	own, _, err := c.cfg.Store.RoleState(p.Publisher)
 	if err == nil && p.Pos <= uint64(own.Pos) {
@@ -239,7 +239,7 @@ func (c *Copier) retry(ctx context.Context, r unobtainableRange) (next time.Time
 	if !hasRole || hasSucceeded {
 		return time.Time{}, false
 	}
-	err := c.RequestFills(ctx, []fill.Request{r.Request})[r.Request.Publisher]
+	err := c.RequestFills(ctx, []roleops.Fill{r.Request})[r.Request.Publisher]
 	if errors.Is(err, store.ErrChainBusy) {
 		return time.Now().Add(minUnobtainableBackoff), true
 	}

@@ -10,11 +10,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/cluster/fill"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 )
 
 func TestUnobtainableFileIsBoundedAndKeepsSkips(t *testing.T) {
-	stops := slices.Repeat([]string{"baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq"}, fill.MaxStops)
+	stops := slices.Repeat([]string{"baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq"}, roleops.MaxStops)
 	all := make(map[peer.ID][]unobtainableRange)
 	var last peer.ID
 	for n := range 100 {
@@ -23,7 +23,7 @@ func TestUnobtainableFileIsBoundedAndKeepsSkips(t *testing.T) {
 			t.Fatal(err)
 		}
 		last = peer.ID(hash)
-		all[last] = []unobtainableRange{{Request: fill.Request{Publisher: last, Stops: stops}}}
+		all[last] = []unobtainableRange{{Request: roleops.Fill{Publisher: last, Stops: stops}}}
 	}
 	all[last][0].Skipped = true
 	path := filepath.Join(t.TempDir(), unobtainableFile)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/verdicts"
 )
 
@@ -37,7 +37,7 @@ func (h *Handover) ReleaseAll(ctx context.Context, publishers []peer.ID) (map[pe
 }
 
 // ForgetAll removes the expired publishers that the pool has decided to forget. It returns the errors by publisher.
-func (h *Handover) ForgetAll(ctx context.Context, requests []expiry.Request) (map[peer.ID]error, error) {
+func (h *Handover) ForgetAll(ctx context.Context, requests []roleops.Forget) (map[peer.ID]error, error) {
 	byPublisher, err := h.cfg.Store.ProvidersByPublisher()
 	if err != nil {
 		return nil, err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,15 +33,15 @@ func (t *Tracker) vote(role store.RoleState) string {
 	case e == nil || e.hasUntriedAnnounce():
 		return ""
 	case e.leftover || e.st.Phase == store.PhaseInactive && t.cfg.withOverrides(e.st).expires(e.st):
-		return expiry.Due
+		return roleops.ExpiryDue
 	case role.Multihashes == 0 && (Unanswered(e.st) || len(role.Addrs)+len(e.announcedAddrs) == 0):
-		return expiry.Empty
+		return roleops.ExpiryEmpty
 	}
 	return ""
 }
 
 // RemoveExpired removes a publisher that the pool has decided to forget. byPublisher is the result of Store.ProvidersByPublisher.
-func (t *Tracker) RemoveExpired(ctx context.Context, r expiry.Request, byPublisher map[peer.ID][]peer.ID) error {
+func (t *Tracker) RemoveExpired(ctx context.Context, r roleops.Forget, byPublisher map[peer.ID][]peer.ID) error {
 	role, keeps, err := t.store.RoleState(r.Publisher)
 	if err != nil || !keeps { // without a role, an earlier request has succeeded
 		return err

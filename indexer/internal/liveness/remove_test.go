@@ -7,7 +7,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -22,17 +22,17 @@ func openMember(t *testing.T, cfg PollConfig) (w *world, dead peer.ID) {
 }
 
 // vote returns the member's vote on a publisher, and the request that would end its current role.
-func (w *world) vote(id peer.ID) (string, expiry.Request) {
+func (w *world) vote(id peer.ID) (string, roleops.Forget) {
 	w.t.Helper()
 	role, _, err := w.store.RoleState(id)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return w.tracker.Vote(role), expiry.Request{Publisher: id, Since: role.Time}
+	return w.tracker.Vote(role), roleops.Forget{Publisher: id, Since: role.Time}
 }
 
 // forget delivers a request of the assigner.
-func (w *world) forget(r expiry.Request) error {
+func (w *world) forget(r roleops.Forget) error {
 	byPublisher, err := w.store.ProvidersByPublisher()
 	return errors.Join(err, w.tracker.RemoveExpired(w.t.Context(), r, byPublisher))
 }
@@ -48,8 +48,8 @@ func TestMemberOnlyHidesUntilThePoolDecides(t *testing.T) {
 
 	w.pass(100 * time.Hour)
 	w.expect(0, store.PhaseInactive)
-	if vote, _ := w.vote(dead); vote != expiry.Due {
-		t.Fatalf("the vote is %q, want %q", vote, expiry.Due)
+	if vote, _ := w.vote(dead); vote != roleops.ExpiryDue {
+		t.Fatalf("the vote is %q, want %q", vote, roleops.ExpiryDue)
 	}
 	for range 2 {
 		if err := w.forget(request); err != nil {
@@ -101,7 +101,7 @@ func TestLateRequestDoesNotEndALaterRole(t *testing.T) {
 	}
 	w.pass(time.Hour)
 	w.assign(dead, 12*time.Hour)
-	if vote, _ := w.vote(dead); vote != expiry.Due || !w.tracker.IsInactive(dead) {
+	if vote, _ := w.vote(dead); vote != roleops.ExpiryDue || !w.tracker.IsInactive(dead) {
 		t.Fatalf("the new role has not inherited the silence: the vote is %q, and the state %+v", vote, w.state(dead))
 	}
 	if err := w.forget(request); !errors.Is(err, ErrNotExpired) {
@@ -157,7 +157,7 @@ func TestRemovalByAnOlderReleaseIsCompleted(t *testing.T) {
 			w.settle()
 			if pool != nil && phase == store.PhaseRemoved { // otherwise the indexer needs no decision
 				vote, request := w.vote(id)
-				if err := w.forget(request); vote != expiry.Due || err != nil {
+				if err := w.forget(request); vote != roleops.ExpiryDue || err != nil {
 					t.Fatalf("phase %s: the vote is %q, and the request results in %v", phase, vote, err)
 				}
 			}
@@ -214,7 +214,7 @@ func TestMemberInheritsOnlyPlausibleSilence(t *testing.T) {
 	}
 	w.clock = w.clock.Add(2 * time.Hour) // without polls, as if the indexer were down
 	w.tracker.Inherit(dead, 100*time.Hour)
-	if vote, _ := w.vote(dead); vote == expiry.Due || !w.tracker.IsInactive(dead) {
+	if vote, _ := w.vote(dead); vote == roleops.ExpiryDue || !w.tracker.IsInactive(dead) {
 		t.Errorf("after four hours, the vote is %q and the state %+v, want it hidden but not expired", vote, w.state(dead))
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/base/text"
 	"github.com/signpost-index/signpost/internal/base/wait"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/replicas/holdings"
 	"github.com/signpost-index/signpost/store"
 )
@@ -118,7 +118,7 @@ func (k *Keeper) updateCoverage() error {
 
 // coverageOf returns the entry for one role, or nil if the report omits it.
 func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) *admin.CoveredPublisher {
-	if k.cfg.Liveness.IsGone(st.Publisher) || k.cfg.Liveness.Vote(st) == expiry.Due {
+	if k.cfg.Liveness.IsGone(st.Publisher) || k.cfg.Liveness.Vote(st) == roleops.ExpiryDue {
 		return nil // its content has expired, so no lookup depends on it
 	}
 	if _, withdrawn := k.notice.withdrawn.Load(st.Publisher); withdrawn {

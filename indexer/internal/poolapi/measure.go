@@ -9,7 +9,7 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/measure"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/internal/features/adstatus"
 	"github.com/signpost-index/signpost/store"
 )
@@ -17,20 +17,20 @@ import (
 // measureTime limits the scan for one request, so that the response arrives well within the timeouts of the admin API.
 const measureTime = 5 * time.Second
 
-// Measure counts the entries in parts of chains; see package measure.
-func (k *Keeper) Measure(ctx context.Context, request measure.Request) (measure.Response, error) {
-	if len(request.Parts) > measure.MaxParts {
-		return measure.Response{}, fmt.Errorf("%w: %d parts, want at most %d", admin.ErrBadRequest, len(request.Parts), measure.MaxParts)
+// Measure counts the entries in parts of chains; see package roleops.
+func (k *Keeper) Measure(ctx context.Context, request roleops.Measure) (roleops.Measurement, error) {
+	if len(request.Parts) > roleops.MaxParts {
+		return roleops.Measurement{}, fmt.Errorf("%w: %d parts, want at most %d", admin.ErrBadRequest, len(request.Parts), roleops.MaxParts)
 	}
-	response := measure.Response{Entries: make([]int64, len(request.Parts))}
+	response := roleops.Measurement{Entries: make([]int64, len(request.Parts))}
 	var counters []store.Counter
 	for i, p := range request.Parts {
 		has, err := k.selectContent(p)
 		if err != nil {
-			return measure.Response{}, err
+			return roleops.Measurement{}, err
 		}
 		if has == nil {
-			response.Entries[i] = measure.Absent
+			response.Entries[i] = roleops.Absent
 			continue
 		}
 		counters = append(counters, store.Counter{Publisher: p.Publisher, Has: has, Entries: &response.Entries[i]})
@@ -43,7 +43,7 @@ func (k *Keeper) Measure(ctx context.Context, request measure.Request) (measure.
 }
 
 // selectContent returns the equivalent of store.ChainPart.Has for a part, or nil if the store does not have all of it.
-func (k *Keeper) selectContent(p measure.Part) (func(first, last uint64) bool, error) {
+func (k *Keeper) selectContent(p roleops.Part) (func(first, last uint64) bool, error) {
 	from, fromErr := parseBound(p.From)
 	to, toErr := parseBound(p.To)
 	if err := errors.Join(fromErr, toErr); err != nil {

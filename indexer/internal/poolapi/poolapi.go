@@ -27,9 +27,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/reconcile"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/cluster/expiry"
-	"github.com/signpost-index/signpost/internal/cluster/fill"
 	"github.com/signpost-index/signpost/internal/cluster/poolmap"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -143,8 +142,8 @@ func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outc
 	return k.outcomes(publishers, errs), nil
 }
 
-// Fill makes the indexer store single ranges of chains; see package fill.
-func (k *Keeper) Fill(ctx context.Context, requests []fill.Request) ([]admin.Outcome, error) {
+// Fill makes the indexer store single ranges of chains; see package roleops.
+func (k *Keeper) Fill(ctx context.Context, requests []roleops.Fill) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err
 	}
@@ -181,9 +180,9 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	return k.outcomes(publishers, errs), nil
 }
 
-// Forget makes the indexer forget expired publishers; see package expiry. Frontends need no notice, because lookups do not find the
+// Forget makes the indexer forget expired publishers; see package roleops. Frontends need no notice, because lookups do not find the
 // content, and the coverage report omits it.
-func (k *Keeper) Forget(ctx context.Context, requests []expiry.Request) ([]admin.Outcome, error) {
+func (k *Keeper) Forget(ctx context.Context, requests []roleops.Forget) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err
 	}

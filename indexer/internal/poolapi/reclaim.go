@@ -8,12 +8,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/cluster/reclaim"
+	"github.com/signpost-index/signpost/internal/cluster/roleops"
 	"github.com/signpost-index/signpost/store"
 )
 
-// Reclaim drops and extends empty ranges; see package reclaim.
-func (k *Keeper) Reclaim(_ context.Context, requests []reclaim.Request) ([]admin.Outcome, error) {
+// Reclaim drops and extends empty ranges; see package roleops.
+func (k *Keeper) Reclaim(_ context.Context, requests []roleops.Reclaim) ([]admin.Outcome, error) {
 	if err := k.batchMode(len(requests)); err != nil {
 		return nil, err
 	}
@@ -27,7 +27,7 @@ func (k *Keeper) Reclaim(_ context.Context, requests []reclaim.Request) ([]admin
 	return outcomes, nil
 }
 
-func (k *Keeper) reclaim(r reclaim.Request) error {
+func (k *Keeper) reclaim(r roleops.Reclaim) error {
 	from, fromErr := parseBound(r.From)
 	to, toErr := parseBound(r.To)
 	newFrom, newFromErr := parseBound(r.NewFrom)

@@ -26,13 +26,13 @@ func TestReportsOfFrontendsAreBounded(t *testing.T) {
 	var rs Reports
 	now := time.Now()
 	for port := range maxKnown + 50 {
-		send(&rs, "10.0.0.1", fmt.Sprint(3000+port, " no-quorum"), now)
+		send(&rs, "10.0.0.1", fmt.Sprintf("%d id=%[1]d no-quorum", 3000+port), now)
 	}
-	send(&rs, "10.0.0.2", "not-a-port no-quorum", now)
-	send(&rs, "10.0.0.2", "99999999 no-quorum", now)
-	send(&rs, "10.0.0.1", "3000 lookups=12.5/0.5 no-quorum", now)
+	send(&rs, "10.0.0.2", "not-a-port id=a no-quorum", now)
+	send(&rs, "10.0.0.2", "99999999 id=b no-quorum", now)
+	send(&rs, "10.0.0.1", "3000 id=3000 lookups=12.5/0.5 no-quorum", now)
 	hash := hashOf("http://a")
-	send(&rs, "10.0.0.1", "3001 lookups=NaN/1 lookups=1e300/1 lookups=-1/2 lookups=7 failed=2/0 failed= frozen <b> no-quorum no-quorum"+
+	send(&rs, "10.0.0.1", "3001 id=3001 lookups=NaN/1 lookups=1e300/1 lookups=-1/2 lookups=7 failed=2/0 failed= frozen <b> no-quorum no-quorum"+
 		" ix= ix="+hash+"/1/1/7/ok ix="+hash+"/1/1/1/<b> ix=00000000/1/1/1/ok", now)
 	all := rs.List(now, []string{"http://a"})
 	if len(all) != maxKnown {
@@ -47,8 +47,8 @@ func TestReportsOfFrontendsAreBounded(t *testing.T) {
 	if c := all[0].Conditions[0]; c.Severity != health.Warning {
 		t.Errorf("a reported condition has severity %s, want a warning", c.Severity)
 	}
-	if got := rs.List(now.Add(legacyReportLifetime+time.Second), nil); len(got) != 0 {
-		t.Errorf("after %v without a report: got %v, want none", legacyReportLifetime, got)
+	if got := rs.List(now.Add(downRetention+time.Second), nil); len(got) != 0 {
+		t.Errorf("after %v without a report: got %v, want none", downRetention, got)
 	}
 }
 

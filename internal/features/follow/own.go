@@ -1,6 +1,6 @@
 package follow
 
-// This file tracks the own publishers of a pool that follows another index: those that announce to it over HTTP. Package ownshare says
+// This file tracks the own publishers of a pool that follows another index: those that announce to it over HTTP. Package roleops says
 // what they get. Gossip does not count, because it carries the announces of the followed publishers too.
 
 import (

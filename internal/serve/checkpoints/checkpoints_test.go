@@ -74,11 +74,8 @@ func TestShortFileIsAnError(t *testing.T) {
 	}
 }
 
-func TestOlderReleaseIsRecognized(t *testing.T) {
-	if _, err := clientOf(t, http.NotFoundHandler()).List(t.Context()); !errors.Is(err, ErrOldRelease) {
-		t.Errorf("got %v, want ErrOldRelease", err)
-	}
-	if _, err := clientOf(t, Handler(t.TempDir())).List(t.Context()); err == nil || errors.Is(err, ErrOldRelease) {
+func TestMissingCheckpointIsAnError(t *testing.T) {
+	if _, err := clientOf(t, Handler(t.TempDir())).List(t.Context()); err == nil {
 		t.Errorf("got %v, want the error of a missing checkpoint", err)
 	}
 }

@@ -19,7 +19,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// AdWriter applies one advertisement. Its usage is documented in package store.
+// AdWriter applies one ad. Call Begin, then Put any number of times, then Commit. If the ad's record
+// already has metadata, lookups may find the multihashes before Commit; no other effect of the ad is
+// visible until then. If an error or a crash prevents the commit, start again with Begin. The result is the
+// same as if the ad had been written once.
+//
+// An AdWriter is not safe for concurrent use. Any number of writers may be active concurrently and commit in any
+// order, with two restrictions. An ad must have at most one writer. Two ads of one publisher that write the same
+// record must not have writers at the same time.
 type AdWriter struct {
 	s           *state.State
 	incarnation uint64 // value of DB.Incarnation when Begin was called

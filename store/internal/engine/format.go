@@ -26,6 +26,8 @@ import (
 // FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
 // doc/reference/versions.md uses that number to tell operators which version can open a directory.
 const (
+	// FormatNumber is the format in which Open writes a data directory. Open also reads some older formats; see
+	// CheckFormat.
 	FormatNumber = 10
 	OldestFormat = 8
 )

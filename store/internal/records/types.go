@@ -64,7 +64,7 @@ type ContextualSet struct {
 	rows.ExtendedSet
 }
 
-// Value is one result of Find.
+// Value is one result of Find: a record that contains the multihash.
 type Value = exchange.Value
 
 // Provider is a registry entry.

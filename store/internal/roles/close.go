@@ -17,9 +17,8 @@ import (
 // Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 type Closed struct {
 	Publisher  peer.ID
-	rows.Stand           // the reported checkpoint at the handoff; Stand.Ad is undefined if there is none
-	Applied    []cid.Cid // always empty; see Spans
-	Err        error     // ErrNotFound if the store is neither the current nor a former owner of the publisher
+	rows.Stand       // the reported checkpoint at the handoff; Stand.Ad is undefined if there is none
+	Err        error // ErrNotFound if the store is neither the current nor a former owner of the publisher
 	// Spans lists the ranges after Stand.Ad that this store or an earlier owner has; see Takeover.Spans.
 	Spans []rows.Range
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/chains"
@@ -25,7 +24,6 @@ type Takeover struct {
 	Mark      rows.AdRef
 	Height    uint64
 	Place     rows.Place // chain ID and height of Mark, if known
-	Applied   []cid.Cid  // ignored; see Spans
 	Providers []records.Provider
 	Addrs     []string // publisher's addresses; used only if the store has none
 	// Spans lists ranges after Mark whose content previous owners have. The store applies only their removals and updates.

@@ -25,7 +25,7 @@ func TestFullReplicaAnswersAlone(t *testing.T) {
 		{"it is damaged", 3, func(own, _ *Holdings) { own.Coverage.Damaged = true }, false},
 		{"it lacks a publisher", 3, func(own, _ *Holdings) { own.Coverage.Publishers = nil }, false},
 		{"another has a denylist", 3, func(_, other *Holdings) { other.Coverage.Rules = "other" }, false},
-		{"another runs an older release", 3, func(_, other *Holdings) { other.Coverage.Rules = "" }, false},
+		{"another reports no rules", 3, func(_, other *Holdings) { other.Coverage.Rules = "" }, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			now := time.Now()

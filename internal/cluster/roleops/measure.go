@@ -1,14 +1,15 @@
-// Package measure defines the request with which the assigner asks an indexer how many entries it stores for parts of chains. A cleanup
-// uses the answers to find duplicates. They also show which ranges are empty (package reclaim). They never decide that
-// content may be deleted.
-package measure
+package roleops
 
 import "github.com/libp2p/go-libp2p/core/peer"
 
-// Path is the route on the admin port. It accepts a Request, and responds with a Response.
-const Path = "/signpost/v1/roles/measure"
+// This file defines the request with which the assigner asks an indexer how many entries it stores for parts of chains. A cleanup
+// uses the answers to find duplicates. They also show which ranges are empty (see reclaim.go). They never decide that
+// content may be deleted.
 
-// MaxParts is the maximum length of Request.Parts.
+// MeasurePath is the route on the admin port. It accepts a Measure, and responds with a Measurement.
+const MeasurePath = "/signpost/v1/roles/measure"
+
+// MaxParts is the maximum length of Measure.Parts.
 const MaxParts = 2048
 
 // Absent is the count of a range that the indexer does not store completely.
@@ -24,15 +25,15 @@ type Part struct {
 	Reclaimable bool `json:",omitzero"`
 }
 
-// Request asks for the size of some parts. The indexer has to scan its records, so a large store needs several requests.
-type Request struct {
+// Measure asks for the size of some parts. The indexer has to scan its records, so a large store needs several requests.
+type Measure struct {
 	Parts []Part
-	// Cursor is Response.Next of the previous request, or 0 for the first.
+	// Cursor is Measurement.Next of the previous request, or 0 for the first.
 	Cursor uint64 `json:",omitzero"`
 }
 
-// Response covers the records that the indexer has scanned for one Request.
-type Response struct {
+// Measurement covers the records that the indexer has scanned for one Measure.
+type Measurement struct {
 	// Entries has the number of entries, or Absent, for each part.
 	Entries []int64
 	// Next is 0 if the scan is complete.

@@ -1,18 +1,19 @@
-// Package fill defines the request with which the assigner asks an indexer to store one range of a chain. The indexer copies the range
-// from other members, or fetches it from the publisher if none has it. If it does not own the publisher, it becomes a holder.
-package fill
+package roleops
 
 import "github.com/libp2p/go-libp2p/core/peer"
 
-// Path is the route on the admin port. It accepts a batch of Requests, and responds with one admin.Outcome for each.
-const Path = "/signpost/v1/roles/fill"
+// This file defines the request with which the assigner asks an indexer to store one range of a chain. The indexer copies the range
+// from other members, or fetches it from the publisher if none has it. If it does not own the publisher, it becomes a holder.
 
-// MaxStops is the maximum length of Request.Stops.
+// FillPath is the route on the admin port. It accepts a batch of requests, and responds with one admin.Outcome for each.
+const FillPath = "/signpost/v1/roles/fill"
+
+// MaxStops is the maximum length of Fill.Stops.
 const MaxStops = 1024
 
-// Request asks for the advertisements from Top back to the nearest of the Stops, or else to the start of the chain. The indexer stores
+// Fill asks for the advertisements from Top back to the nearest of the Stops, or else to the start of the chain. The indexer stores
 // the newest section of that range that one member has and that fits, so the assigner may have to request the rest again.
-type Request struct {
+type Fill struct {
 	Publisher peer.ID
 	Top       string
 	// Stops lists the advertisements at which other ranges of the same replica end.

@@ -1,4 +1,6 @@
-// Package ownshare defines the request with which a pool that follows another index keeps storing its own content when it is full.
+package roleops
+
+// This file defines the request with which a pool that follows another index keeps storing its own content when it is full.
 // A publisher is "own" if it announces to the pool over HTTP, and "followed" otherwise.
 //
 //  1. While the pool follows an index, its indexers freeze early, and keep a share of their space. That is an ordinary freeze, so all
@@ -8,8 +10,7 @@
 //  3. The planner gives such an indexer only own publishers, and no copies.
 //  4. Once the indexer has the room that would have ended the freeze, it keeps the share again. The planner then reopens the ranges
 //     that no other indexer has continued, and the indexer fetches what it has skipped.
-package ownshare
 
-// Path is the route on the admin port. It accepts a batch of the own publishers, whose ranges stay open. It responds with one
+// OwnSharePath is the route on the admin port. It accepts a batch of the own publishers, whose ranges stay open. It responds with one
 // admin.Outcome for each publisher that it has closed.
-const Path = "/signpost/v1/roles/ownshare"
+const OwnSharePath = "/signpost/v1/roles/ownshare"

@@ -1,4 +1,8 @@
-// Package reclaim defines the requests with which the assigner combines the ranges of a chain whose content has all been removed.
+package roleops
+
+import "github.com/libp2p/go-libp2p/core/peer"
+
+// This file defines the requests with which the assigner combines the ranges of a chain whose content has all been removed.
 //
 // Every handoff adds a range, and a replica needs an unbroken path of ranges, so an empty one cannot simply be dropped. Any indexer can
 // claim it instead. The assigner first extends the newest of some adjoining empty ranges over the others. It drops those in a later
@@ -11,15 +15,12 @@
 //
 // No request deletes content, and none changes a range that has content. If a request is lost or late, the worst result is a hole
 // without content, which the planner fills.
-package reclaim
 
-import "github.com/libp2p/go-libp2p/core/peer"
+// ReclaimPath is the route on the admin port. It accepts a batch of requests, and responds with one admin.Outcome for each.
+const ReclaimPath = "/signpost/v1/roles/reclaim"
 
-// Path is the route on the admin port. It accepts a batch of Requests, and responds with one admin.Outcome for each.
-const Path = "/signpost/v1/roles/reclaim"
-
-// Request drops or extends one empty range or span of an indexer.
-type Request struct {
+// Reclaim drops or extends one empty range or span of an indexer.
+type Reclaim struct {
 	Publisher peer.ID
 	From, To  string `json:",omitempty"`
 	// Extend is true if the range starts after NewFrom from now on, or at the start of the chain if that is empty. Otherwise the indexer
